@@ -732,6 +732,13 @@ struct TResent {
   3: optional string error
 }
 
+struct TSkippedKey {
+  /** The unfinished messages that the key had. */
+  1: i64 messages,
+  /** How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart. */
+  2: i64 remaining
+}
+
 struct TCheckpoint {
   1: i16 partition,
   /** 1700000000000:12 */
@@ -1060,7 +1067,12 @@ service HQueueAdminService {
   TMessageID skipMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: string expectedID, 5: bool dryRun)
       throws (1: HQueueError error),
   /** Finds the subscriber's dead letters that had one of these ids in any partition, without reading them. */
-  list<TDeadLetterID> locateDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TMessageID> ids) throws (1: HQueueError error)
+  list<TDeadLetterID> locateDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TMessageID> ids) throws (1: HQueueError error),
+  /**
+   * Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
+   * not have key ordering. With dryRun they are only counted.
+   */
+  TSkippedKey skipKey(1: Text queueName, 2: Text subscriber, 3: Text key, 4: bool dryRun) throws (1: HQueueError error)
 }
 
 /**
@@ -1087,6 +1099,18 @@ struct TKeptLetter {
   4: string error
 }
 
+/** The results of offerLetters. Each is reported once. A message in neither list is still waiting or running. */
+struct TOffered {
+  1: list<TDeadLetterID> accepted,
+  2: list<TDeadLetterID> failed,
+  /** Why the first of `failed` did. */
+  3: optional string error,
+  /** Why the subscriber cannot be called. */
+  4: optional string obstacle,
+  /** A message is in a call, or waits for a rate or a deferral. */
+  5: bool moving
+}
+
 /**
  * Internal calls between brokers, on the same port.
  */
@@ -1098,5 +1122,11 @@ service HQueueBrokerService {
   /** Finds every subscriber's dead letter for one message in a dead-letter queue. */
   list<TKeptLetter> findDeadLetters(1: Text queueName, 2: i16 partitionID, 3: TMessageID id) throws (1: HQueueError error),
   /** Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored. */
-  list<i16> seekOwned(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error)
+  list<i16> seekOwned(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
+  /**
+   * Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
+   * result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.
+   */
+  TOffered offerLetters(1: Text queueName, 2: Text subscriber, 3: list<TMessage> messages, 4: i32 waitMs, 5: bool withdraw)
+      throws (1: HQueueError error)
 }

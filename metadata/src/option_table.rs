@@ -152,7 +152,7 @@ table! {
          connections.";
     "max-span" N: number!(max_span, 1, 1_000_000),
         "With --ordering key or none, deliver at most this many messages past the oldest unfinished one. The partition then \
-         waits for that message. With key, 1000000 means no limit.";
+         waits for that message. 1000000 means no limit.";
     "connections" N: CONNECTIONS,
         "Make at most this many concurrent calls from each broker to each endpoint. With auto, the broker adds connections \
          while that raises the throughput. Use 1 for a handler that is not thread-safe.";

@@ -31,6 +31,8 @@ pub struct Progress {
     pub dead_in_a_row: u32,
     /// Workers may be running jobs of this partition, so its next owner waits for them to say so.
     pub has_workers: bool,
+    /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
+    pub record: Option<u64>,
 }
 
 /// The unfinished messages of one key.
@@ -58,6 +60,15 @@ struct Fields {
     finished: Option<Finished>,
     #[serde(skip_serializing_if = "Option::is_none")]
     workers: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    record: Option<Record>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    token: String,
+    /// The version that the node has after this write. Any other write invalidates the token, even one of a saved copy.
+    version: i32,
 }
 
 /// Ids other than `after` have timestamps relative to it.
@@ -85,6 +96,9 @@ impl Progress {
             let fields = Fields {
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
                 workers: self.has_workers.then_some(true),
+                record: self
+                    .record
+                    .map(|token| Record { token: format!("{token:x}"), version: checkpoint.version.wrapping_add(1) }),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -101,6 +115,17 @@ impl Progress {
         let fields: Fields = from_json(payload).unwrap_or_default();
         let progress = fields.finished.and_then(|finished| finished.parse(checkpoint)).unwrap_or_default();
         Self { dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(), has_workers: fields.workers == Some(true), ..progress }
+    }
+
+    /// Like [`from_payload`](Self::from_payload), and also reads the record's token if it is valid for the node's version.
+    #[must_use]
+    pub fn from_node(payload: &[u8], checkpoint: Checkpoint) -> Self {
+        let fields: Fields = from_json(payload).unwrap_or_default();
+        let record = fields.record.filter(|record| record.version == checkpoint.version);
+        Self {
+            record: record.and_then(|record| u64::from_str_radix(&record.token, 16).ok()),
+            ..Self::from_payload(payload, checkpoint.id)
+        }
     }
 
     fn first(&self, count: usize, after: MessageId) -> Option<Finished> {
@@ -177,6 +202,7 @@ mod tests {
             dead: vec![id(1)],
             topics: 0xf,
             dead_in_a_row: 3,
+            record: None,
         }
     }
 
@@ -188,6 +214,14 @@ mod tests {
         assert_eq!(Progress::from_payload(&payload, id(0)), sample(2));
         assert_eq!(Checkpoint::from_payload(&payload, 0), Ok(Checkpoint::at(id(0))));
         assert_eq!(Progress::default().to_payload(Checkpoint::at(id(0)), 0).0, Checkpoint::at(id(0)).to_payload());
+    }
+
+    #[test]
+    fn a_token_counts_only_at_the_version_of_its_write() {
+        let at = |version| Checkpoint { version, ..Checkpoint::at(id(0)) };
+        let (payload, _) = Progress { record: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
+        assert!(payload.ends_with(br#""record":{"token":"abc","version":7}}"#));
+        assert_eq!([6, 7, 8].map(|version| Progress::from_node(&payload, at(version)).record), [None, Some(0xabc), None]);
     }
 
     #[test]

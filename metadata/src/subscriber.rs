@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut, Not};
 use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
+use crate::passed::{FormerTopics, PassedMessages};
 use crate::record::{Record, from_json};
 use crate::subscription::SubscriptionRecord;
 use crate::topics::TopicsRecord;
@@ -26,6 +27,10 @@ pub struct SubscriberRecord {
     overridden_topics: Option<TopicsRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<Warning>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_topics: Option<FormerTopics>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passed: Option<PassedMessages>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -190,7 +190,7 @@ pub use hqueue_protocol::tls;
 pub use self::admin::{
     Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation,
     KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec,
-    QueueStatus, QueueSummary, RedriveReport, Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport,
+    QueueStatus, QueueSummary, RedriveReport, Redriven, SkippedKey, SubscriberChanges, SubscriberSpec, SubscriptionReport,
     SubscriptionStatus, WhenFull,
 };
 pub use self::background::BackgroundError;

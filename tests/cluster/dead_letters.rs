@@ -100,6 +100,21 @@ fn any_broker_lists_redrives_and_drops() {
     wait("letters go with their queue", PATIENCE, || cluster.hand.get("/queues/q.dlq").is_none());
 }
 
+#[test]
+fn any_broker_skips_a_key_in_the_partitions_of_all() {
+    let cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 4);
+    cluster.brokers[0].run(&["add_subscriber", "q", "s", "--ordering", "key"]).text();
+    for broker in &cluster.brokers {
+        for partition in 0..4 {
+            broker.put("q", partition, &["without a key"]);
+        }
+        let skipped = broker.run(&["skip", "q", "s", "--key", "", "--yes", "--format", "json"]).json();
+        assert_eq!(skipped, json!({"messages": 4, "remaining": 0}));
+    }
+    assert_eq!(letters(&cluster.brokers[0], "q", "s").len(), 8);
+}
+
 /// As long as a letter cannot be kept its partition waits; those at the broker that has the letters go on.
 #[test]
 fn only_the_checkpoint_waits_for_the_broker_that_keeps_the_letters() {

@@ -56,8 +56,8 @@ const RULES: &[(&str, &str)] = &[
         "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
     ),
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
-    ("owner root", "locateDeadLetters resendMessage"),
-    ("", "addDeadLetter redeliver findDeadLetters seekOwned"),
+    ("owner root", "locateDeadLetters resendMessage skipKey"),
+    ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 
 #[derive(Debug, PartialEq)]

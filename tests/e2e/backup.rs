@@ -45,11 +45,13 @@ fn small_backup(copy: &Path) {
 #[test]
 fn any_file_that_is_changed_cut_or_missing_is_found() {
     let dir = tempfile::tempdir().unwrap();
-    let (copy, list) = (dir.path(), dir.path().join("backup-list"));
+    let copy = dir.path();
+    let list = dir.path().join("backup-list");
     small_backup(copy);
     let all = files(copy);
     for path in &all {
-        let (good, name) = (fs::read(path).unwrap(), path.file_name().unwrap().to_str().unwrap());
+        let good = fs::read(path).unwrap();
+        let name = path.file_name().unwrap().to_str().unwrap();
         let (last, cut) = good.split_last().unwrap_or((&0, &[][..]));
         let changed = [cut, &[last ^ 1]].concat();
         let damages = [Some(&changed[..]), Some(cut), None];
@@ -99,7 +101,8 @@ fn a_partial_copy_is_refused_until_the_operator_accepts_it() {
 #[test]
 fn damage_is_found_without_a_list_and_shown_in_the_status() {
     let dir = tempfile::tempdir().unwrap();
-    let (copy, coordination) = (dir.path(), dir.path().join("coordination"));
+    let copy = dir.path();
+    let coordination = dir.path().join("coordination");
     small_backup(copy);
     // This makes it a backup of an earlier release.
     fs::remove_file(copy.join("backup-list")).unwrap();
@@ -136,9 +139,11 @@ fn damage_is_found_without_a_list_and_shown_in_the_status() {
 #[test]
 fn a_list_that_an_earlier_release_has_outdated_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
-    let (copy, list) = (dir.path(), dir.path().join("backup-list"));
+    let copy = dir.path();
+    let list = dir.path().join("backup-list");
     small_backup(copy);
-    let (outdated, mut broker) = (fs::read(&list).unwrap(), restore(copy));
+    let outdated = fs::read(&list).unwrap();
+    let mut broker = restore(copy);
     broker.run(&["truncate_queue", "q", "--yes"]).text();
     broker.put("q", 0, &["new"]);
     broker.stop();

@@ -81,7 +81,7 @@ fn a_restart_skips_nothing() {
         wait_for_block(&broker, "q", "s");
         let more = consumer.call_count() - calls;
         // What was counted in the last second may be forgotten.
-        assert!((1..=5).contains(&more), "{more} calls until it is blocked again");
+        assert!(more <= if kill { 5 } else { 0 }, "{more} calls until it is blocked again");
     }
     let mut values = consumer.values();
     values.dedup();

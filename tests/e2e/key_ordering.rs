@@ -92,6 +92,7 @@ fn a_busy_key_that_fails_stops_no_other_and_a_restart_repeats_nothing() {
     broker.stop();
     consumer.answer_all();
     broker.restart();
+    broker.run(&["resume", "q", "s"]).text();
     broker.wait_for_no_lag("q", "s");
     let mut received = consumer.values();
     [&mut sent, &mut received].into_iter().for_each(|values| values.sort_by_key(|value| value[..1].to_owned()));

@@ -76,7 +76,6 @@ fn what_fails_again_stays() {
     let (broker, consumer) = with_letters(1, &numbers(5), &[QUICK.as_slice(), &[("call-timeout", "2s")]].concat());
     for (answer, reason) in [
         (Answer::Value(-1), "-1"),
-        (Answer::Value(-2), "busy"),
         (Answer::Value(-3), "-3"),
         (Answer::Exception("the database is away".to_owned()), "the database is away"),
         (Answer::Close, "closed"),

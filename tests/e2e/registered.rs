@@ -50,8 +50,8 @@ fn who_leaves_and_returns_goes_on_where_it_was() {
     let mut consumer = Consumer::start();
     let id = subscribe(&mut gateway, "s", &consumer);
     wait("what was there comes", PATIENCE, || consumer.has("early"));
-    let status = broker.subscription("q", "s");
-    assert_eq!((status.state(), status.endpoints()), ("active", vec![consumer.address()]));
+    wait("both partitions are served", PATIENCE, || broker.subscription("q", "s").state() == "active");
+    assert_eq!(broker.subscription("q", "s").endpoints(), [consumer.address()]);
     gateway.unsubscribe(id).unwrap();
     consumer.stop();
     let status = broker.subscription("q", "s");

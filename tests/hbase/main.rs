@@ -27,3 +27,4 @@ mod restarts;
 mod story;
 mod support;
 mod valve;
+mod waiting;

@@ -24,3 +24,4 @@ mod snapshots;
 mod status;
 mod store;
 mod tls;
+mod waiting;

@@ -48,6 +48,7 @@ mod subscription;
 pub mod text;
 mod threads;
 mod wait;
+pub mod waiting;
 pub mod webhook;
 pub mod zookeeper;
 

@@ -29,11 +29,13 @@ use self::admin::cluster::ClusterAdmin;
 use self::admin::definitions::Definitions;
 use self::admin::delayed::DelayedAdmin;
 pub use self::admin::delayed::ReadDelayed;
-pub use self::admin::leftovers::FindLeftover;
 use self::admin::leftovers::Leftovers;
+pub use self::admin::leftovers::{FindLeftover, ForgetWaiting};
 use self::admin::messages::MessageAdmin;
 use self::admin::queues::QueueAdmin;
 use self::admin::seek::Seeks;
+use self::admin::skip_key::KeySkips;
+pub use self::admin::skip_key::SkipOwnedKey;
 use self::admin::subscriber_endpoints::SubscriberEndpoints;
 use self::admin::subscriptions::SubscriptionAdmin;
 use self::consume::browse::Browser;
@@ -60,6 +62,7 @@ pub use self::status::subscription_status::subscription_status;
 pub use self::subscribers::narrowing::Narrowing;
 use self::subscribers::positions::Positions;
 use self::subscribers::subscriber_records::SubscriberRecords;
+pub use self::subscribers::widening::FindPassed;
 use crate::dead_letters::DeadLetters;
 use crate::memory::{MemoryBudgets, Use};
 use crate::subscription::AttachedConsumers;
@@ -91,6 +94,7 @@ pub struct Api {
     subscriptions: SubscriptionAdmin,
     positions: Arc<Positions>,
     seeks: Seeks,
+    key_skips: KeySkips,
     registrations: Arc<Registrations>,
     attachments: Attachments,
     messages: Arc<MessageAdmin>,
@@ -154,6 +158,7 @@ impl Api {
             greeter: Greeter::new(broker()),
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
+            key_skips: KeySkips::new(broker(), records()),
             attachments: Attachments::new(attach, enrollment),
             positions,
             registrations,
@@ -215,6 +220,10 @@ impl Api {
 
     pub fn seeks(&self) -> &Seeks {
         &self.seeks
+    }
+
+    pub fn key_skips(&self) -> &KeySkips {
+        &self.key_skips
     }
 
     pub fn registrations(&self) -> &Registrations {

@@ -22,7 +22,7 @@ use crate::delayed::Scheduler;
 use crate::memory::ReleaseBudget;
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
-use crate::subscription::{Subscription, SubscriptionWorker, Unread};
+use crate::subscription::{RecordTable, Subscription, SubscriptionWorker, Unread};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -45,6 +45,8 @@ pub struct Queue {
     pub letters: Option<Arc<LetterIndex>>,
     /// What a size limit with `keep_unread` must not drop.
     pub unread: Arc<Unread>,
+    /// Where the subscribers record their waiting messages.
+    pub records: Arc<RecordTable>,
     pub ownership: Arc<Ownership>,
     pub delayed: Arc<Scheduler>,
     pub inbox: Arc<Inbox>,
@@ -52,6 +54,8 @@ pub struct Queue {
     pub former_owners: RwLock<BTreeMap<i16, String>>,
     /// Serializes this broker's commands on the queue.
     pub commands: tokio::sync::Mutex<()>,
+    /// Serializes the searches for messages that a new filter has missed.
+    pub filter_changes: tokio::sync::Mutex<()>,
     /// Keeps a seek from coming between a commit and the check that precedes it.
     pub checkpoint_moves: Mutex<()>,
     partitions: AtomicI16,
@@ -78,6 +82,7 @@ impl Queue {
         Self {
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store))),
+            records: Arc::new(RecordTable::new(store.waiting_table(), Arc::clone(&ownership))),
             delayed: Arc::new(Scheduler::new(
                 name.clone(),
                 Arc::clone(&store),
@@ -92,6 +97,7 @@ impl Queue {
             partitions: record.partitions.into(),
             record: Mutex::new((record, version)),
             commands: tokio::sync::Mutex::default(),
+            filter_changes: tokio::sync::Mutex::default(),
             checkpoint_moves: Mutex::default(),
             assignment: RwLock::default(),
             former_owners: RwLock::default(),

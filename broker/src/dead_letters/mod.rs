@@ -3,6 +3,8 @@
 //! The dead letters of queue `q` are stored in `q.dlq`, which has one partition and the same TTL, is created on first use and is dropped
 //! with `q`. A dead letter's topic is the subscriber's name, and its headers describe the failure ([`letter_format`]).
 
+mod agenda;
+mod offers;
 mod redrive;
 mod selection;
 mod store;
@@ -14,7 +16,8 @@ use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs};
-pub use redrive::{redeliver_local, redrive};
+pub use offers::{offer_local, redeliver_local};
+pub use redrive::Redrives;
 pub use selection::Selection;
 pub use store::{find_local, locate_local};
 

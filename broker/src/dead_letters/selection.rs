@@ -14,17 +14,18 @@ use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::wire::to_i32;
 
-const READ_MESSAGES: u32 = 5_000;
 const REMOVE_LETTERS: usize = 2_000;
-const READ_BYTES: usize = 2 << 20;
-/// Named letters are often neighbors, so a read takes this much extra for each one that is left, up to `MAX_READ_AHEAD`.
+/// A page is read again for letters that had to wait, so it is not much more than one key may offer at a time.
+const READ_BYTES: usize = 128 << 10;
+/// Named letters are often neighbors, so a read takes this much extra for each one that is left, up to `READ_BYTES`.
 const READ_AHEAD: usize = 1 << 10;
-const MAX_READ_AHEAD: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct Letter {
     /// Its id in the dead-letter queue.
     pub stored_id: MessageId,
+    /// Its stored size.
+    pub bytes: usize,
     pub key: Key,
     pub message: TMessage,
 }
@@ -36,7 +37,7 @@ pub struct Selection<'a> {
     pub(super) subscriber: &'a str,
     /// Empty means all.
     wanted: HashSet<(i16, MessageId)>,
-    /// Where the wanted letters that have not been read are stored.
+    /// Where the wanted letters are stored.
     places: BTreeSet<MessageId>,
     resumed_at: Option<MessageId>,
     /// No selected letter is stored before this id.
@@ -95,46 +96,36 @@ impl<'a> Selection<'a> {
         self.resumed_at
     }
 
-    /// The next dead letters, oldest first. Empty at the end.
-    pub(super) async fn next(&mut self) -> Result<Vec<Letter>, Refusal> {
-        if !self.wanted.is_empty() {
-            return self.next_named().await;
-        }
+    pub(super) fn is_named(&self) -> bool {
+        !self.wanted.is_empty()
+    }
+
+    /// The next page of selected letters that are stored at or after `from`, oldest first. It is empty if there are none.
+    pub(super) async fn read(&mut self, mut from: MessageId) -> Result<Vec<Letter>, Refusal> {
+        let mut bytes = READ_BYTES;
         loop {
-            self.scanner.fill_cold(READ_MESSAGES, READ_BYTES).await?;
-            let slices = self.scanner.take(READ_MESSAGES, READ_BYTES)?;
-            let letters: Vec<Letter> = self.selected(&slices).map(|(letter, _)| letter).collect();
+            if self.is_named() {
+                let mut places = self.places.range(from..);
+                let Some(place) = places.next() else { return Ok(Vec::new()) };
+                from = *place;
+                bytes = 1 + places.take(READ_BYTES / READ_AHEAD).count() * READ_AHEAD;
+            }
+            self.scanner.reset(from, None);
+            self.scanner.fill_cold(1, bytes).await?;
+            let slices = self.scanner.take(u32::MAX, usize::MAX)?;
+            let letters: Vec<Letter> = self.selected(&slices).collect();
             if slices.is_empty() || !letters.is_empty() {
                 return Ok(letters);
             }
+            from = self.scanner.scanned_to();
         }
     }
 
-    /// Reads only where the index says that the wanted letters are.
-    async fn next_named(&mut self) -> Result<Vec<Letter>, Refusal> {
-        let (mut letters, mut bytes) = (Vec::new(), 0);
-        while bytes < READ_BYTES
-            && letters.len() < READ_MESSAGES as usize
-            && let Some(place) = self.places.pop_first()
-        {
-            self.scanner.reset(place, None);
-            self.scanner.fill_cold(1, 1 + (self.places.len() * READ_AHEAD).min(MAX_READ_AHEAD)).await?;
-            let slices = self.scanner.take(u32::MAX, usize::MAX)?;
-            for (letter, size) in self.selected(&slices) {
-                letters.push(letter);
-                bytes += size;
-            }
-            self.places = self.places.split_off(&self.scanner.scanned_to());
-        }
-        Ok(letters)
-    }
-
-    /// The selected letters among these messages, each with its stored size.
-    fn selected(&self, slices: &[StoredSlice]) -> impl Iterator<Item = (Letter, usize)> {
+    fn selected(&self, slices: &[StoredSlice]) -> impl Iterator<Item = Letter> {
         slices.iter().flat_map(StoredSlice::messages).flatten().filter_map(|stored| {
             let message = letter_format::decode(&stored).ok()?;
             let key = letter_format::key(&message).filter(|key| self.selects(key))?;
-            Some((Letter { stored_id: stored.id, key, message }, stored.raw.len()))
+            Some(Letter { stored_id: stored.id, bytes: stored.raw.len(), key, message })
         })
     }
 

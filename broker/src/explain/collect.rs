@@ -16,7 +16,7 @@ use crate::catalog::Queue;
 use crate::dead_letters::DeadLetters;
 use crate::partition::{MessageScanner, TopicFilter, count_between};
 use crate::refusal::Refusal;
-use crate::subscription::{Event, Subscription, SubscriptionState, SubscriptionWorker, What};
+use crate::subscription::{Event, Standing, Subscription, SubscriptionState, SubscriptionWorker, What};
 
 /// With a topic filter at most so many messages are looked at to count those before the message.
 const LOOK_AT_MOST: u64 = 100_000;
@@ -58,7 +58,10 @@ impl<'a> Explainer<'a> {
             Found::Never { .. } => Vec::new(),
             Found::Stored(_) | Found::Gone { .. } => {
                 // Before the letters: a letter is kept before the subscription goes on.
-                let asked: Vec<_> = subscriptions.iter().map(|s| (s, now(s, partition, id, message.as_ref()))).collect();
+                let mut asked = Vec::with_capacity(subscriptions.len());
+                for subscription in &subscriptions {
+                    asked.push((subscription, now(subscription, partition, id, message.as_ref()).await));
+                }
                 let letters = self.letters(queue, partition, id).await;
                 self.standings(queue, (partition, id), &found, asked, letters, subscriber).await?
             }
@@ -129,11 +132,23 @@ impl<'a> Explainer<'a> {
 }
 
 /// How things are now with a subscription.
-fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Option<&StoredMessage<'_>>) -> Facts {
-    let reporter = subscription.reporter();
-    let worker = subscription.worker(partition);
+async fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Option<&StoredMessage<'_>>) -> Facts {
     // Where it is comes before what was noted: a call is noted before it shows in the checkpoint.
-    let standing = worker.as_ref().map(|worker| worker.standing(id, message));
+    let standing = match subscription.worker(partition) {
+        Some(worker) => Some(worker.commands().standing(id, message).await),
+        None => None,
+    };
+    facts_with(standing, subscription, partition, id, message)
+}
+
+fn facts_with(
+    standing: Option<Standing>,
+    subscription: &Subscription,
+    partition: i16,
+    id: MessageId,
+    message: Option<&StoredMessage<'_>>,
+) -> Facts {
+    let reporter = subscription.reporter();
     let filter = subscription.filter();
     let is_selected = |filter: &TopicFilter| message.is_none_or(|message| filter.selects(message));
     let (past, was_unwanted) = carried(reporter.calls.of(partition, id), &filter, is_selected);
@@ -162,7 +177,8 @@ fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Opti
 /// The state alone of a message that is stored and wanted, for simulations. `letter`: there is one.
 #[cfg(test)]
 pub fn state_of(subscription: &Subscription, partition: i16, id: MessageId, letter: bool) -> &'static str {
-    let mut facts = now(subscription, partition, id, None);
+    let standing = subscription.worker(partition).map(|worker| worker.standing(id));
+    let mut facts = facts_with(standing, subscription, partition, id, None);
     facts.wanted = Some(true);
     facts.letter = letter.then(|| Letter { id: MessageId::MAX, attempts: 1, error: String::new() });
     explanation(&facts).name()
@@ -179,7 +195,7 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
     } else if subscription.gate().is_held() {
         Some(Held::ByBroker)
     } else {
-        subscription.worker(partition)?.awaits_rescan().then_some(Held::Changing)
+        subscription.worker(partition)?.is_changing().then_some(Held::Changing)
     }
 }
 

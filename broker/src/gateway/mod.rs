@@ -11,8 +11,8 @@ use hqueue_protocol::server::{Call, Reply, ReplyFuture, ServerOptions, Service, 
 use hqueue_protocol::stored::{self, PutShape};
 
 use self::connection::Connection;
-use crate::api::{Api, Caller, FindLeftover, RequestContext, SearchMessages};
-use crate::api::{AwaitMessages, Narrowing, ReadAttempts, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
+use crate::api::{Api, Caller, FindLeftover, FindPassed, RequestContext, SearchMessages, SkipOwnedKey};
+use crate::api::{AwaitMessages, ForgetWaiting, Narrowing, ReadAttempts, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
 use crate::cluster::Greet;
 use crate::memory::limit;
 use crate::memory::{Budget, MemoryBudgets, Share, Use};
@@ -164,6 +164,7 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         ResumeSubscriber => subscriptions.resume,
         SeekSubscriber => seeks.seek,
         PreviewSeek => seeks.preview_seek,
+        SkipKey => key_skips.skip,
         Subscribe => registrations.subscribe,
         PrepareSubscriber => registrations.prepare,
         Renew => registrations.renew,
@@ -218,6 +219,8 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     }
     answer! {
         AwaitMessages => poller.await_local,
+        FindPassed => registrations.find_passed,
+        ForgetWaiting => leftovers.forget_local,
         Narrowing => registrations.count_skipped,
         ReadAttempts => attempts.list_local,
         ReadDelayed => delayed.read,
@@ -225,6 +228,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         ReadHistory => figures.history_local,
         ReadLag => figures.lag_local,
         ReadUsage => figures.usage_local,
+        SkipOwnedKey => key_skips.skip_local,
     }
     if is::<FindLeftover>(method) {
         let handler = move |args| async move { api.leftovers().find_local(context, args).await };
@@ -248,6 +252,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         AddDeadLetter => messages.add_dead_letter,
         FindDeadLetters => messages.find_dead_letters,
         Redeliver => messages.redeliver,
+        OfferLetters => messages.offer_letters,
     }
     Box::pin(ready(Reply::UnknownMethod))
 }

@@ -98,7 +98,7 @@ table! {
     BlockedPushes:   Elastic(2, 10), All,           Some("deliveries");
     /// Small batches that pass waiting large ones. Queues take turns.
     SmallPushes:     Fixed(1),       ThreeQuarters, Some("deliveries");
-    /// The state of unfinished messages. Batches get smaller.
+    /// The state of unfinished messages. It is kept on disk, and batches get smaller.
     Lookahead:       Elastic(2, 8),  All,           Some("deliveries");
     /// Connections to an endpoint after the first. Fewer are opened.
     PushConnections: Elastic(1, 4),  All,           Some("deliveries");
@@ -112,7 +112,7 @@ table! {
     SmallReleases:   Fixed(1),       Quarter,       Some("delayed");
     /// Rows from outboxes. Queues take turns.
     Outbox:          Elastic(0, 16), All,           Some("outbox");
-    /// Journals of delayed puts. They are compacted early.
+    /// Journals of delayed puts and waiting messages. They are compacted early.
     DelayJournals:   Fixed(4),       All,           None;
     /// HTTP requests in progress. They get 503.
     HttpRequests:    Elastic(2, 16), ThreeQuarters, Some("http");

@@ -84,6 +84,22 @@ impl TopicFilter {
         &self.conditions
     }
 
+    /// Whether it certainly selects every message that `other` does.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        let own = &*self.conditions;
+        let others = &*other.conditions;
+        let has_any_topic = |topics: &[Vec<u8>], filter: &Filter| topics.is_empty() && filter.topic_prefixes.is_empty();
+        let has_prefix = |prefix: &Vec<u8>| own.topic_prefixes.iter().any(|shorter| prefix.starts_with(shorter));
+        let has_topics = has_any_topic(&self.topics, own)
+            || (!has_any_topic(&other.topics, others)
+                && other.topics.iter().all(|topic| self.wants_topic(topic))
+                && others.topic_prefixes.iter().all(has_prefix));
+        has_topics
+            && own.headers.iter().all(|(name, value)| others.headers.get(name) == Some(value))
+            && (own.contains.is_none() || own.contains == others.contains)
+    }
+
     /// A hash of a subscriber's topics and conditions that is the same in every release.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {

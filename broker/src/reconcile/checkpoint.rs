@@ -95,10 +95,17 @@ impl CheckpointSlot {
         }
         target.queue.store.raise_ids(self.partition, checkpoint.id)?;
         self.stored = Some(checkpoint);
+        worker.iter().for_each(|worker| worker.recognise(checkpoint, &node.payload));
         match worker.map(|worker| worker.seen(checkpoint)) {
             Some(true) => target.queue.waiters.wake_fetches(self.partition),
             Some(false) => {}
-            None => target.subscription.start(self.partition, checkpoint, Progress::from_payload(&node.payload, checkpoint.id)),
+            None => {
+                target.subscription.start(self.partition, checkpoint, Progress::from_node(&node.payload, checkpoint));
+                // New ids have to rise above the record's end too, and `status` has to know what waits.
+                if let Some(worker) = target.subscription.worker(self.partition) {
+                    worker.open().await;
+                }
+            }
         }
         Ok(None)
     }

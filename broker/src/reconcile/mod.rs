@@ -16,6 +16,7 @@ mod former_owners;
 mod letter_expiry;
 mod members;
 mod partitions;
+mod passed;
 mod queue;
 mod session;
 mod store_health;
@@ -34,6 +35,7 @@ use hqueue_coordination::Watched;
 use hqueue_metadata::{MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
 use partitions::Partitions;
+pub use passed::{FilterChange, passed_warning, shown_until};
 use queue::QueueReconciler;
 pub use subscriber::drain;
 use tokio::sync::{Semaphore, watch};
@@ -77,6 +79,7 @@ impl Reconciler {
     ) -> Arc<Self> {
         let lease = Lease::new(&**metadata.coordinator());
         scope.spawn_until_stop(watchdog::run(Arc::clone(&registry)));
+        scope.spawn_until_stop(watchdog::sweep_records(Arc::clone(&registry), metadata.clone()));
         if let Placement::Pinned(cluster) | Placement::Shared(cluster) = &placement {
             scope.spawn_until_stop(session::log_outages(lease.clone(), Arc::clone(&registry)));
             scope.spawn_until_stop(session::track_members(Arc::clone(cluster), Arc::clone(&registry)));

@@ -230,6 +230,7 @@ impl<'a> Partitions<'a> {
         queue.unread.unknown(partition);
         queue.store.acquire(partition).await?;
         queue.delayed.invalidate(partition);
+        queue.records.on_partition_gained();
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }

@@ -14,8 +14,10 @@ use tokio::time::{Instant, sleep_until};
 use super::Reconciler;
 use super::checkpoint::{CheckpointSlot, Target};
 use super::members::{Members, TopicSelector};
+use super::passed::{FilterChange, passed_warning};
 use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
+use crate::partition::TopicFilter;
 use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, QueueParts, Retention, Subscription, Takes};
 use crate::time::Moment;
@@ -47,6 +49,7 @@ fn parts_of(queue: &Arc<Queue>) -> QueueParts {
         waiters: Arc::clone(&queue.waiters),
         disabled: Arc::clone(&queue.disabled),
         ownership: Arc::clone(&queue.ownership),
+        records: Arc::clone(&queue.records),
         unread: Arc::clone(&queue.unread),
     }
 }
@@ -106,6 +109,8 @@ impl<'a> Subscriber<'a> {
         self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
         let stored = if listed.has_record { self.read_record().await? } else { None };
         let notice = stored.as_ref().and_then(SubscriberRecord::warning).map(|(text, until)| (text.to_owned(), Moment(until)));
+        let passed = stored.as_ref().and_then(|stored| stored.passed.as_ref());
+        let passed = passed.map(|passed| (passed_warning(&self.queue, &self.name, passed), Moment(passed.until)));
         let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
         let fixed = match &record {
@@ -138,12 +143,13 @@ impl<'a> Subscriber<'a> {
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);
-        self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         subscription.set_record_stored(is_stored);
         subscription.reporter().stored_notice.set(notice);
+        subscription.reporter().passed_notice.set(passed);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
+        self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
         let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
@@ -169,7 +175,7 @@ impl<'a> Subscriber<'a> {
     /// Sets the subscription's topics. Returns the topics to retain in the record, and a warning for the status.
     fn apply_topics(
         &mut self,
-        subscription: &Subscription,
+        subscription: &Arc<Subscription>,
         members: &Members,
         retained: Option<TopicsRecord>,
     ) -> (Option<TopicsRecord>, Option<String>) {
@@ -177,7 +183,7 @@ impl<'a> Subscriber<'a> {
         // Members do not choose the topics of a subscriber that has a filter.
         if !options.filter.is_empty() {
             (self.topics, self.had_topics) = (TopicSelector::default(), true);
-            subscription.set_filter(self.queue.filter(stored, options.filter));
+            self.set_filter(subscription, self.queue.filter(stored, options.filter));
             return (None, None);
         }
         let retained = retained.map(|topics| topics.0.into_iter().collect());
@@ -185,7 +191,7 @@ impl<'a> Subscriber<'a> {
         let had_topics = std::mem::replace(&mut self.had_topics, !stored.is_empty());
         let last_known = || Some(stored).filter(|topics| had_topics || !topics.is_empty());
         if let Some(topics) = selection.topics.map(Vec::from_iter).or_else(last_known) {
-            subscription.set_filter(self.queue.filter(topics, options.filter));
+            self.set_filter(subscription, self.queue.filter(topics, options.filter));
         }
         if let Some(deadline) = selection.recheck_at {
             let waker = self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
@@ -195,6 +201,16 @@ impl<'a> Subscriber<'a> {
             });
         }
         (selection.retained.map(|topics| TopicsRecord(Vec::from_iter(topics))), selection.warning)
+    }
+
+    fn set_filter(&self, subscription: &Arc<Subscription>, filter: TopicFilter) {
+        // A new subscriber has the default filter only until its record is written.
+        let change = self.is_configured.then(|| FilterChange::of(subscription, &filter)).flatten();
+        subscription.set_filter(filter);
+        if let Some(change) = change {
+            let stored = change.store(Arc::clone(&self.queue), Arc::clone(subscription), self.parent.metadata.clone());
+            self.parent.scope.spawn_until_stop(stored);
+        }
     }
 
     /// Applies a change to one checkpoint. The cost does not depend on the size of the queue.

@@ -3,15 +3,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::MetadataStore;
+
 use super::letter_expiry::LetterExpiry;
 use crate::catalog::{Queue, QueueRegistry};
-use crate::subscription::{Subscription, SubscriptionWorker};
+use crate::subscription::{Janitor, Subscription, SubscriptionWorker};
 use crate::time::Moment;
 
 /// A worker that is idle in two consecutive checks although it has work is restarted.
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The lag that triggers a warning, as a percentage of the TTL.
 const WARN_AT_PERCENT: i64 = 80;
+
+/// Deletes the records of waiting messages that are no longer used.
+pub(super) async fn sweep_records(registry: Arc<QueueRegistry>, metadata: MetadataStore) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        for queue in registry.queues() {
+            let token_in_use = |subscriber: &str, partition| queue.worker(subscriber, partition)?.token();
+            let janitor = Janitor { table: &queue.records, metadata: &metadata, queue: queue.name.as_str(), token_in_use };
+            if let Err(refusal) = janitor.sweep().await {
+                tracing::debug!(queue = %queue.name, "unused records are deleted later: {}", refusal.message);
+            }
+        }
+    }
+}
 
 pub(super) async fn run(registry: Arc<QueueRegistry>) {
     let mut letters = LetterExpiry::default();
@@ -31,13 +47,15 @@ async fn check(queue: &Queue, subscription: &Subscription) {
     let (name, subscriber, now) = (&queue.name, &subscription.reporter().name, Moment::now().0);
     let mut behind_seconds = 0;
     for worker in subscription.workers() {
-        worker.drop_expired().await;
+        worker.maintain().await;
         let partition = worker.partition();
         let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
         queue.waiters.catch_up(partition, &worker);
         let is_stalled = SubscriptionWorker::rests_on_work(&worker, last);
         // Store errors are reported by the next read.
-        let Some(oldest) = queue.backlog(&worker, 0).await.ok().and_then(|backlog| backlog.oldest) else { continue };
+        let Ok(backlog) = queue.backlog(&worker, 0).await else { continue };
+        worker.drop_missing(backlog.oldest).await;
+        let Some(oldest) = backlog.oldest else { continue };
         behind_seconds = behind_seconds.max(now.saturating_sub(oldest.timestamp) / 1000);
         if is_stalled {
             tracing::error!(

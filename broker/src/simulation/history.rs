@@ -40,6 +40,8 @@ pub struct History {
     pub sent: BTreeMap<Label, Instant>,
     pub acknowledged: BTreeMap<Label, (i16, MessageId)>,
     pub forwarded: usize,
+    /// How often an operator has begun to add a partition.
+    pub alters: usize,
     /// Each time that a handler began a message.
     pub begun: BTreeMap<Label, Vec<Instant>>,
     /// When a handler first consumed it.

@@ -70,7 +70,7 @@ async fn everything_at_once() {
     let (brokers, ..) = tokio::join!(
         join_all(brokers.into_iter().map(|broker| trouble_broker(&cluster, broker, until))),
         join_all([10, 11].map(|host| trouble_consumer(&cluster, &consumer, host, until))),
-        operate(&cluster, "q", 4, until),
+        operate(&cluster, "q", 4, &consumer.history, until),
         produce(&cluster, &consumer, 2, until),
     );
     tracing::info!(ordering, "the faults have ended");

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::clients::consumer::Consumer;
 use super::clients::worker::Worker;
 use super::cluster::{BROKERS, Broker, Cluster, name};
+use super::history::SharedHistory;
 use super::world::host::{Host, millis};
 
 #[derive(Clone, Copy, Debug)]
@@ -73,12 +74,13 @@ pub async fn trouble_consumer(cluster: &Cluster, consumer: &Consumer, number: u8
 }
 
 /// Gives commands that may fail, and that must not lose or reorder anything. The subscriber may be left paused, and the queue disabled.
-pub async fn operate(cluster: &Cluster, queue: &str, mut partitions: i16, until: Instant) {
+pub async fn operate(cluster: &Cluster, queue: &str, mut partitions: i16, history: &SharedHistory, until: Instant) {
     while Instant::now() < until {
         let (queue_name, subscriber, partition) = (Vec::from(queue), Vec::from("s"), fastrand::i16(0..partitions));
         match fastrand::u8(..12) {
             0 => {
                 partitions += 1;
+                history.lock().alters += 1;
                 let changes = TQueueChanges::new(i32::from(partitions), None, None, None, None, None, None);
                 attempt::<rpc::AlterQueue>(cluster, rpc::AlterQueueArgs { queue_name, changes, dry_run: false }).await;
             }

@@ -19,7 +19,7 @@
 //! | `worker` | Reading, scheduling and dead-lettering of one partition |
 //! | `endpoint` | Routing, connections and calls |
 //! | `transport` | Thrift calls, streams and webhooks, behind one trait |
-//! | `checkpoint` | Stored progress |
+//! | `checkpoint`, `records` | Stored progress: the checkpoint node, and the table of waiting messages |
 //! | `flow` | Windows, rates, batch size, concurrency and memory |
 //! | `health` | Whether an endpoint works, and whether a failure counts against its message |
 //! | `report` | Counters, history and errors |
@@ -37,6 +37,7 @@ mod health;
 mod letter;
 mod outcome;
 mod parts;
+mod records;
 mod report;
 #[cfg(test)]
 mod simulation;
@@ -54,10 +55,12 @@ pub use health::Evidence;
 pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
+pub use records::{Janitor, RecordTable};
 pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, Event, FailureFile, InFlightCall, Mover, Standing, What,
 };
 pub use status::SubscriptionState;
 pub use subscription::Subscription;
 pub use transport::{AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder};
-pub use worker::{Retention, SubscriptionWorker, Unskippable};
+pub use warnings::{hide_warned_key, warned_key};
+pub use worker::{KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unskippable};

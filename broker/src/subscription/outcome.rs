@@ -86,17 +86,4 @@ impl Outcome {
             | Self::Unsent(reason) => Some(reason),
         }
     }
-
-    pub fn redelivered(&self) -> Redelivered {
-        let reason = || self.error().unwrap_or("the subscriber is busy (-2)").to_owned();
-        match self {
-            Self::Consumed(consumed) => Ok(*consumed),
-            Self::Busy { .. } | Self::Deferred { .. } | Self::Gone(_) | Self::Unsent(_) | Self::GivenBack | Self::Moved => {
-                Err(Unaccepted::Untried(reason()))
-            }
-            Self::Failed(_) | Self::Overrun(_) | Self::Rejected(_) | Self::TooLarge(_) | Self::Doubtful { .. } => {
-                Err(Unaccepted::Failed(reason()))
-            }
-        }
-    }
 }

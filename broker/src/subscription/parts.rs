@@ -11,6 +11,7 @@ use super::endpoint::{Dispatcher, EndpointGroup, Inquiry, Owners, SenderContext,
 use super::flow::{CacheAccount, DeliveryBudget, LookaheadShare, TransitTurn, Window};
 use super::gate::Gate;
 use super::letter::SharedDeadLetterBox;
+use super::records::RecordTable;
 use super::report::{CallLog, Reporter};
 use super::transport::{AttachedConsumers, Transports};
 use super::worker::{LetterGate, Retention, WorkerContext};
@@ -44,6 +45,7 @@ pub struct QueueParts {
     pub waiters: Arc<CommitWaiters>,
     pub disabled: Arc<AtomicBool>,
     pub ownership: Arc<Ownership>,
+    pub records: Arc<RecordTable>,
     pub unread: Arc<Unread>,
 }
 
@@ -81,6 +83,7 @@ pub(super) fn assemble(
         cache: CacheAccount::new(Arc::clone(&broker.budget)),
         lookahead: LookaheadShare::new(Arc::clone(&broker.budget)),
         checkpoints: Arc::clone(&broker.checkpoints),
+        records: Arc::clone(&queue.records),
         unread: Arc::clone(&queue.unread),
         letters: Arc::clone(&broker.letters),
         adopting: tokio::sync::Mutex::default(),

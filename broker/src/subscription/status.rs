@@ -93,7 +93,9 @@ impl Status<'_> {
     pub fn warnings(&self) -> Vec<String> {
         let partitions = self.summaries();
         let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, &partitions);
-        let notices = self.context.reporter.stored_notice.get().into_iter().chain(self.context.reporter.pull_notice.get());
+        let reporter = &self.context.reporter;
+        let notices = [reporter.stored_notice.get(), reporter.passed_notice.get(), reporter.pull_notice.get()];
+        let notices = notices.into_iter().flatten();
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
@@ -170,7 +172,7 @@ impl Status<'_> {
             SubscriptionState::Broken
         } else if self.context.gate.is_held() {
             SubscriptionState::Held
-        } else if workers().flat_map(|worker| &worker.obstacles).any(|obstacle| obstacle.state == MessageState::Blocked) {
+        } else if workers().any(|worker| worker.is_blocked) {
             SubscriptionState::Blocked
         } else if self.is_failing() {
             SubscriptionState::Failing

@@ -176,7 +176,7 @@ impl Subscription {
             *self.context.filter.lock() = next;
             self.reporter().pull_notice.set(None);
             self.reporter().calls.note(None, What::Topics { before });
-            self.workers().iter().for_each(SubscriptionWorker::rescan);
+            self.workers().iter().for_each(|worker| worker.rescan(false));
         }
     }
 
@@ -190,10 +190,7 @@ impl Subscription {
     /// Drops what was read before the queue was truncated.
     pub fn truncated(&self) {
         self.group().end_streak();
-        for worker in self.workers() {
-            worker.handle(Event::Renumbered(None));
-            worker.rescan();
-        }
+        self.workers().iter().for_each(|worker| worker.rescan(true));
     }
 
     /// Starts no more calls, and waits for those in flight.
@@ -203,6 +200,12 @@ impl Subscription {
         self.set_endpoints(Vec::new());
         let _ = tokio::time::timeout(at_most, self.endpoints.drained()).await;
         workers.iter().for_each(SubscriptionWorker::close);
+        self.store_records().await;
+    }
+
+    /// Writes those of its records of waiting messages that have changed.
+    pub async fn store_records(&self) {
+        join_all(self.workers().into_iter().map(Checkpointed::flush_record)).await;
     }
 
     /// Writes those of its checkpoints that have changed.

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use hqueue_protocol::text::trim;
+use hqueue_protocol::duration;
+use hqueue_protocol::text::{escaped, trim};
 
 use super::delivery::{MessageState, Obstacle};
 use super::endpoint::Endpoint;
@@ -13,6 +15,21 @@ use super::worker::Summary;
 
 /// A message is named after this many failures in a row that were not attempts.
 const UNCOUNTED_FAILURES: u32 = 2;
+
+/// Precedes the quoted key in a warning. No quotation mark may follow the key.
+const BEFORE_KEY: &str = " of key ";
+
+/// Names a message's key in a warning.
+pub fn warned_key(key: &[u8]) -> String {
+    format!("{BEFORE_KEY}\"{}\"", escaped(key))
+}
+
+/// Removes that key from a warning, which may have come from another broker.
+pub fn hide_warned_key(warning: &mut String) {
+    if let Some((start, end)) = warning.find(BEFORE_KEY).zip(warning.rfind('"')).filter(|(start, end)| start < end) {
+        warning.replace_range(start + BEFORE_KEY.len()..=end, "(hidden)");
+    }
+}
 
 pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<String> {
     let has_healthy = endpoints.iter().any(|endpoint| endpoint.state() == State::Healthy);
@@ -67,13 +84,51 @@ pub fn of_partitions(reporter: &Reporter, max_span: u32, partitions: &[(i16, Sum
             "whose failures do not count as attempts until the endpoint accepts another message",
         ),
         line(
-            &|summary, obstacle| can_skip(obstacle) && summary.is_full && summary.is_span_full,
+            &|summary, obstacle| can_skip(obstacle) && summary.is_span_full,
             &format!("and its span of {max_span} messages is full (--max-span)"),
         ),
-        line(
-            &|summary, obstacle| can_skip(obstacle) && obstacle.attempts > 1 && summary.is_full && !summary.is_span_full,
-            "and reads further only slowly while this many messages are failing or waiting",
-        ),
+        of_outlasting(reporter, partitions),
+        of_records(partitions),
     ];
     lines.into_iter().flatten().collect()
+}
+
+/// A wait that ends after its message has expired, as when a receiver puts a Unix time into `Retry-After`.
+fn of_outlasting(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Option<String> {
+    let Reporter { queue, name, .. } = reporter;
+    let mut found = partitions.iter().filter_map(|(partition, summary)| Some((partition, summary.outlasting.as_ref()?)));
+    let (partition, Obstacle { id, wait, key, .. }) = found.next()?;
+    let others = and_more(found.count());
+    let key = key.as_deref().map(warned_key).unwrap_or_default();
+    let wait = duration::format(Duration::from_secs(wait.unwrap_or_default().as_secs().max(1)));
+    Some(format!(
+        "in partition {partition}{others}, message {id}{key} is due in {wait}, but expires before then; \
+         `resume {queue} {name}` ends the wait, and `skip` makes it a dead letter"
+    ))
+}
+
+fn of_records(partitions: &[(i16, Summary)]) -> Option<String> {
+    let mut found = partitions.iter().filter_map(|(partition, summary)| Some((partition, summary.record_failure.as_ref()?)));
+    let (partition, failure) = found.next()?;
+    let others = and_more(found.count());
+    let effect = if partitions.iter().any(|(_, summary)| summary.record_failure.is_some() && summary.is_memory_full) {
+        "no new message is delivered, because the waiting ones fill their memory (--memory-limit)"
+    } else {
+        "a crash would repeat more messages than usual"
+    };
+    Some(format!("the record of waiting messages of partition {partition}{others} {failure}; {effect}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_part_of_a_key_survives_hiding() {
+        for key in ["acme", "", "a\" of key \"b", "\n"] {
+            let mut warning = format!("message 1:0{} is due", warned_key(key.as_bytes()));
+            hide_warned_key(&mut warning);
+            assert_eq!(warning, "message 1:0 of key (hidden) is due");
+        }
+    }
 }

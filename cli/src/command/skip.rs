@@ -1,20 +1,24 @@
 //! `hqueue skip`
 
+use std::ffi::OsString;
+use std::io::Write;
+
 use clap::Args;
-use hqueue::MessageId;
+use hqueue::{Admin, MessageId};
 use serde_json::json;
 
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::print_json;
+use crate::output::{escaped, print_json};
 use crate::stderr::say;
+use crate::stdout::stdout;
 use crate::values;
 
-/// Dead-letter the message that blocks a partition, so that delivery continues.
+/// Dead-letter the message that blocks a partition, or the whole backlog of a key.
 ///
-/// It takes the oldest message that has failed or is waiting for a retry, and fails if there is none. No other message is skipped or
-/// replayed. `dlq redrive` delivers the message again.
+/// With --partition, it takes the oldest message that has failed or is waiting for a retry, and fails if there is none. No other message
+/// is skipped or replayed. `dlq redrive` delivers skipped messages again.
 #[derive(Args, Debug)]
 pub(crate) struct Skip {
     #[arg(value_parser = values::queue)]
@@ -22,13 +26,22 @@ pub(crate) struct Skip {
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
     /// Skip the blocking message of this partition, which `status` names.
-    #[arg(long, value_name = "N", value_parser = values::partition)]
-    partition: i16,
+    #[arg(long, value_name = "N", value_parser = values::partition, required_unless_present = "key")]
+    partition: Option<i16>,
     /// Skip only if this is the blocking message.
     ///
     /// That makes the command safe to repeat. By default, a repeat can skip the next failing message too.
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
+    /// Skip all unfinished messages that this key has now, in every partition.
+    ///
+    /// The subscriber must have --ordering key. Later messages of the key are delivered as usual. An empty key selects the messages
+    /// that have none.
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["partition", "id"])]
+    key: Option<OsString>,
+    /// Print what would be skipped, and change nothing.
+    #[arg(long, conflicts_with = "id")]
+    dry_run: bool,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -37,20 +50,59 @@ pub(crate) struct Skip {
 
 impl Skip {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let Self { queue, subscriber, partition, id, confirm, connection } = self;
-        let admin = connection.open().await?.admin();
-        // Only the message that was confirmed is skipped, however long the prompt is open.
-        let id = match id {
-            Some(id) => id,
-            None => admin.plan_skip(&queue, &subscriber, partition).await?,
-        };
-        confirm
-            .ask(&format!("dead-letters message {id} in partition {partition} of queue {queue} for subscriber {subscriber}"))?;
-        admin.skip_message(&queue, &subscriber, partition, Some(id)).await?;
-        if connection.is_json() {
-            return print_json(&json!({"partition": partition, "id": id.to_string()}));
+        let admin = self.connection.open().await?.admin();
+        match &self.key {
+            Some(key) => self.skip_key(&admin, key.as_encoded_bytes()).await,
+            None => self.skip_message(&admin, self.partition.unwrap_or_default()).await,
         }
-        say(format_args!("message {id} is now a dead letter"));
+    }
+
+    async fn skip_message(&self, admin: &Admin, partition: i16) -> Result<(), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        // Only the message that was confirmed is skipped, however long the prompt is open.
+        let id = match self.id {
+            Some(id) => id,
+            None => admin.plan_skip(queue, subscriber, partition).await?,
+        };
+        if !self.dry_run {
+            let what = format!("message {id} in partition {partition} of queue {queue}");
+            self.confirm.ask(&format!("dead-letters {what} for subscriber {subscriber}"))?;
+            admin.skip_message(queue, subscriber, partition, Some(id)).await?;
+        }
+        if self.connection.is_json() {
+            print_json(&json!({"partition": partition, "id": id.to_string()}))?;
+        } else if self.dry_run {
+            writeln!(stdout(), "would dead-letter message {id}")?;
+        } else {
+            say(format_args!("message {id} is now a dead letter"));
+        }
         Ok(())
     }
+
+    async fn skip_key(&self, admin: &Admin, key: &[u8]) -> Result<(), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let mut messages = admin.plan_skip_key(queue, subscriber, key).await?;
+        let mut remaining = messages;
+        if !self.dry_run && messages > 0 {
+            self.confirm.ask(&format!("dead-letters {} in queue {queue} for subscriber {subscriber}", of_key(messages, key)))?;
+            let skipped = admin.skip_key(queue, subscriber, key).await?;
+            messages = skipped.messages;
+            remaining = skipped.remaining;
+        }
+        if self.connection.is_json() {
+            print_json(&json!({"messages": messages, "remaining": remaining}))?;
+        } else if self.dry_run {
+            writeln!(stdout(), "would dead-letter {}", of_key(messages, key))?;
+        } else if remaining == 0 {
+            say(format_args!("dead-lettered {}", of_key(messages, key)));
+        } else {
+            say(format_args!("dead-lettering {}, with {remaining} still to be stored", of_key(messages, key)));
+        }
+        Ok(())
+    }
+}
+
+fn of_key(messages: u64, key: &[u8]) -> String {
+    let noun = if messages == 1 { "message" } else { "messages" };
+    if key.is_empty() { format!("{messages} {noun} without a key") } else { format!("{messages} {noun} of key {}", escaped(key)) }
 }

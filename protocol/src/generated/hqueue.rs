@@ -5638,6 +5638,87 @@ impl Default for TResent {
 }
 
 //
+// TSkippedKey
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TSkippedKey {
+  /// The unfinished messages that the key had.
+  pub messages: Option<i64>,
+  /// How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart.
+  pub remaining: Option<i64>,
+}
+
+impl TSkippedKey {
+  pub fn new<F1, F2>(messages: F1, remaining: F2) -> TSkippedKey where F1: Into<Option<i64>>, F2: Into<Option<i64>> {
+    TSkippedKey {
+      messages: messages.into(),
+      remaining: remaining.into(),
+    }
+  }
+}
+
+impl TSerializable for TSkippedKey {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TSkippedKey> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TSkippedKey {
+      messages: f_1,
+      remaining: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TSkippedKey");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.remaining {
+      o_prot.write_field_begin(&TFieldIdentifier::new("remaining", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TSkippedKey {
+  fn default() -> Self {
+    TSkippedKey{
+      messages: Some(0),
+      remaining: Some(0),
+    }
+  }
+}
+
+//
 // TCheckpoint
 //
 
@@ -8571,6 +8652,151 @@ impl Default for TKeptLetter {
 }
 
 //
+// TOffered
+//
+
+/// The results of offerLetters. Each is reported once. A message in neither list is still waiting or running.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TOffered {
+  pub accepted: Option<Vec<TDeadLetterID>>,
+  pub failed: Option<Vec<TDeadLetterID>>,
+  /// Why the first of `failed` did.
+  pub error: Option<String>,
+  /// Why the subscriber cannot be called.
+  pub obstacle: Option<String>,
+  /// A message is in a call, or waits for a rate or a deferral.
+  pub moving: Option<bool>,
+}
+
+impl TOffered {
+  pub fn new<F1, F2, F3, F4, F5>(accepted: F1, failed: F2, error: F3, obstacle: F4, moving: F5) -> TOffered where F1: Into<Option<Vec<TDeadLetterID>>>, F2: Into<Option<Vec<TDeadLetterID>>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<bool>> {
+    TOffered {
+      accepted: accepted.into(),
+      failed: failed.into(),
+      error: error.into(),
+      obstacle: obstacle.into(),
+      moving: moving.into(),
+    }
+  }
+}
+
+impl TSerializable for TOffered {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TOffered> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TDeadLetterID>> = Some(Vec::new());
+    let mut f_2: Option<Vec<TDeadLetterID>> = Some(Vec::new());
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<bool> = Some(false);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_86 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TOffered {
+      accepted: f_1,
+      failed: f_2,
+      error: f_3,
+      obstacle: f_4,
+      moving: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TOffered");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.accepted {
+      o_prot.write_field_begin(&TFieldIdentifier::new("accepted", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.failed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failed", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.obstacle {
+      o_prot.write_field_begin(&TFieldIdentifier::new("obstacle", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.moving {
+      o_prot.write_field_begin(&TFieldIdentifier::new("moving", TType::Bool, 5))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TOffered {
+  fn default() -> Self {
+    TOffered{
+      accepted: Some(Vec::new()),
+      failed: Some(Vec::new()),
+      error: Some("".to_owned()),
+      obstacle: Some("".to_owned()),
+      moving: Some(false),
+    }
+  }
+}
+
+//
 // HQueueSubscriberService service client
 //
 
@@ -8754,8 +8980,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12362,8 +12588,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12656,8 +12882,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12913,8 +13139,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_91 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -13103,8 +13329,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = i_prot.read_bytes()?;
-            val.push(list_elem_90);
+            let list_elem_92 = i_prot.read_bytes()?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13238,8 +13464,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_bytes()?;
-            val.push(list_elem_91);
+            let list_elem_93 = i_prot.read_bytes()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13319,8 +13545,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14637,8 +14863,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_95 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14996,8 +15222,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_96 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -15077,8 +15303,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_97 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15837,6 +16063,9 @@ pub trait THQueueAdminServiceSyncClient {
   fn skip_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, expected_i_d: String, dry_run: bool) -> thrift::Result<TMessageID>;
   /// Finds the subscriber's dead letters that had one of these ids in any partition, without reading them.
   fn locate_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> thrift::Result<Vec<TDeadLetterID>>;
+  /// Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
+  /// not have key ordering. With dryRun they are only counted.
+  fn skip_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TSkippedKey>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -16889,6 +17118,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn skip_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TSkippedKey> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSkipKeyArgs { queue_name, subscriber, key, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("skipKey", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSkipKeyResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -16972,6 +17228,9 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_skip_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, expected_i_d: String, dry_run: bool) -> thrift::Result<TMessageID>;
   /// Finds the subscriber's dead letters that had one of these ids in any partition, without reading them.
   fn handle_locate_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> thrift::Result<Vec<TDeadLetterID>>;
+  /// Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
+  /// not have key ordering. With dryRun they are only counted.
+  fn handle_skip_key(&self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TSkippedKey>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -17097,6 +17356,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_locate_dead_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_locate_dead_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_skip_key(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_skip_key(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -19383,6 +19645,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_skip_key<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSkipKeyArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_skip_key(args.queue_name, args.subscriber, args.key, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSkipKeyResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSkipKeyResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("skipKey", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -19503,6 +19825,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "locateDeadLetters" => {
         self.process_locate_dead_letters(message_ident.sequence_number, i_prot, o_prot)
       },
+      "skipKey" => {
+        self.process_skip_key(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -19608,8 +19933,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = i_prot.read_string()?;
-            val.push(list_elem_96);
+            let list_elem_98 = i_prot.read_string()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19731,8 +20056,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_99 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20583,9 +20908,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_98 = i_prot.read_string()?;
-            let map_val_99 = i_prot.read_string()?;
-            val.insert(map_key_98, map_val_99);
+            let map_key_100 = i_prot.read_string()?;
+            let map_val_101 = i_prot.read_string()?;
+            val.insert(map_key_100, map_val_101);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -20957,8 +21282,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_i16()?;
-            val.push(list_elem_100);
+            let list_elem_102 = i_prot.read_i16()?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21098,8 +21423,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21255,8 +21580,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21624,8 +21949,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_105 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22487,8 +22812,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_106 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22848,8 +23173,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_107 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23109,8 +23434,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = i_prot.read_string()?;
-            val.push(list_elem_106);
+            let list_elem_108 = i_prot.read_string()?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23605,8 +23930,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = i_prot.read_i16()?;
-            val.push(list_elem_107);
+            let list_elem_109 = i_prot.read_i16()?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -24074,8 +24399,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24409,8 +24734,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_111 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24495,8 +24820,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_112 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24528,6 +24853,164 @@ impl HQueueAdminServiceLocateDeadLettersResult {
         e.write_to_out_protocol(o_prot)?;
       }
       o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipKeyArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipKeyArgs {
+  queue_name: Text,
+  subscriber: Text,
+  key: Text,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceSkipKeyArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipKeyArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSkipKeyArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSkipKeyArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceSkipKeyArgs.key", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceSkipKeyArgs.dry_run", &f_4)?;
+    let ret = HQueueAdminServiceSkipKeyArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      key: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("skipKey_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+    o_prot.write_bytes(&self.key)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 4))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipKeyResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipKeyResult {
+  result_value: Option<TSkippedKey>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSkipKeyResult {
+  fn ok_or(self) -> thrift::Result<TSkippedKey> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSkipKey"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipKeyResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TSkippedKey> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TSkippedKey::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSkipKeyResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipKeyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
     if let Some(ref fld_var) = self.error {
@@ -26253,6 +26736,9 @@ pub trait THQueueBrokerServiceSyncClient {
   fn find_dead_letters(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
   /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
   fn seek_owned(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
+  /// Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
+  /// result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.
+  fn offer_letters(&mut self, queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> thrift::Result<TOffered>;
 }
 
 pub trait THQueueBrokerServiceSyncClientMarker {}
@@ -26387,6 +26873,33 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
       result.ok_or()
     }
   }
+  fn offer_letters(&mut self, queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> thrift::Result<TOffered> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueBrokerServiceOfferLettersArgs { queue_name, subscriber, messages, wait_ms, withdraw };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("offerLetters", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueBrokerServiceOfferLettersResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -26403,6 +26916,9 @@ pub trait HQueueBrokerServiceSyncHandler {
   fn handle_find_dead_letters(&self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
   /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
   fn handle_seek_owned(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
+  /// Has messages of this broker's partitions pushed to a subscriber once more, and waits up to waitMs for all results. Messages without a
+  /// result must be offered again within 10 s. With `withdraw`, those that are not in a call are given up instead.
+  fn handle_offer_letters(&self, queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> thrift::Result<TOffered>;
 }
 
 pub struct HQueueBrokerServiceSyncProcessor<H: HQueueBrokerServiceSyncHandler> {
@@ -26426,6 +26942,9 @@ impl <H: HQueueBrokerServiceSyncHandler> HQueueBrokerServiceSyncProcessor<H> {
   }
   fn process_seek_owned(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueBrokerServiceProcessFunctions::process_seek_owned(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_offer_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueBrokerServiceProcessFunctions::process_offer_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -26672,6 +27191,66 @@ impl THQueueBrokerServiceProcessFunctions {
       },
     }
   }
+  pub fn process_offer_letters<H: HQueueBrokerServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueBrokerServiceOfferLettersArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_offer_letters(args.queue_name, args.subscriber, args.messages, args.wait_ms, args.withdraw) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueBrokerServiceOfferLettersResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueBrokerServiceOfferLettersResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("offerLetters", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncProcessor<H> {
@@ -26689,6 +27268,9 @@ impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncP
       },
       "seekOwned" => {
         self.process_seek_owned(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "offerLetters" => {
+        self.process_offer_letters(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -26862,8 +27444,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_113 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27100,8 +27682,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27187,8 +27769,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = i_prot.read_i16()?;
-            val.push(list_elem_113);
+            let list_elem_115 = i_prot.read_i16()?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27278,8 +27860,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = i_prot.read_i16()?;
-            val.push(list_elem_114);
+            let list_elem_116 = i_prot.read_i16()?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27311,6 +27893,185 @@ impl HQueueBrokerServiceSeekOwnedResult {
         o_prot.write_i16(*e)?;
       }
       o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueBrokerServiceOfferLettersArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueBrokerServiceOfferLettersArgs {
+  queue_name: Text,
+  subscriber: Text,
+  messages: Vec<TMessage>,
+  wait_ms: i32,
+  withdraw: bool,
+}
+
+impl HQueueBrokerServiceOfferLettersArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceOfferLettersArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<TMessage>> = None;
+    let mut f_4: Option<i32> = None;
+    let mut f_5: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_117 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueBrokerServiceOfferLettersArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueBrokerServiceOfferLettersArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueBrokerServiceOfferLettersArgs.messages", &f_3)?;
+    verify_required_field_exists("HQueueBrokerServiceOfferLettersArgs.wait_ms", &f_4)?;
+    verify_required_field_exists("HQueueBrokerServiceOfferLettersArgs.withdraw", &f_5)?;
+    let ret = HQueueBrokerServiceOfferLettersArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      messages: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      wait_ms: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      withdraw: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("offerLetters_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.messages.len() as i32))?;
+    for e in &self.messages {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("waitMs", TType::I32, 4))?;
+    o_prot.write_i32(self.wait_ms)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("withdraw", TType::Bool, 5))?;
+    o_prot.write_bool(self.withdraw)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueBrokerServiceOfferLettersResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueBrokerServiceOfferLettersResult {
+  result_value: Option<TOffered>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueBrokerServiceOfferLettersResult {
+  fn ok_or(self) -> thrift::Result<TOffered> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueBrokerServiceOfferLetters"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceOfferLettersResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TOffered> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TOffered::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueBrokerServiceOfferLettersResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueBrokerServiceOfferLettersResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
     if let Some(ref fld_var) = self.error {

@@ -167,6 +167,7 @@ methods! {
     ) -> TMessageID;
     LocateDeadLetters = "locateDeadLetters"
         LocateDeadLettersArgs(1: queue_name: Text, 2: subscriber: Text, 3: ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
+    SkipKey = "skipKey" SkipKeyArgs(1: queue_name: Text, 2: subscriber: Text, 3: key: Text, 4: dry_run: bool) -> TSkippedKey;
 }
 
 // HQueueBrokerService
@@ -178,4 +179,7 @@ methods! {
         FindDeadLettersArgs(1: queue_name: Text, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;
     SeekOwned = "seekOwned"
         SeekOwnedArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> Vec<i16>;
+    OfferLetters = "offerLetters" OfferLettersArgs(
+        1: queue_name: Text, 2: subscriber: Text, 3: messages: Vec<TMessage>, 4: wait_ms: i32, 5: withdraw: bool
+    ) -> TOffered;
 }

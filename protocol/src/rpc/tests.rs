@@ -51,6 +51,8 @@ samples! {
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10);
     TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()]);
     TResent = TResent::new(true, false, None);
+    TSkippedKey = TSkippedKey::new(1 << 40, 3);
+    TOffered = TOffered::new(Vec::sample(), Vec::new(), "failed".to_owned(), None, true);
     TSeekPreview = TSeekPreview::new(3, 4, true);
     TRegistered = TRegistered::new(9, 10_000, "id".to_owned(), Vec::sample());
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
@@ -247,6 +249,7 @@ same_bytes! {
         SkipMessageArgs(queue_name: Text, subscriber: Text, partition: i16, expected_id: String, dry_run: bool) -> TMessageID;
     LocateDeadLetters locate_dead_letters handle_locate_dead_letters
         LocateDeadLettersArgs(queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
+    SkipKey skip_key handle_skip_key SkipKeyArgs(queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> TSkippedKey;
 }
 
 same_bytes! {
@@ -258,6 +261,8 @@ same_bytes! {
         FindDeadLettersArgs(queue_name: Text, partition: i16, id: TMessageID) -> Vec<TKeptLetter>;
     SeekOwned seek_owned handle_seek_owned
         SeekOwnedArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> Vec<i16>;
+    OfferLetters offer_letters handle_offer_letters
+        OfferLettersArgs(queue_name: Text, subscriber: Text, messages: Vec<TMessage>, wait_ms: i32, withdraw: bool) -> TOffered;
 }
 
 #[test]

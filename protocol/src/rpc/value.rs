@@ -170,6 +170,8 @@ structs!(
     TAttemptQuery,
     TAttempts,
     TResent,
+    TSkippedKey,
+    TOffered,
     TExplanation,
     TKeptLetter,
     TLostPartitions,

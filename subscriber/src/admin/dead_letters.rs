@@ -3,7 +3,8 @@
 use hqueue_protocol::generated::{TDeadLetterID, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{
-    ContinueRedrive, ContinueRedriveArgs, RedriveDeadLetters, RedriveDeadLettersArgs, SkipMessage, SkipMessageArgs,
+    ContinueRedrive, ContinueRedriveArgs, RedriveDeadLetters, RedriveDeadLettersArgs, SkipKey, SkipKeyArgs, SkipMessage,
+    SkipMessageArgs,
 };
 
 use super::Admin;
@@ -30,6 +31,16 @@ pub struct RedriveReport {
     pub failed: u64,
     /// Why the redrive stopped early, or why one of the dead letters failed.
     pub error: Option<String>,
+}
+
+/// The result of [`Admin::skip_key`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SkippedKey {
+    /// The unfinished messages that the key had.
+    pub messages: u64,
+    /// How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart.
+    pub remaining: u64,
 }
 
 impl Admin {
@@ -78,6 +89,24 @@ impl Admin {
     /// Returns the id of the message that [`skip_message`](Self::skip_message) would dead-letter. Changes nothing.
     pub async fn plan_skip(&self, queue: &str, subscriber: &str, partition: i16) -> Result<MessageId, Error> {
         self.skip(queue, subscriber, partition, None, true).await
+    }
+
+    /// Dead-letters all unfinished messages that a key has now, in every partition. Its later messages are delivered as usual. Fails with
+    /// the code `WrongState` unless the subscriber has key ordering.
+    pub async fn skip_key(&self, queue: &str, subscriber: &str, key: &[u8]) -> Result<SkippedKey, Error> {
+        self.call_skip_key(queue, subscriber, key, false).await
+    }
+
+    /// Counts the messages that [`skip_key`](Self::skip_key) would dead-letter. Changes nothing.
+    pub async fn plan_skip_key(&self, queue: &str, subscriber: &str, key: &[u8]) -> Result<u64, Error> {
+        Ok(self.call_skip_key(queue, subscriber, key, true).await?.messages)
+    }
+
+    async fn call_skip_key(&self, queue: &str, subscriber: &str, key: &[u8], dry_run: bool) -> Result<SkippedKey, Error> {
+        let args = SkipKeyArgs { queue_name: queue.into(), subscriber: subscriber.into(), key: key.into(), dry_run };
+        let skipped = self.call::<SkipKey>(&args).await?;
+        let count = |count: Option<i64>| u64::try_from(count.unwrap_or_default()).unwrap_or_default();
+        Ok(SkippedKey { messages: count(skipped.messages), remaining: count(skipped.remaining) })
     }
 
     async fn skip(

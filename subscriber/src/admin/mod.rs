@@ -22,7 +22,7 @@ use hqueue_protocol::rpc;
 
 pub use self::changes::{QueueChanges, SubscriberChanges};
 use self::dead_letters::letter_ids;
-pub use self::dead_letters::{RedriveReport, Redriven};
+pub use self::dead_letters::{RedriveReport, Redriven, SkippedKey};
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};

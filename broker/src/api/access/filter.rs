@@ -8,6 +8,7 @@ use hqueue_security::{Action, Principal};
 
 use crate::api::status::warnings::EVERY_QUEUE;
 use crate::explain::hide_key;
+use crate::subscription::hide_warned_key;
 use crate::webhook::without_excerpt;
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
@@ -33,6 +34,9 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
             outbox.retain(|rows| rows.queue.as_ref().is_some_and(|name| principal.may(Action::Monitor, name.as_bytes(), None)));
         }
         let mut by_queue = status.queue_warnings.take().unwrap_or_default();
+        if !principal.may_everywhere(Action::Consume) {
+            by_queue.values_mut().chain(&mut status.warnings).flatten().for_each(hide_warned_key);
+        }
         if principal.may_everywhere(Action::Monitor) {
             return;
         }
@@ -54,6 +58,9 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
 impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
     fn filter(&self, principal: &Principal, status: &mut TQueueStatus) {
         hide_content(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
+        if !principal.may(Action::Consume, &self.queue_name, None) {
+            status.warnings.iter_mut().flatten().for_each(hide_warned_key);
+        }
     }
 }
 
@@ -95,6 +102,7 @@ fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubsc
         for status in subscriptions {
             let keys = status.keys.iter_mut().flatten().filter_map(|entry| entry.key.as_mut());
             keys.chain(status.blocked_keys.iter_mut().flatten()).for_each(|key| *key = "(hidden)".into());
+            status.warnings.iter_mut().flatten().for_each(hide_warned_key);
             let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
             causes.chain(&mut status.last_error).for_each(hide_excerpt);
         }

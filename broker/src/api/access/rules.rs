@@ -173,6 +173,8 @@ rules! {
     ContinueRedrive(a: ContinueRedriveArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
     SkipMessage(a: SkipMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
         audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
+    SkipKey(a: SkipKeyArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
+        audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
     ResendMessage(a: ResendMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
         audit format!("partition {} id {}:{}", a.partition, a.id.timestamp.unwrap_or(0), a.id.sequence_i_d.unwrap_or(0));
     LocateDeadLetters(a: LocateDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber);

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::queue_exists;
+use crate::peer::{Question, ask_all};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 
@@ -30,6 +31,19 @@ impl Method for FindLeftover {
     const AT_OWNER: &'static str = "owner:findLeftover";
     type Args = rpc::DescribeQueueArgs;
     type Success = String;
+}
+
+/// Has a broker delete what the subscribers of an earlier queue recorded about its messages, before they are adopted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ForgetWaiting {
+    queue: String,
+    uid: Uuid,
+}
+
+impl Question for ForgetWaiting {
+    const NAME: &'static str = "forgetWaiting";
+    const AT_OWNER: &'static str = "owner:forgetWaiting";
+    type Answer = ();
 }
 
 /// What one broker has stored under a queue's name.
@@ -60,6 +74,19 @@ impl Leftovers {
     pub async fn find_local(&self, _: RequestContext, args: rpc::DescribeQueueArgs) -> Result<String, Refusal> {
         let name = QueueName::from_bytes(&args.queue_name).map_err(Refusal::invalid)?;
         serde_json::to_string(&self.inspect(name.as_str()).await?).map_err(|error| Refusal::failed(error.to_string()))
+    }
+
+    pub async fn forget_local(&self, _: RequestContext, question: ForgetWaiting) -> Result<(), Refusal> {
+        self.forget(&question).await
+    }
+
+    async fn forget(&self, question: &ForgetWaiting) -> Result<(), Refusal> {
+        let name = QueueName::from_bytes(question.queue.as_bytes()).map_err(Refusal::invalid)?;
+        // A concurrent command may have adopted them.
+        if self.broker.metadata.queue(name.as_str()).await?.is_none() {
+            self.broker.store.forget_waiting(name.as_str(), question.uid).await?;
+        }
+        Ok(())
     }
 
     /// Fails if a new queue of this name would displace stored messages.
@@ -114,7 +141,11 @@ impl Leftovers {
 
     /// Creates the queue over the selected data. The record is written last, so an interrupted command can be repeated.
     pub async fn adopt(&self, name: &str, record: &QueueRecord, found: &[Found]) -> Result<Vec<String>, Refusal> {
+        let question = ForgetWaiting { queue: name.to_owned(), uid: record.uid };
+        self.forget(&question).await?;
         if let Placement::Pinned(_) = self.broker.router.placement() {
+            // An older broker does not know the call. A record that stays matches no checkpoint, and only takes space.
+            ask_all(&self.broker.router, question).await;
             self.broker.metadata.preassign(name, &assign(record.partitions, found)?).await?;
         }
         self.broker.metadata.delete(&paths::dropped(record.uid)).await?;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TRedriven, TResent};
+use hqueue_protocol::generated::{
+    TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TOffered, TRedriven, TResent,
+};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use tokio::time::timeout;
@@ -11,7 +13,7 @@ use tokio::time::timeout;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
-use crate::dead_letters::{self, DeadLetters, Location, Selection};
+use crate::dead_letters::{self, DeadLetters, Location, Redrives, Selection};
 use crate::explain::{Explainer, Found, look_up};
 use crate::memory::{Budget, Tenant, cost};
 use crate::peer::Access;
@@ -28,12 +30,12 @@ pub struct MessageAdmin {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
     dead_letters: DeadLetters,
-    redrives: Budget,
+    redrives: Redrives,
 }
 
 impl MessageAdmin {
     pub fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, dead_letters: DeadLetters, redrives: Budget) -> Self {
-        Self { records, dead_letters, redrives, broker }
+        Self { records, dead_letters, redrives: Redrives::new(redrives), broker }
     }
 
     pub async fn explain(&self, context: RequestContext, args: rpc::ExplainMessageArgs) -> Result<TExplanation, Refusal> {
@@ -71,7 +73,7 @@ impl MessageAdmin {
             return Err(Refusal::offline(format!("{place} is not being delivered: see the status")));
         };
         // No message has the highest id, so expecting it only reveals the blocking one.
-        let id = match worker.skip(if args.dry_run { Some(MessageId::MAX) } else { expected }).await {
+        let id = match worker.commands().skip(if args.dry_run { Some(MessageId::MAX) } else { expected }).await {
             Ok(id) => id,
             Err(Unskippable::Other(id)) if args.dry_run && expected.is_none_or(|expected| expected == id) => {
                 return Ok(wire_id(id));
@@ -104,7 +106,7 @@ impl MessageAdmin {
         let Some(worker) = queue.worker(name, partition) else {
             return Err(Refusal::offline(format!("partition {partition} is not being delivered to {name}: see the status")));
         };
-        let memory = timeout(MEMORY_TIMEOUT, self.redrives.reserve(Tenant::of(queue.name.as_str()), cost::REDRIVE)).await;
+        let memory = timeout(MEMORY_TIMEOUT, self.redrives.memory.reserve(Tenant::of(queue.name.as_str()), cost::REDRIVE)).await;
         let _memory = memory.map_err(|_| Refusal::busy("too many redrives are running: try again"))?;
         let Found::Stored(slice) = look_up(&*queue.store, partition, id).await? else {
             return Err(Refusal::not_found(format!("partition {partition} of queue {} has no message {id}", queue.name)));
@@ -113,7 +115,7 @@ impl MessageAdmin {
         let message = slice.messages().flatten().next();
         if !message.as_ref().is_some_and(|message| worker.filter().wants(message)) {
             return not_sent("the subscriber's filter excludes it");
-        } else if !worker.standing(id, message.as_ref()).is_finished {
+        } else if !worker.commands().standing(id, message.as_ref()).await.is_finished {
             return not_sent("the subscriber has not finished it yet, and explain shows why");
         }
         // An offline dead-letter queue is no reason to refuse.
@@ -121,7 +123,7 @@ impl MessageAdmin {
         if letters.iter().any(|letter| letter.subscriber.as_ref() == Some(&args.subscriber)) {
             return not_sent("it is a dead letter, so redrive it");
         }
-        match worker.redeliver(slice).await {
+        match worker.commands().redeliver(slice).await {
             Ok(accepted) => Ok(TResent::new(accepted > 0, accepted == 0, None)),
             Err(Unaccepted::Failed(error)) => Ok(TResent::new(false, false, error)),
             Err(Unaccepted::Untried(why)) => Err(wrong_state(format!("message {id} cannot be delivered now: {why}"))),
@@ -148,17 +150,12 @@ impl MessageAdmin {
         from: Option<MessageId>,
     ) -> Result<TRedriven, Refusal> {
         let (queue, subscriber) = (self.broker.registry.find(queue).await?, String::from_utf8_lossy(subscriber));
-        self.records.require(&queue, &subscriber).await?;
+        let ordering = self.records.require(&queue, &subscriber).await?.options.ordering;
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(TRedriven::new(0, false, None, 0, None)),
             Location::Local(letters) => {
-                dead_letters::redrive(
-                    &self.broker.router,
-                    &self.redrives,
-                    &queue,
-                    Selection::new(&letters, &subscriber, ids, from)?,
-                )
-                .await
+                let selection = Selection::new(&letters, &subscriber, ids, from)?;
+                self.redrives.run(&self.broker.router, &queue, ordering, selection).await
             }
             Location::Remote(owner) => Ok(owner.dedicated(FORWARD_TIMEOUT).call::<M>(args).await?),
         }
@@ -213,7 +210,12 @@ impl MessageAdmin {
 
     pub async fn redeliver(&self, _: RequestContext, args: rpc::RedeliverArgs) -> Result<i32, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        dead_letters::redeliver_local(&queue, &String::from_utf8_lossy(&args.subscriber), args.partition, args.messages).await
+        dead_letters::redeliver_local(&queue, args).await
+    }
+
+    pub async fn offer_letters(&self, _: RequestContext, args: rpc::OfferLettersArgs) -> Result<TOffered, Refusal> {
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        dead_letters::offer_local(&queue, args).await
     }
 }
 

@@ -11,5 +11,6 @@ pub mod leftovers;
 pub mod messages;
 pub mod queues;
 pub mod seek;
+pub mod skip_key;
 pub mod subscriber_endpoints;
 pub mod subscriptions;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
-use hqueue_metadata::{Checkpoint, paths};
+use hqueue_metadata::{Checkpoint, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSeekPreview};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, SeekOwnedArgs, SeekSubscriberArgs};
@@ -50,7 +51,7 @@ impl Seeks {
         let partitions = self.partitions_to_seek(&queue, &name, partitions).await?;
         self.broker.router.check_online(&queue, &partitions, "nothing is moved")?;
         let (total, deadline) = (partitions.len(), Instant::now() + self.broker.router.put_timeout(&queue));
-        let mut remaining = SeekOwnedArgs { queue_name, subscriber, position, partitions };
+        let mut remaining = SeekOwnedArgs { queue_name, subscriber, position, partitions: partitions.clone() };
         loop {
             let outage = self.seek_at_owners(context, &queue, &mut remaining).await?;
             if remaining.partitions.is_empty() {
@@ -62,7 +63,20 @@ impl Seeks {
             sleep(RETRY_DELAY).await;
         }
         tracing::info!(queue = %queue.name, subscriber = name, position = remaining.position, "subscriber moved by a seek");
+        self.forget_passed(&queue, &name, &partitions).await;
         Ok(())
+    }
+
+    /// Ends the warning about messages that a wider filter has missed in these partitions.
+    async fn forget_passed(&self, queue: &Queue, name: &str, partitions: &[i16]) {
+        let forget = |record: &mut SubscriberRecord| {
+            record.passed.iter_mut().for_each(|passed| passed.partitions.retain(|partition| !partitions.contains(partition)));
+            record.passed.take_if(|passed| passed.partitions.is_empty());
+            Ok::<_, Refusal>(())
+        };
+        if let Err(refusal) = self.broker.metadata.update(&paths::subscriber(queue.name.as_str(), name), forget).await {
+            tracing::debug!(queue = %queue.name, subscriber = name, "a warning about passed messages may remain: {refusal}");
+        }
     }
 
     /// Asks each partition's owner once, and removes the confirmed partitions from `args`. Returns the error of an unreachable owner.
@@ -121,6 +135,9 @@ impl Seeks {
             let Some(guard) = queue.ownership.enter(partition) else { continue };
             let id = queue.checkpoint_at(partition, &position)?;
             moves.push((partition, Checkpoint { number: queue.number_after(partition, id).await?, ..Checkpoint::at(id) }, guard));
+        }
+        if let Ok(subscription) = queue.subscription(name) {
+            subscription.reporter().seeks.fetch_add(moves.len() as u64, Relaxed);
         }
         let moves = stream::iter(moves).map(|(partition, checkpoint, guard)| async move {
             let is_stored = self.move_checkpoint(queue, name, partition, checkpoint).await?;
@@ -184,23 +201,22 @@ impl Seeks {
         let (mut replayed, mut skipped, mut exact) = (0, 0, true);
         for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
             let target = queue.checkpoint_at(partition, &position)?;
-            let checkpoint = queue.worker(&name, partition).map(|worker| worker.checkpoint().id);
-            // With a lost checkpoint, any message may have been delivered before.
-            let current = checkpoint.unwrap_or(MessageId::MAX);
-            // A seek forgets what was finished out of order.
-            let finished = queue.worker(&name, partition).map_or(0, |worker| worker.finished_out_of_order());
-            if target == current && finished == 0 {
-                continue;
-            }
             let count = |ids| count_between(&*queue.store, partition, &filter, ids, max_inspected);
-            let (earlier, later) = (target.min(current).successor(), target.max(current).successor());
-            let between = count(earlier..later).await?;
-            let total = if target < current { &mut replayed } else { &mut skipped };
-            *total += between.messages;
-            if finished > 0 {
-                replayed += finished.min(count(later..MessageId::MAX).await?.messages);
+            let Some(split) = queue.worker(&name, partition).map(|worker| worker.split_at(target)) else {
+                // With a lost checkpoint, any message may have been delivered before.
+                replayed += count(target.successor()..MessageId::MAX).await?.messages;
+                exact = false;
+                continue;
+            };
+            // Of the messages that were read, those that are not unfinished are finished. All later ones are unfinished.
+            skipped += split.before;
+            exact &= split.is_exact;
+            if target != split.end {
+                let between = count(target.min(split.end).successor()..target.max(split.end).successor()).await?;
+                let total = if target < split.end { &mut replayed } else { &mut skipped };
+                *total += between.messages.saturating_sub(split.after);
+                exact &= between.exact;
             }
-            exact &= finished == 0 && checkpoint.is_some() && between.exact;
         }
         Ok(TSeekPreview::new(to_i64(replayed), to_i64(skipped), exact))
     }

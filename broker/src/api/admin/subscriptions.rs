@@ -159,6 +159,8 @@ impl SubscriptionAdmin {
                 format!("subscriber {name} of queue {} has registered processes, {why}", queue.name),
             ));
         }
+        // Naming the present filter again says that the messages it has missed are not wanted.
+        let confirms_filter = topics.as_ref() == Some(&next.topics) && filter == next.options.filter;
         let unchanged = |error| Refusal::invalid(format!("nothing is changed: {error}"));
         let old_options = next.options.clone();
         next.options.filter = filter;
@@ -173,6 +175,7 @@ impl SubscriptionAdmin {
         let change = |record: &mut SubscriberRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
             record.options.filter.clone_from(&next.options.filter);
+            record.passed.take_if(|_| confirms_filter);
             if let Some(topics) = &topics {
                 record.set_operator_topics(topics.clone());
             }
@@ -244,7 +247,11 @@ impl SubscriptionAdmin {
 
     pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        queue.subscription(&String::from_utf8_lossy(&args.subscriber)).iter().for_each(|subscription| subscription.resume());
+        if let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(&args.subscriber)) {
+            subscription.resume();
+            // The waits would come back after a crash until their end is stored.
+            subscription.store_checkpoints().await;
+        }
         Ok(())
     }
 

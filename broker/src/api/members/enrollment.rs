@@ -8,14 +8,16 @@ use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
 use crate::api::subscribers::filters;
-use crate::api::subscribers::narrowing::{self, Narrowing};
+use crate::api::subscribers::narrowing::Narrowing;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, apply_options};
+use crate::api::subscribers::widening;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::Retained;
 use crate::memory::limit;
 use crate::peer::Router;
+use crate::reconcile::shown_until;
 use crate::refusal::Refusal;
 
 /// The subscription that a registration asks for.
@@ -135,6 +137,7 @@ impl Enrollment {
             Some(change) if !self.records.is_registered(queue, name).await? => change.warning(queue, &self.router).await,
             _ => None,
         };
+        let passed = widening::warning(queue, &self.router, name, stored, &wanted.record.topics).await;
         added.retain(|p| !stored.reads(*p));
         // A stored subscriber is always served, even if it is not running yet.
         let _memory = (!added.is_empty()).then(|| self.positions.admit(queue, name, &added, 0)).transpose()?;
@@ -145,7 +148,7 @@ impl Enrollment {
             record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
             record.set_consumer_topics(&wanted.record.topics);
             if let Some(warning) = &warning {
-                record.set_warning(warning.clone(), narrowing::shown_until().0);
+                record.set_warning(warning.clone(), shown_until().0);
             }
             Ok(())
         };
@@ -153,6 +156,7 @@ impl Enrollment {
         if let Some(warning) = &warning {
             tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
         }
-        Ok(Enrolled { options, warnings: warning.map(|warning| vec![warning]) })
+        let warnings: Vec<String> = warning.into_iter().chain(passed).collect();
+        Ok(Enrolled { options, warnings: (!warnings.is_empty()).then_some(warnings) })
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{AddressRecord, EndpointRecord, RegistrationWriter, TopicsRecord};
+use hqueue_metadata::{AddressRecord, EndpointRecord, PassedMessages, RegistrationWriter, TopicsRecord};
 use hqueue_protocol::generated::{TErrorCode, TPrepared, TRegistered};
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use crate::api::access::Holder;
 use crate::api::context::Context;
 use crate::api::leases::Leases;
 use crate::api::subscribers::narrowing::Narrowing;
+use crate::api::subscribers::widening::FindPassed;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::cluster::{Feature, Lease};
@@ -141,6 +142,10 @@ impl Registrations {
 
     pub async fn count_skipped(&self, _: RequestContext, change: Narrowing) -> Result<Option<u64>, Refusal> {
         change.count(&*self.broker.registry.find(change.queue.as_bytes()).await?, &self.broker.router).await
+    }
+
+    pub async fn find_passed(&self, _: RequestContext, question: FindPassed) -> Result<Option<PassedMessages>, Refusal> {
+        question.answer(&*self.broker.registry.find(question.queue.as_bytes()).await?).await
     }
 
     /// Extends a registration's lease, on whichever broker holds it.

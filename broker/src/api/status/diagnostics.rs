@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use hqueue_storage::admin::{Capabilities, StoreAdmin};
 
-use super::holdups;
+use super::{full_queue, holdups};
 use crate::api::context::Context;
 use crate::catalog::{Loss, Queue, QueueRegistry};
 use crate::placement::Placement;
@@ -61,6 +61,7 @@ pub async fn queue_warnings(context: &Context, queue: &Queue) -> Vec<String> {
     let mut warnings = Vec::new();
     warnings.extend(context.registry.error(name).map(|error| format!("queue {name} on {broker}: {error}")));
     warnings.extend(holdups::warnings(holdups::of_queue(context, queue)));
+    warnings.extend(full_queue::warning(queue, broker).await);
     warnings.extend(queue.store.damage().map(|place| {
         format!("queue {name} on {broker} is damaged {place}, and the messages there are skipped: see docs/storage.md")
     }));

@@ -2,6 +2,7 @@
 
 pub mod diagnostics;
 pub mod figures;
+mod full_queue;
 pub mod greeter;
 pub mod holdups;
 mod keys;

@@ -124,12 +124,13 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
     if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
         return Ok(Lag { messages: 0, exact: true, oldest: None });
     }
-    if checkpoint.number.is_some()
-        && let Some(first) = queue.number_after(worker.partition(), checkpoint.id).await?
-    {
-        worker.count_expired(checkpoint.id, first);
-    }
     let backlog = queue.backlog(worker, max_inspected).await?;
+    worker.drop_missing(backlog.oldest).await;
+    if let Some(read) = worker.numbered_position()
+        && let Some(first) = queue.number_after(worker.partition(), read.id).await?
+    {
+        worker.count_expired(read, first);
+    }
     Ok(Lag {
         messages: worker.lag(backlog.count.messages, backlog.oldest).await?,
         exact: backlog.count.exact || backlog.count.messages == 0,
@@ -142,11 +143,13 @@ pub async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64
     subscription.catch_up();
     let mut lag = 0;
     for worker in subscription.workers() {
-        let (partition, from) = (worker.partition(), worker.checkpoint().id.successor());
+        let partition = worker.partition();
+        let from = worker.checkpoint().id.successor();
         if or_default_if_unowned(queue.store.committed(partition))?.last < Some(from) {
             continue;
         }
-        let (filter, topics) = (worker.filter(), worker.filter().store_topics());
+        let filter = worker.filter();
+        let topics = worker.filter().store_topics();
         let backlog = if filter.conditions().is_empty() {
             queue.store.backlog(partition, from, Arc::clone(&topics)).await?
         } else {

@@ -4,3 +4,4 @@ pub mod filters;
 pub mod narrowing;
 pub mod positions;
 pub mod subscriber_records;
+pub mod widening;

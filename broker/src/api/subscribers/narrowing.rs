@@ -12,17 +12,12 @@ use crate::api::status::subscription_status::MAX_INSPECTED;
 use crate::catalog::Queue;
 use crate::peer::{Access, Router};
 use crate::peer::{Question, ask_all};
+use crate::reconcile::shown_until;
 use crate::refusal::Refusal;
 use crate::time::Moment;
 
 /// Well within the time that a consumer allows for `attach`.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
-const SHOWN_FOR_MS: i64 = 24 * 3600 * 1000;
-
-/// Until when `status` reports messages that are skipped now.
-pub fn shown_until() -> Moment {
-    Moment(Moment::now().0.saturating_add(SHOWN_FOR_MS))
-}
 
 /// Warns in `status` if a pull asks for fewer topics than its subscriber has, since its commits pass the others too.
 pub fn note_pull(queue: &Queue, fetch: &TFetch) {

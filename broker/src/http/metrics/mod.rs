@@ -81,7 +81,8 @@ impl MetricsSource {
         let dead_letters = DeadLetterMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
-        let (deadline, mut to_read) = (Deadline::new(&*self.broker.store), Vec::new());
+        let deadline = Deadline::new(&*self.broker.store);
+        let mut to_read = Vec::new();
         for queue in self.broker.registry.queues() {
             left_out += queues.record(&queue, &mut partition_room);
             delayed.record(&queue);

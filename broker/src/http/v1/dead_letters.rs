@@ -16,7 +16,7 @@ use super::messages::Order;
 use crate::api::{BrowseQuery, Browsed};
 use crate::catalog::letter_format;
 use crate::http::problem::Problem;
-use crate::wire::{to_i32, wire_id};
+use crate::wire::wire_id;
 
 routes! {
     "/queues/{queue}/subscribers/{subscriber}/dead-letters" => get(list_dead_letters),
@@ -156,14 +156,15 @@ async fn redrive(
     let Some((ids, next)) = body.step(&client, &path, from).await? else {
         return Ok(Json(TRedriven::new(0, false, None, 0, None).into()));
     };
-    let (rpc::RedriveDeadLettersArgs { queue_name, subscriber, .. }, selected) = (args, to_i32(ids.len()));
+    let rpc::RedriveDeadLettersArgs { queue_name, subscriber, .. } = args;
     let mut result = match from.map(wire_id) {
         None => call!(client.messages.redrive(rpc::RedriveDeadLettersArgs { queue_name, subscriber, ids })),
         Some(resume_id) => {
             call!(client.messages.continue_redrive(rpc::ContinueRedriveArgs { queue_name, subscriber, ids, resume_id }))
         }
     }?;
-    let has_stopped = result.error.is_some() && result.accepted.unwrap_or(0) + result.failed.unwrap_or(0) < selected;
+    // An error without a failed letter means that the subscriber cannot be called.
+    let has_stopped = result.error.is_some() && result.failed.unwrap_or(0) == 0;
     if let Some(next) = next.filter(|_| result.resume_i_d.is_none() && !has_stopped) {
         (result.resume_i_d, result.more) = (Some(wire_id(next)), Some(result.error.is_none()));
     }

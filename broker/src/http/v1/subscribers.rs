@@ -19,6 +19,7 @@ routes! {
     "/queues/{queue}/subscribers/{subscriber}/resume" => post(resume),
     "/queues/{queue}/subscribers/{subscriber}/seek" => get(preview_seek).post(seek),
     "/queues/{queue}/subscribers/{subscriber}/skip" => post(skip),
+    "/queues/{queue}/subscribers/{subscriber}/skip-key" => post(skip_key),
 }
 
 /// List a queue's subscribers
@@ -228,4 +229,49 @@ async fn skip(
         dry_run: query.dry_run,
     };
     Ok(Json(Skipped { partition: body.partition, id: read_id(&call!(client.messages.skip(args))?)?.to_string() }))
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+struct SkipKey {
+    /// An empty key selects the messages that have none.
+    key: String,
+}
+
+impl Example for SkipKey {
+    const EXAMPLE: &'static str = r#"{"key": "customer-7"}"#;
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct SkippedKey {
+    /// The unfinished messages that the key had.
+    messages: i64,
+    /// How many of them are not stored as dead letters yet.
+    remaining: i64,
+}
+
+/// Dead-letter all unfinished messages of a key
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/skip-key",
+    params(SubscriberPath, DryRun),
+    request_body = SkipKey,
+    responses((status = 200, body = SkippedKey))
+))]
+async fn skip_key(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(query): Query<DryRun>,
+    JsonBody(body): JsonBody<SkipKey>,
+) -> Result<Json<SkippedKey>> {
+    let args = rpc::SkipKeyArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        key: body.key.into(),
+        dry_run: query.dry_run,
+    };
+    let skipped = call!(client.key_skips.skip(args))?;
+    Ok(Json(SkippedKey { messages: skipped.messages.unwrap_or_default(), remaining: skipped.remaining.unwrap_or_default() }))
 }

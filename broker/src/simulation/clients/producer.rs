@@ -84,12 +84,17 @@ impl Producer {
         let (label, mut request) = self.next();
         request.idempotency_key = Some(format!("{label:?}").into());
         let args = PublishArgs { queue_name: self.queue.into(), request };
+        let alters = self.history.lock().alters;
         for _ in 0..8 {
             if let Ok(result) = self.client.call::<Publish>(&args).await {
                 return self.history.lock().acknowledge(label, result);
             }
             self.change_broker();
             sleep(millis(0..500)).await;
+            // The attempt may still be in progress, and a repeat in a new partition would overtake it. See docs/producers.md.
+            if self.history.lock().alters != alters {
+                return;
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use hqueue_metadata::paths;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::Clock;
+use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Batching, Chunk, Claim, Engine, EngineOptions, Partitions, View};
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{
@@ -22,8 +23,11 @@ use uuid::Uuid;
 use super::ensemble::Server;
 use super::fenced::{Fenced, Table, Token};
 use super::host::{Host, Stall, millis};
+use super::waiting::RemoteTable;
 use crate::cluster::SessionBook;
 use crate::time::Moment;
+
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const BATCHING: Batching = Batching {
     partitions_per_lane: 2,
@@ -37,6 +41,8 @@ const BATCHING: Batching = Batching {
 pub struct Database {
     tables: Mutex<BTreeMap<Uuid, Arc<Table>>>,
     locks: Mutex<BTreeMap<String, Arc<Stall>>>,
+    /// The error of the next write to each queue's table of waiting messages.
+    waiting_failures: Mutex<BTreeMap<Uuid, Arc<Mutex<Option<StoreError>>>>>,
 }
 
 impl Database {
@@ -45,13 +51,14 @@ impl Database {
         Arc::clone(self.locks.lock().entry(queue.to_owned()).or_default())
     }
 
-    /// Makes the next write to each queue fail.
+    /// Makes the next write to each queue, and to its table of waiting messages, fail.
     pub fn fail_writes(&self, retryable: bool) {
         self.tables.lock().values().for_each(|table| *table.failure.lock() = Some(failure(retryable)));
+        self.waiting_failures.lock().values().for_each(|next| *next.lock() = Some(failure(retryable)));
     }
 }
 
-fn failure(retryable: bool) -> StoreError {
+pub(super) fn failure(retryable: bool) -> StoreError {
     StoreError::Remote { what: "writing", reason: "the database has failed".to_owned(), retryable }
 }
 
@@ -86,8 +93,8 @@ pub struct Store {
 impl Store {
     pub fn new(database: Arc<Database>, user: User, marks: Arc<dyn Marks>) -> Self {
         // With the small cache, deliveries read from the database too.
-        let (tail_bytes, write_timeout) = (if fastrand::bool() { 16 << 10 } else { 8 << 20 }, Duration::from_secs(30));
-        let options = EngineOptions { waiting_bytes: 64 << 20, tail_bytes, write_timeout, owns_everything: false };
+        let tail_bytes = if fastrand::bool() { 16 << 10 } else { 8 << 20 };
+        let options = EngineOptions { waiting_bytes: 64 << 20, tail_bytes, write_timeout: WRITE_TIMEOUT, owns_everything: false };
         Self { engine: Engine::new(options, Arc::new(PausedClock), marks), database, user }
     }
 }
@@ -104,7 +111,9 @@ impl MessageStore for Store {
                 return Ok(open);
             }
             let table = Fenced(Arc::clone(self.database.tables.lock().entry(spec.uid).or_default()));
-            let backend = Remote { table, lock: self.database.lock_of(&spec.name), user: self.user.clone() };
+            let link = Link { lock: self.database.lock_of(&spec.name), host: Arc::clone(&self.user.host) };
+            let waiting_failure = Arc::clone(self.database.waiting_failures.lock().entry(spec.uid).or_default());
+            let backend = Remote { table, link, waiting_failure, user: self.user.clone() };
             self.engine.open(spec, backend, BATCHING, listener).await
         })
     }
@@ -147,29 +156,39 @@ impl StoreAdmin for Store {
     }
 }
 
-/// One queue's table, as one broker reaches it.
-#[derive(Debug)]
-struct Remote {
-    table: Fenced,
+/// The way from one broker to one queue's data.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
     lock: Arc<Stall>,
-    user: User,
+    host: Arc<Host>,
 }
 
-impl Remote {
-    async fn travel(&self) {
+impl Link {
+    pub(super) async fn travel(&self) {
         sleep(millis(1..10)).await;
         self.lock.passed().await;
-        self.user.host.database.passed().await;
-        self.user.host.alive().await;
+        self.host.database.passed().await;
+        self.host.alive().await;
     }
 
-    async fn run<T>(&self, statement: impl Future<Output = T>) -> T {
+    pub(super) async fn run<T>(&self, statement: impl Future<Output = T>) -> T {
         self.travel().await;
         let result = statement.await;
         self.travel().await;
         result
     }
+}
 
+/// One queue's table, as one broker reaches it.
+#[derive(Debug)]
+struct Remote {
+    table: Fenced,
+    link: Link,
+    waiting_failure: Arc<Mutex<Option<StoreError>>>,
+    user: User,
+}
+
+impl Remote {
     /// The fence would hide this fault, but not every store has one.
     fn check_owner(&self, queue: &str, chunk: &Chunk) {
         let path = paths::owner(queue, chunk.of.partition);
@@ -189,39 +208,44 @@ impl Backend for Remote {
         range: Range<i16>,
         claim: Claim,
     ) -> Result<Vec<Acquired<Token>>, StoreError> {
-        self.run(self.table.acquire(owned, range, claim)).await
+        self.link.run(self.table.acquire(owned, range, claim)).await
     }
 
     async fn write(&self, owned: &Partitions<Token>, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {
         self.user.host.alive().await;
         chunks.iter().for_each(|chunk| self.check_owner(&owned.spec.name, chunk));
-        timeout_at(deadline, self.travel()).await.map_err(|_| failure(true))?;
+        timeout_at(deadline, self.link.travel()).await.map_err(|_| failure(true))?;
         let result = self.table.write(owned, chunks, deadline).await;
-        self.travel().await;
+        self.link.travel().await;
         result
     }
 
     async fn save(&self, owned: &Partitions<Token>, which: &[i16], is_final: bool) -> Result<(), StoreError> {
-        self.run(self.table.save(owned, which, is_final)).await
+        self.link.run(self.table.save(owned, which, is_final)).await
     }
 
     async fn purge(&self, has_lock: &(dyn Fn() -> bool + Send + Sync)) -> Result<(), StoreError> {
-        self.run(self.table.purge(has_lock)).await
+        self.link.run(self.table.purge(has_lock)).await
     }
 
     async fn read(&self, view: &View, from: MessageId, max_bytes: usize) -> Result<ReadBatch, StoreError> {
-        self.run(self.table.read(view, from, max_bytes)).await
+        self.link.run(self.table.read(view, from, max_bytes)).await
     }
 
     async fn count(&self, view: &View, from: MessageId, topics: &[Vec<u8>], most: u64) -> Result<Count, StoreError> {
-        self.run(self.table.count(view, from, topics, most)).await
+        self.link.run(self.table.count(view, from, topics, most)).await
     }
 
     async fn first(&self, view: &View, from: MessageId, topics: &[Vec<u8>]) -> Result<Option<MessageId>, StoreError> {
-        self.run(self.table.first(view, from, topics)).await
+        self.link.run(self.table.first(view, from, topics)).await
     }
 
     async fn statistics(&self, view: &View) -> Result<PartitionStatistics, StoreError> {
-        self.run(self.table.statistics(view)).await
+        self.link.run(self.table.statistics(view)).await
+    }
+
+    fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
+        let rows = self.table.waiting_table(owned)?;
+        Some(Arc::new(RemoteTable { rows, link: self.link.clone(), failure: Arc::clone(&self.waiting_failure) }))
     }
 }

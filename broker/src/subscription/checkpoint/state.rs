@@ -5,8 +5,11 @@ use hqueue_protocol::id::MessageId;
 
 use super::pacing::Urgency;
 
-/// Changes whenever the progress that is stored with the checkpoint does.
-pub type Revision = (u64, u32);
+/// A write can take effect only while there is a connection, so few of the attempts during an outage are in doubt.
+const MAX_IN_DOUBT: usize = 8;
+
+/// What is stored with the checkpoint: the record's token, and the dead letters in a row.
+pub type Revision = (Option<u64>, u32);
 
 /// A pulling consumer's commit, which is acknowledged once it is stored.
 #[derive(Clone, Copy, Debug)]
@@ -16,16 +19,16 @@ pub struct Commit {
     version: i32,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct CheckpointState {
     current: Checkpoint,
     /// The last write that was attempted.
     written: Option<Checkpoint>,
+    /// Earlier attempts at the same version, of which one may have taken effect although it failed.
+    in_doubt: Vec<Checkpoint>,
     revision: Revision,
     /// The most urgent change that is not stored.
     change: Option<Urgency>,
-    /// The last write left out some of the finished ranges.
-    is_partial: bool,
     /// Whether the worker is in the updater's queue of each urgency.
     is_queued: [bool; 2],
     /// The node was deleted or belongs to another worker, and must not be written.
@@ -37,9 +40,9 @@ impl CheckpointState {
         Self {
             current: stored,
             written: None,
+            in_doubt: Vec::new(),
             revision,
             change: None,
-            is_partial: false,
             is_queued: [false; 2],
             is_detached: false,
         }
@@ -61,20 +64,9 @@ impl CheckpointState {
         self.change.filter(|urgency| !self.set_queued(*urgency, true))
     }
 
-    /// Asks for another write if the last one was partial.
-    pub const fn complete(&mut self) {
-        if self.is_partial {
-            self.change = Some(Urgency::Prompt);
-        }
-    }
-
     /// Makes a lazy write that is waiting a prompt one.
     pub fn hurry(&mut self) {
         self.change = self.change.and(Some(Urgency::Prompt));
-    }
-
-    pub const fn set_partial(&mut self, is_partial: bool) {
-        self.is_partial = is_partial;
     }
 
     /// Returns the previous value.
@@ -93,13 +85,24 @@ impl CheckpointState {
     /// Returns true if someone else wrote the node. If it is our latest write, reports up to where messages are no longer needed.
     pub fn observe(&mut self, node: Checkpoint, on_stored: impl FnOnce(MessageId)) -> bool {
         // A watch can report our write before its reply arrives, or the reply can be lost.
-        if self.written.is_some_and(|written| Checkpoint { version: node.version, ..written } == node) {
+        if self.written.is_some_and(|written| Checkpoint { version: written.version.wrapping_add(1), ..written } == node) {
             self.current.version = self.current.version.max(node.version);
+        } else if self.in_doubt.contains(&Checkpoint { version: node.version.wrapping_sub(1), ..node }) {
+            self.adopt(node);
         }
         if node.version == self.current.version && !self.is_detached {
             on_stored(node.id.min(self.current.id));
         }
         node.version > self.current.version
+    }
+
+    /// Continues from the version of a node that an owner of the partition has written.
+    pub fn adopt(&mut self, node: Checkpoint) {
+        let is_latest = self.written.is_some_and(|written| Checkpoint { version: node.version, ..written } == node);
+        if node.version > self.current.version {
+            self.current.version = node.version;
+            self.change = if is_latest { self.change } else { Some(Urgency::Prompt) };
+        }
     }
 
     pub const fn commit(&self, id: MessageId) -> Commit {
@@ -112,6 +115,10 @@ impl CheckpointState {
         let covers = |written: Checkpoint| written.id >= commit.id && written.version >= commit.version && is_confirmed(written);
         let is_clean = self.change.is_none() && self.written.is_none_or(is_confirmed);
         !self.is_detached && (self.current.id < commit.id || is_clean || self.written.is_some_and(covers))
+    }
+
+    pub const fn is_detached(&self) -> bool {
+        self.is_detached
     }
 
     pub const fn detach(&mut self) {
@@ -131,7 +138,12 @@ impl CheckpointState {
     pub fn begin_write(&mut self, is_owned: bool) -> Option<Checkpoint> {
         let checkpoint = (self.change.take().is_some() && !self.is_detached).then_some(self.current)?;
         self.change = (!is_owned).then_some(Urgency::Prompt);
-        self.written = if is_owned { Some(checkpoint) } else { self.written };
+        if is_owned {
+            let earlier = self.written.replace(checkpoint).filter(|earlier| *earlier != checkpoint);
+            self.in_doubt.retain(|attempt| attempt.version == checkpoint.version);
+            let has_room = self.in_doubt.len() < MAX_IN_DOUBT;
+            self.in_doubt.extend(earlier.filter(|earlier| earlier.version == checkpoint.version && has_room));
+        }
         Some(checkpoint)
     }
 }
@@ -145,13 +157,25 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_write_whose_reply_was_lost_is_no_seek() {
+        let mut state = CheckpointState::new(at(1), (None, 0));
+        for timestamp in 2..5 {
+            state.advance(at(timestamp), (None, 0), Urgency::Prompt);
+            state.begin_write(true);
+        }
+        assert!(state.observe(Checkpoint { version: 1, ..at(1) }, |_| ()), "an operator wrote that");
+        assert!(!state.observe(Checkpoint { version: 1, ..at(3) }, |_| ()));
+        assert_eq!(state.begin_write(true), Some(Checkpoint { version: 1, ..at(4) }));
+    }
+
+    #[test]
     fn a_lazy_change_stays_lazy_until_something_else_changes() {
-        let mut state = CheckpointState::new(at(1), (0, 0));
-        assert_eq!(state.advance(at(2), (0, 0), Urgency::Lazy), Some(Urgency::Lazy));
-        assert_eq!(state.advance(at(3), (0, 0), Urgency::Lazy), None);
-        assert_eq!(state.advance(at(3), (0, 0), Urgency::Prompt), None);
+        let mut state = CheckpointState::new(at(1), (None, 0));
+        assert_eq!(state.advance(at(2), (None, 0), Urgency::Lazy), Some(Urgency::Lazy));
+        assert_eq!(state.advance(at(3), (None, 0), Urgency::Lazy), None);
+        assert_eq!(state.advance(at(3), (None, 0), Urgency::Prompt), None);
         assert!(!state.is_stored(state.commit(at(3).id)));
-        assert_eq!(state.advance(at(4), (0, 0), Urgency::Prompt), Some(Urgency::Prompt));
+        assert_eq!(state.advance(at(4), (None, 0), Urgency::Prompt), Some(Urgency::Prompt));
         assert_eq!(state.begin_write(true), Some(at(4)));
         assert_eq!(state.begin_write(true), None);
     }

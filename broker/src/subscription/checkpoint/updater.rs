@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{CoordinationError, SharedCoordinator};
+use hqueue_coordination::{BoxFuture, CoordinationError, Node, SharedCoordinator};
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::log_gate::LogGate;
@@ -23,11 +23,8 @@ use crate::tasks::TaskScope;
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// The ZooKeeper client allows 48 requests in flight.
 const CONCURRENT_WRITES: usize = 32;
-/// Periodic writes stay small, because a busy partition has one every second. What they leave out is repeated after a crash.
-const MAX_PERIODIC_BYTES: usize = 4096;
-/// Keys with backlogs get extra room, because leaving one out would repeat everything that has overtaken it.
-const BYTES_PER_KEY: usize = 80;
-const MAX_FINAL_BYTES: usize = 60_000;
+/// The largest node that a release has written. Only progress that was taken over from such a node comes close.
+const MAX_NODE_BYTES: usize = 60_000;
 
 /// A checkpoint that is about to be stored.
 #[derive(Debug)]
@@ -36,8 +33,6 @@ pub struct Write {
     pub checkpoint: Checkpoint,
     pub progress: Progress,
     pub is_owned: bool,
-    /// The partition is about to stop or move, so that no later write follows.
-    pub is_final: bool,
 }
 
 /// Whatever has a checkpoint node.
@@ -47,8 +42,15 @@ pub trait Checkpointed: Debug + Send + Sync + 'static {
     /// Held during a write.
     fn write_lock(&self) -> &tokio::sync::Mutex<()>;
 
+    /// Writes the record of waiting messages, if it has changed.
+    fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()>;
+
     /// `None` if nothing has changed.
     fn begin_write(&self) -> Option<Write>;
+
+    /// Takes over the version of a node that names the worker's record validly. Only an owner writes such a node, so it is no seek,
+    /// even if its reply was lost or the previous owner wrote it late.
+    fn recognise(&self, node: Checkpoint, payload: &[u8]);
 
     /// Reports the content of the node. Returns true if someone else wrote it, in which case delivery continues there.
     fn seen(self: Arc<Self>, node: Checkpoint) -> bool;
@@ -112,8 +114,9 @@ impl CheckpointUpdater {
         *last_flush = Some(Instant::now());
     }
 
-    /// Writes one checkpoint if it has changed. A failed write is retried in the background.
+    /// Writes one checkpoint and its record if they have changed. A failed write is retried in the background.
     pub async fn write_now(self: &Arc<Self>, worker: &Arc<impl Checkpointed>) {
+        Arc::clone(worker).flush_record().await;
         self.store(Arc::clone(worker) as _).await;
     }
 
@@ -153,10 +156,8 @@ impl CheckpointUpdater {
 
     /// Returns false if the write has to be retried.
     async fn write(&self, worker: &Arc<dyn Checkpointed>, write: Write) -> bool {
-        let Write { path, checkpoint, progress, is_final, .. } = write;
-        let periodic = MAX_FINAL_BYTES.min(MAX_PERIODIC_BYTES + progress.unfinished_keys.len() * BYTES_PER_KEY);
-        let (payload, is_complete) = progress.to_payload(checkpoint, if is_final { MAX_FINAL_BYTES } else { periodic });
-        worker.checkpoint_state().set_partial(!is_complete && !is_final);
+        let Write { path, checkpoint, progress, .. } = write;
+        let (payload, _) = progress.to_payload(checkpoint, MAX_NODE_BYTES);
         let unwatched = self.queue.lock().count_write(Instant::now());
         let set = match unwatched {
             Some(time) => self.coordinator.set_unwatched(&path, &payload, checkpoint.version, time),
@@ -181,9 +182,10 @@ impl CheckpointUpdater {
 
     /// Someone else's write wins. Returns false if the conflict was with an earlier attempt of our own.
     async fn resolve_conflict(&self, worker: &Arc<dyn Checkpointed>, path: &str) -> Result<bool, CoordinationError> {
-        let node = self.coordinator.get(path).await?;
         // A missing or invalid node is handled by the reconciler.
-        let Some(Ok(node)) = node.map(|node| Checkpoint::from_payload(&node.payload, node.version)) else { return Ok(true) };
+        let Some(Node { payload, version, .. }) = self.coordinator.get(path).await? else { return Ok(true) };
+        let Ok(node) = Checkpoint::from_payload(&payload, version) else { return Ok(true) };
+        worker.recognise(node, &payload);
         if node.version >= worker.checkpoint_state().current().version {
             return Ok(Arc::clone(worker).seen(node));
         }

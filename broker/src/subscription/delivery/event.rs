@@ -29,6 +29,8 @@ pub struct Chunk {
     pub is_filtered: bool,
     /// The running number after the messages that were found to be expired.
     pub expired_to: Option<u64>,
+    /// The partition had no further messages.
+    pub at_end: bool,
 }
 
 impl Chunk {
@@ -50,18 +52,23 @@ pub enum Event<'a> {
         from: MessageId,
         chunk: Chunk,
     },
-    /// The result of [`Action::Send`]. `ids` lists the call's messages, except with [`Reply::All`].
+    /// The result of [`Action::Send`].
     Completed {
         call: CallId,
         reply: Reply,
-        ids: &'a [MessageId],
         error: &'a str,
+        /// What is left of the TTL of the call's first message.
+        time_left: Duration,
     },
-    /// The first `count` of a call's `ids` were consumed. The call completes with the rest, of which there is at least one.
+    /// The first `count` messages of a call were consumed. The call completes with the rest, of which there is at least one.
     Acknowledged {
         call: CallId,
         count: u32,
-        ids: &'a [MessageId],
+    },
+    /// A call continues with its first `count` messages. A worker has given the others back.
+    Kept {
+        call: CallId,
+        count: u32,
     },
     /// The dead letter of this message is stored, or the message no longer exists.
     DeadLettered(MessageId),
@@ -71,11 +78,14 @@ pub enum Event<'a> {
     Expired(MessageId),
     /// The checkpoint was moved. Calls in flight no longer affect it.
     Seek(Checkpoint),
-    /// What was read is outdated. Reading restarts at the checkpoint once the calls in flight have completed.
+    /// The filter has changed, or the queue was truncated. It takes effect once the calls in flight have completed.
     Rescan {
-        repeats_finished: bool,
+        /// The fingerprint of the filter.
+        filter: u64,
+        /// Some messages that were read may no longer be stored or wanted.
+        may_exclude: bool,
     },
-    /// The running number of the message after the checkpoint has changed.
+    /// The running number of the message after the read position has changed.
     Renumbered(Option<u64>),
     /// An operator asked to retry everything from the first attempt.
     Resume,
@@ -134,7 +144,7 @@ pub enum Effect {
     /// A message has used up its attempts and becomes a dead letter.
     Poison,
     Blocked(MessageId),
-    /// This many pending messages have disappeared from the store.
+    /// A reload found that this many unfinished messages have disappeared from the store.
     Lost(u64),
 }
 
@@ -167,4 +177,6 @@ pub struct Request {
     pub suspicion: Suspicion,
     /// Ids between the slices that belong to other calls.
     pub gaps: Vec<RangeInclusive<MessageId>>,
+    /// Its messages are finished already, and are sent again by command.
+    pub is_redelivery: bool,
 }

@@ -1,16 +1,20 @@
-//! The transitions that only workers cause: giving back part of a call, and naming a job that is already running.
+//! Turns a job that a worker is already running into a call.
 
+use std::collections::BTreeMap;
+
+use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 
-use super::event::{Action, CallId, Request};
-use super::key_set::KeySet;
+use super::calls::Call;
+use super::event::Request;
+use super::ids::{Ordinal, Run, id_of, ordinal};
+use super::lanes::{Class, Kind, Lane, LaneId};
 use super::machine::Delivery;
-use super::parked::Tail;
-use super::run::{MessageState, Run};
+use super::selector::take_off;
 
 const READ_MESSAGES: u32 = 1000;
-/// A job behind more unfinished messages than this is left over from before a seek.
-const MAX_UNFINISHED: u64 = 200_000;
+/// A job that lies further than this beyond the recorded progress is left over from before a seek.
+const MAX_DISTANCE: u64 = 200_000;
 
 /// Why a running job does not become a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,101 +25,87 @@ pub enum Unadopted {
     NotYet,
 }
 
+/// The next step of an adoption.
+#[derive(Debug)]
+pub enum Adoption {
+    Read(u32),
+    /// The record's pending scans have to be run.
+    Load,
+    /// The call has begun. Its request has no bodies.
+    Done(Request),
+}
+
 impl Delivery {
-    /// The call with these `ids` continues with the first `count`. The others can be sent again.
-    pub fn keep(&mut self, call: CallId, count: u32, ids: &[MessageId]) {
-        let Some(rest @ [next, ..]) = ids.get(count as usize..).filter(|_| self.tracks(call)) else { return };
-        self.pending.split_call(ids, count);
-        let is_returned = |run: &&mut Run| run.state == MessageState::InFlight(call) && run.last >= *next;
-        self.pending.runs_mut().iter_mut().filter(is_returned).for_each(|run| run.state = MessageState::Ready);
-        self.selector.given_back =
-            rest.last().copied().zip(rest.len().try_into().ok()).filter(|_| self.policy.allows_overtaking());
-    }
-
-    /// Whether a call no longer affects the checkpoint, or a rescan is waiting for it.
-    pub fn is_obsolete(&self, call: CallId) -> bool {
-        self.rescan.is_some() || !self.tracks(call)
-    }
-
-    pub const fn awaits_rescan(&self) -> bool {
-        self.rescan.is_some()
-    }
-
-    fn tracks(&self, call: CallId) -> bool {
-        self.untracked_calls == 0 || self.pending.runs().iter().any(|run| run.state == MessageState::InFlight(call))
-    }
-
-    /// The next step toward a call for messages that a worker already holds. The last step is a request without bodies.
-    pub fn adopt(&mut self, ids: &[MessageId], can_read: bool) -> Result<Action, Unadopted> {
-        let last = *ids.last().filter(|_| ids.is_sorted_by(|a, b| a < b)).ok_or(Unadopted::Never)?;
-        if self.rescan.is_some() {
+    /// The next step toward a call for messages that a worker already holds. Their lanes must have been loaded.
+    pub fn adopt(&mut self, ids: &[MessageId], can_read: bool) -> Result<Adoption, Unadopted> {
+        let last = ids.last().filter(|_| ids.is_sorted_by(|a, b| a < b)).copied().map(ordinal).ok_or(Unadopted::Never)?;
+        if self.view().is_changing() {
             return Err(Unadopted::NotYet);
-        } else if let Some(tail) = self.tail_that_may_hold(ids) {
-            return Ok(Action::Reload(tail.start.id.successor()..=tail.last, usize::MAX));
-        } else if let Some(reload) = self.separate(ids) {
-            return Ok(reload);
         }
-        let found = self.check_order(ids, last)?;
-        if self.pending.end().id < last {
-            let room = if can_read && self.pending.unparked_messages() < MAX_UNFINISHED { self.room() } else { 0 };
-            return if room == 0 { Err(Unadopted::Never) } else { Ok(Action::Read(room.min(READ_MESSAGES))) };
-        } else if found != ids.len() {
-            return Err(Unadopted::Never);
-        }
-        let (mut request, mut previous) = (Request { call: self.new_call(), ..Request::default() }, None);
-        for run in self.pending.runs_mut().iter_mut().filter(|run| among(ids, run) > 0) {
-            match previous.replace(run.last) {
-                None => (request.attempts, request.suspicion) = (run.attempts(), run.suspicion()),
-                Some(end) => request.gaps.extend((end < run.start.id).then(|| end.successor()..=run.start.id)),
+        let read_to = self.cursor.mark().after;
+        // Each lane of the job by its next message, and the runs that were matched.
+        let mut expected: BTreeMap<Ordinal, LaneId> = BTreeMap::new();
+        let mut taken: Vec<(LaneId, Run)> = Vec::new();
+        for id in ids.iter().copied().map(ordinal).take_while(|id| *id <= read_to) {
+            let lane_id = match expected.remove(&id) {
+                Some(lane) => lane,
+                None => self.lane_beginning_with(id)?,
+            };
+            let lane = self.lanes.get(lane_id).ok_or(Unadopted::Never)?;
+            if !lane.is_resolved || lane.backlog.gap().is_some_and(|gap| gap.gap_start.first <= last) {
+                self.lanes.adjust(lane_id, |lane| lane.needed_to = lane.needed_to.max(last + 1));
+                return Ok(Adoption::Load);
             }
-            (run.state, run.body) = (MessageState::InFlight(request.call), None);
+            taken.push((lane_id, message_from(lane, id).ok_or(Unadopted::Never)?));
+            expected.extend(message_from(lane, id + 1).map(|next| (next.first, lane_id)));
         }
-        Ok(Action::Send(request))
+        if last > read_to {
+            let is_overtaking = self.policy.ordering == Ordering::Partition && self.view().unfinished() > taken.len() as u64;
+            let is_near = self.cursor.offset.saturating_sub(self.lanes.touched.offset) < MAX_DISTANCE;
+            let room = self.view().room_at_most().min(READ_MESSAGES);
+            return if can_read && is_near && !is_overtaking && room > 0 {
+                Ok(Adoption::Read(room))
+            } else {
+                Err(Unadopted::Never)
+            };
+        }
+        self.begin_adopted(&taken).map(Adoption::Done).ok_or(Unadopted::Never)
     }
 
-    /// A job is among the next messages of its key, which are not in runs yet after a restart.
-    fn tail_that_may_hold(&self, ids: &[MessageId]) -> Option<&Tail> {
-        let (missing, parked) = (*ids.iter().find(|id| self.pending.run_of(**id).is_none())?, self.pending.parked());
-        let tails = parked.tails_with_fewer_runs(ids.len().min(parked.share(self.policy.pool())));
-        tails.filter(|tail| tail.start.id < missing && missing <= tail.last).min_by_key(|tail| tail.start.id)
+    fn lane_beginning_with(&mut self, id: Ordinal) -> Result<LaneId, Unadopted> {
+        let is_ahead = |(lane, _): &(LaneId, Ordinal)| self.lanes.get(*lane).is_some_and(|lane| lane.backlog.may_hold(id));
+        if self.calls.iter().flat_map(|call| &call.lanes).any(is_ahead) {
+            return Err(Unadopted::NotYet);
+        }
+        let (lane_id, lane) = self.lanes.at(id).ok_or(Unadopted::Never)?;
+        match lane.class {
+            Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
+            _ if lane.is_lent => Err(Unadopted::NotYet),
+            _ if lane.kind == Kind::Loose => Ok(self.lanes.split(lane_id, id).unwrap_or(lane_id)),
+            _ => Ok(lane_id),
+        }
     }
 
-    /// Splits the waiting runs until each has only messages among `ids`, or none. That needs their bodies.
-    fn separate(&mut self, ids: &[MessageId]) -> Option<Action> {
-        let mut index = 0;
-        while let Some(run) = self.pending.runs().get(index) {
-            if run.is_waiting() && (1..run.count as usize).contains(&among(ids, run)) {
-                let Some(slice) = run.slice() else { return Some(Action::Reload(run.first..=run.last, usize::MAX)) };
-                let is_held = |id| ids.binary_search(&id).is_ok();
-                let alike = slice.messages().flatten().take_while(|message| is_held(message.id) == is_held(slice.first)).count();
-                self.pending.split_to_fit(index, alike.try_into().unwrap_or(u32::MAX), usize::MAX);
-            }
-            index += 1;
+    fn begin_adopted(&mut self, taken: &[(LaneId, Run)]) -> Option<Request> {
+        let leader = taken.first()?.0;
+        let trouble = self.lanes.get(leader)?.trouble().unwrap_or_default();
+        let id = self.calls.next_id();
+        let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+        for ((_, earlier), (_, later)) in taken.iter().zip(taken.iter().skip(1)) {
+            request.gaps.extend((later.start.after > earlier.first).then(|| id_of(earlier.first + 1)..=id_of(later.start.after)));
         }
-        None
-    }
-
-    /// Checks that the messages among `ids` could be sent now, and counts those that have been read.
-    fn check_order(&self, ids: &[MessageId], last: MessageId) -> Result<usize, Unadopted> {
-        let (mut found, mut in_call, mut unfinished) = (0, KeySet::default(), KeySet::default());
-        for run in self.pending.runs().iter().take_while(|run| run.first <= last) {
-            let (held, is_in_call) = (among(ids, run), matches!(run.state, MessageState::InFlight(_)));
-            if held == 0 && self.policy.allows_overtaking() {
-                if self.policy.is_ordered() {
-                    (if is_in_call { &mut in_call } else { &mut unfinished }).insert(run.key);
-                }
-            } else if is_in_call || in_call.contains(&run.key) {
-                return Err(Unadopted::NotYet);
-            } else if held != run.count as usize || !run.is_waiting() || unfinished.contains(&run.key) {
-                return Err(Unadopted::Never);
-            }
-            found += held;
-        }
-        Ok(found)
+        let ends: BTreeMap<LaneId, Ordinal> = taken.iter().map(|(lane, message)| (*lane, message.end())).collect();
+        let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
+        let call = Call { id, began: self.lanes.rules.now, parts, lanes: ends.into_iter().collect(), leader };
+        take_off(&call, &mut self.lanes);
+        self.calls.begin(Some(call));
+        Some(request)
     }
 }
 
-/// How many of the sorted `ids` lie within the run.
-fn among(ids: &[MessageId], run: &Run) -> usize {
-    ids.partition_point(|id| *id <= run.last).saturating_sub(ids.partition_point(|id| *id < run.first))
+/// The lane's first message from this id on, as a run of one.
+fn message_from(lane: &Lane, id: Ordinal) -> Option<Run> {
+    let front = lane.backlog.front();
+    let run = front.get(front.partition_point(|run| run.end() <= id))?.from(id);
+    Some(Run { count: 1, ..run })
 }

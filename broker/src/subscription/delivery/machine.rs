@@ -1,450 +1,486 @@
 //! The state transitions.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
-use super::event::{Action, CallId, Capacity, Chunk, Effect, Event, Position, Reply, Request};
-use super::ordering::OrderingPolicy;
-use super::pending::Pending;
-use super::poison::{Letter, Poison};
-use super::probe::Probe;
+use super::bodies::Bodies;
+use super::calls::Calls;
+use super::checkpointing::Floor;
+use super::event::{Action, CallId, Capacity, Chunk, Effect, Event, Position, Reply};
+use super::ids::{Mark, Ordinal, ordinal};
+use super::intake::{Cursor, Intake};
+use super::lanes::{Cause, Class, Classes, Lane, LaneId, Lanes, Naming, Rules, Timeline};
+use super::poison::{self, Letter, Poison};
+use super::policy::Policy;
+use super::record::{Record, Token};
+use super::redriven::Redriven;
+use super::reload;
 use super::replies::Replies;
-use super::rereads::Rereads;
 use super::restored::Restored;
 use super::retry::RetryState;
-use super::run::{History, MessageState, Run};
-use super::selector::Selector;
-use super::snapshot;
-use super::turns::{Head, LARGE_BACKLOG};
+use super::selector::{Head, Selector};
 use super::view::View;
+use super::waiting::Waiting;
+use crate::subscription::outcome::Unaccepted;
 
 /// Finished messages are skipped in reads of at least this size, however small the batches are.
 const RESTORE_READ: u32 = 1000;
+/// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
+const MAX_ALLOWANCE: usize = 16 << 20;
+const SKIPPED: &str = "skipped by an operator";
+
+/// Where delivery begins.
+#[derive(Debug)]
+pub struct Start {
+    pub checkpoint: Checkpoint,
+    pub progress: Progress,
+    /// The fingerprint of the filter.
+    pub filter: u64,
+    /// False for subscribers of a dead-letter queue.
+    pub can_dead_letter: bool,
+    pub seed: u64,
+}
+
+/// A change that waits for the calls in flight. Each includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rescan {
+    /// Read again what nothing has happened to yet.
+    Rewind,
+    /// Sort the unfinished messages into new lanes.
+    Regroup,
+    /// Give up the record, and start at the checkpoint.
+    Restart,
+}
+
+/// The filter that the lanes were formed with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Filter {
+    pub fingerprint: u64,
+    /// The offset from which it has applied.
+    pub since: u64,
+    /// The fingerprint after the pending rescan.
+    pub next: u64,
+}
 
 #[derive(Debug)]
 pub struct Delivery {
-    pub(super) policy: OrderingPolicy,
-    pub(super) pending: Pending,
+    pub(super) policy: Policy,
+    pub(super) poison: Poison,
+    pub(super) lanes: Lanes,
+    pub(super) cursor: Cursor,
+    pub(super) floor: Floor,
+    pub(super) calls: Calls,
     pub(super) selector: Selector,
-    rereads: Rereads,
-    probe: Probe,
-    poison: Poison,
-    restored: Option<Box<Restored>>,
-    /// Attempts from a stored checkpoint and the last id they apply to, until that message has been read.
-    restored_attempts: Option<(u32, MessageId)>,
-    next_call: CallId,
-    calls: u32,
-    /// Calls whose messages are not pending: redeliveries, and those that started before a seek.
-    pub(super) untracked_calls: u32,
-    /// A rescan waits for the calls in flight. True if it repeats finished messages.
-    pub(super) rescan: Option<bool>,
-    /// Of the latest capacity.
+    pub(super) bodies: Bodies,
+    pub(super) redriven: Option<Box<Redriven>>,
+    pub(super) record: Option<Box<Record>>,
+    /// The record that the checkpoint names, until its head has been read.
+    pub(super) opening: Option<Token>,
+    /// Where the record would have ended an interval ago.
+    pub(super) earlier_end: Ordinal,
+    /// Endpoints that appear before this time are returning after a restart, and end no wait.
+    pub(super) returning_until: Option<Instant>,
+    pub(super) rescan: Option<Rescan>,
+    pub(super) filter: Filter,
+    /// The memory that the lanes may take.
+    pub(super) allowance: usize,
+    /// The byte limit of the latest call.
     call_bytes: usize,
-    /// A reload has happened since the last call, so sending comes before another.
-    has_reloaded: bool,
 }
 
 impl Delivery {
-    pub fn new(options: &SubscriptionOptions, can_dead_letter: bool, start: Checkpoint, progress: Progress, seed: u64) -> Self {
-        let mut delivery = Self {
-            policy: OrderingPolicy::new(options),
-            pending: Pending::new(Position { id: start.id, number: start.number }),
-            selector: Selector::new(RetryState::new(options, seed)),
-            rereads: Rereads::default(),
-            probe: Probe::default(),
-            poison: Poison::new(options, can_dead_letter),
-            restored: None,
-            restored_attempts: None,
-            next_call: 0,
-            calls: 0,
-            untracked_calls: 0,
-            rescan: None,
-            call_bytes: options.batch_bytes as usize,
-            has_reloaded: false,
+    pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
+        let Start { checkpoint, progress, filter, can_dead_letter, seed } = start;
+        let mut retry = RetryState::new(options, seed);
+        let rules = Rules {
+            ordering: options.ordering,
+            naming: Naming::new(&mut retry.random),
+            interval: None,
+            now,
+            timeline: Timeline { instant: now, time: 0 },
+            finished_below: 0,
+            expired_below: 0,
         };
-        delivery.restart(start, progress);
-        delivery
+        let floor = Floor::new(checkpoint);
+        let opening = progress.record;
+        let restored = Some(progress).filter(|progress| progress.topics == filter).and_then(Restored::new);
+        Self {
+            policy: Policy::new(options),
+            poison: Poison::new(options, can_dead_letter),
+            lanes: Lanes::new(rules, floor.mark),
+            cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, 0, restored),
+            floor,
+            calls: Calls::default(),
+            selector: Selector::new(retry),
+            bodies: Bodies::default(),
+            redriven: None,
+            record: None,
+            opening,
+            earlier_end: 0,
+            returning_until: None,
+            rescan: None,
+            filter: Filter { fingerprint: filter, since: 0, next: filter },
+            allowance: MAX_ALLOWANCE,
+            call_bytes: options.batch_bytes as usize,
+        }
+    }
+
+    pub const fn view(&self) -> View<'_> {
+        View(self)
+    }
+
+    pub const fn waiting(&self) -> Waiting<'_> {
+        Waiting(self)
     }
 
     pub fn handle(&mut self, event: Event<'_>, now: Instant) -> Option<Effect> {
-        let lost = |count| (count > 0).then_some(Effect::Lost(count));
-        let (mut effect, has_new_bodies) = (None, matches!(event, Event::Read(_) | Event::Reloaded { .. }));
+        self.advance(now);
+        let mut effect = None;
         match event {
-            Event::Read(chunk) => {
-                self.append(chunk);
-                self.probe.on_read(
-                    || self.policy.has_untried(self.pending.runs()),
-                    |n| now + self.selector.retry.outage_delay(n),
-                    now,
-                );
+            Event::Read(chunk) => self.append(chunk),
+            Event::Reloaded { from, chunk } => {
+                let lost =
+                    reload::restore(&mut self.lanes, &mut self.bodies, self.record.as_deref(), from, chunk, self.call_bytes);
+                effect = (lost > 0).then_some(Effect::Lost(lost));
             }
-            Event::Reloaded { from, chunk } => effect = lost(self.reload(from, chunk, now)),
-            Event::Completed { call, reply, ids, error } => effect = self.complete(call, reply, ids, error, now),
-            Event::Acknowledged { call, count, ids } => {
-                self.selector.on_seen(call, self.pending.runs(), count, now);
-                self.replies().finish_first(call, count, ids);
-            }
+            Event::Completed { call, reply, error, time_left } => effect = self.complete(call, reply, error, time_left),
+            Event::Acknowledged { call, count } => self.acknowledge(call, count),
+            Event::Kept { call, count } => self.keep(call, count),
             Event::DeadLettered(id) => {
-                self.poison.letters.retain(|letter| letter.id != id);
-                self.pending.finish_dead_letter(id);
+                if let Some(lane) = poison::lane_of_letter(&self.lanes, id) {
+                    self.lanes.finish(lane, ordinal(id) + 1, |_, _| ());
+                }
                 self.selector.retry.reset();
             }
-            Event::DeadLettersDelayed => self.pending.set_aside(),
+            Event::DeadLettersDelayed => poison::set_aside(&mut self.lanes),
             Event::Expired(below) => {
-                let is_in_use = |run: &Run| matches!(run.state, MessageState::InFlight(_) | MessageState::DeadLettering);
-                effect = lost(self.pending.finish(|run| run.last < below && !is_in_use(run)));
-                self.runs_where(|run| run.first < below).for_each(Run::evict);
+                self.lanes.expire(ordinal(below));
+                self.bodies.forget_below(ordinal(below));
             }
-            Event::Seek(to) => self.restart(to, Progress::default()),
-            Event::Rescan { repeats_finished } => self.rescan = self.rescan.max(Some(repeats_finished)),
-            Event::Renumbered(number) => self.pending.set_checkpoint_number(number),
-            Event::Resume => self.resume(),
-            Event::EndpointsChanged => self
-                .runs_where(|run| matches!(run.state, MessageState::Backoff { wake, .. } if wake.on_reroute))
-                .for_each(|run| run.state = MessageState::Ready),
-            Event::Rerouted => self.pending.runs_mut().iter_mut().for_each(|run| run.wake_once(|wake| &mut wake.on_reroute)),
+            Event::Seek(to) => self.restart(to),
+            Event::Rescan { filter, may_exclude } => {
+                self.filter.next = filter;
+                self.rescan = self.rescan.max(Some(if may_exclude { Rescan::Regroup } else { Rescan::Rewind }));
+            }
+            Event::Renumbered(number) => {
+                self.cursor.renumber(number);
+                self.record.iter_mut().for_each(|record| record.is_head_outdated = true);
+            }
+            Event::Resume => {
+                self.floor.inherited = None;
+                self.selector.retry.reset();
+                self.wake(Cause::Resume);
+            }
+            Event::EndpointsChanged if self.returning_until.is_some_and(|until| now < until) => {}
+            Event::EndpointsChanged => self.wake(Cause::NewEndpoint),
+            Event::Rerouted => self.wake(Cause::Reroute),
             Event::Recovered => {
                 self.selector.retry.reset();
-                self.pending.runs_mut().iter_mut().for_each(|run| run.wake_once(|wake| &mut wake.on_recovery));
+                self.wake(Cause::Recovery);
             }
-            Event::Reconfigured(options) => self.reconfigure(options, now),
-            Event::Evict => self.pending.runs_mut().iter_mut().for_each(Run::evict),
+            Event::Reconfigured(options) => self.reconfigure(options),
+            Event::Evict => self.bodies = Bodies::default(),
         }
-        if self.rescan.is_some() && self.calls == 0 {
-            self.restart(self.checkpoint(), self.progress());
-        } else if self.pending.runs().is_empty() {
-            self.selector.retry.reset();
-            self.probe = Probe::default();
-        } else {
-            self.park_if_crowded(has_new_bodies, now);
-        }
-        self.pending.shrink();
+        self.settle();
         effect
     }
 
-    /// Reading stops at this many runs, which must not be 0. Runs beyond a lower limit stay until they are finished.
-    pub fn limit_runs(&mut self, mut max_runs: u32, now: Instant) {
+    /// Ends the waits that are over. Questions about what can be sent are answered for this time.
+    pub fn advance(&mut self, now: Instant) {
+        self.lanes.advance(now);
+        self.redriven.iter_mut().for_each(|redriven| redriven.expire(&mut self.lanes));
+        self.redriven.take_if(|redriven| redriven.is_empty());
+    }
+
+    /// Sets the memory that everything but the bodies may take.
+    pub fn limit_memory(&mut self, bytes: usize) {
         if let Some(pacer) = &mut self.selector.pacer {
-            pacer.prune(self.pending.runs(), max_runs, now);
-            max_runs -= u32::try_from(pacer.size_in_runs()).unwrap_or(u32::MAX).min(max_runs / 2);
+            pacer.prune(bytes / 2, self.lanes.rules.now);
         }
-        self.policy = self.policy.with_max_runs(max_runs);
-        if self.calls == 0 {
-            self.park_if_crowded(false, now);
-        }
+        let others = self.view().memory() - self.lanes.index().tally().bytes;
+        self.allowance = (bytes - others.min(bytes / 2)).min(MAX_ALLOWANCE);
     }
 
     /// Sets the time between two messages of a key.
     pub fn limit_keys(&mut self, interval: Option<Duration>) {
-        match interval.filter(|_| self.policy.is_keyed()) {
-            Some(interval) => self.selector.pacer.get_or_insert_default().set_interval(interval),
+        let interval = interval.filter(|_| self.policy.ordering == Ordering::Key);
+        match interval {
+            Some(interval) => self.selector.pacer.get_or_insert_default().interval = interval,
             None => self.selector.pacer = None,
+        }
+        if std::mem::replace(&mut self.lanes.rules.interval, interval) != interval {
+            self.lanes.adjust_where(|lane| lane.sent.is_some(), |_| ());
         }
     }
 
     /// The next step toward a call. `can_read`: the partition may have unread messages.
-    pub fn poll(&mut self, mut capacity: Capacity, can_read: bool, now: Instant) -> Option<Action> {
-        if !self.can_call() {
+    pub fn poll(&mut self, capacity: Capacity, can_read: bool, now: Instant) -> Option<Action> {
+        self.advance(now);
+        if !self.view().can_call() {
             return None;
         }
         self.call_bytes = capacity.bytes;
-        let (chosen, pool) = (self.next_head(now), self.policy.pool());
-        let head = chosen.map(|head| head.run);
-        if let Some(run) = head.filter(|run| run.body.is_none()) {
-            // Bodies would be evicted again while their keys wait for the rate limit.
-            let per_key = if self.view().keeps_bodies(now) { u32::MAX } else { self.selector.messages_per_key() };
-            let messages = capacity.messages.min(self.selector.retry.batch_limit(run)).min(per_key);
-            let last = self.policy.reach(self.pending.runs(), run, messages);
-            return Some(Action::Reload(run.first..=last, self.rereads.bytes_of(per_key as usize, capacity)));
-        }
-        if (head.is_none() || !self.has_reloaded)
-            && let Some(tail) = self.rereads.next(&self.pending, head, pool, now)
+        let head = self.selector.next_head(&self.lanes);
+        let wanted = if can_read { self.wanted(head, capacity) } else { 0 };
+        let id = self.calls.next_id();
+        if let Some(redriven) =
+            self.redriven.as_mut().filter(|redriven| !redriven.had_last_turn || (head.is_none() && wanted == 0))
+            && let Some(request) = redriven.start(id, &self.lanes, capacity, self.selector.messages_per_key())
         {
-            return Some(self.rereads.action(tail, pool, capacity));
+            redriven.had_last_turn = true;
+            self.calls.begin(None);
+            return Some(Action::Send(request));
         }
-        if head.is_none() && self.restored.is_some() {
-            capacity.messages = capacity.messages.max(RESTORE_READ);
+        if wanted > 0 {
+            return Some(Action::Read(wanted));
         }
-        if let messages @ 1.. = if can_read { self.wanted(head, capacity, now) } else { 0 } {
-            return Some(Action::Read(messages));
+        let head = head?;
+        if !self.bodies.has(head.lane.first()) {
+            // Further bodies would be dropped again while their lanes wait.
+            let is_single = head.lane.is_isolated() || self.selector.pacer.as_ref().is_some_and(|pacer| pacer.is_slow());
+            let ids = reload::range(&self.lanes, head.lane, head.company, if is_single { 1 } else { u64::MAX });
+            return Some(Action::Reload(ids, capacity.bytes));
         }
-        let (head, call) = (chosen.map(|head| (head.index, head.overtakes))?, self.new_call());
-        self.has_reloaded = false;
-        self.selector.start_call(call, head, self.policy, &mut self.pending, capacity, now).map(Action::Send)
-    }
-
-    /// Whether the key that would lead the next call may have a large backlog, so that more reads might find one that should go first.
-    pub fn is_backlog_next(&self, now: Instant) -> bool {
-        if !self.policy.is_keyed() {
-            return false;
-        }
-        // A few large messages do not show the backlogs yet.
-        let is_unclear = self.pending.parked().keys().is_empty() && u64::from(self.room()) > self.pending.messages();
-        let may_be_large =
-            |head: Head<'_>| head.run.backlog >= LARGE_BACKLOG || (!head.overtakes && (is_unclear || head.run.is_parked));
-        self.next_head(now).is_some_and(may_be_large)
-    }
-
-    /// Lets `poll` ask for another reload before the next call.
-    pub const fn allow_reload(&mut self) {
-        self.has_reloaded = false;
-    }
-
-    pub fn evict_after(&mut self, id: MessageId) {
-        self.runs_where(|run| run.first > id).for_each(Run::evict);
+        let (request, call) = self.selector.gather(id, head, &self.lanes, &mut self.bodies, capacity, self.policy.window);
+        let overtakes = head.overtakes;
+        request.slices.first()?;
+        self.selector.start(&call, overtakes, &mut self.lanes);
+        self.calls.begin(Some(call));
+        self.redriven.iter_mut().for_each(|redriven| redriven.had_last_turn = false);
+        Some(Action::Send(request))
     }
 
     /// Whether `poll` would return an action.
-    pub fn has_work(&self, can_read: bool, now: Instant) -> bool {
+    pub fn has_work(&mut self, can_read: bool, now: Instant) -> bool {
+        self.advance(now);
         let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1 };
-        self.can_call()
-            && (self.next_head(now).is_some()
-                || (can_read && self.wanted(None, smallest, now) > 0)
-                || self.rereads.next(&self.pending, None, self.policy.pool(), now).is_some())
+        self.view().can_call()
+            && (!self.selector.ready(&self.lanes).is_empty()
+                || (can_read && self.wanted(None, smallest) > 0)
+                || self.redriven.as_ref().is_some_and(|redriven| redriven.heads(&self.lanes).next().is_some()))
     }
 
-    /// When the next backoff ends.
-    pub fn next_deadline(&self, now: Instant) -> Option<Instant> {
-        self.pending
-            .runs()
-            .iter()
-            .filter_map(|run| self.selector.not_before(run, now))
-            .chain(self.rereads.deadline())
-            .chain(self.probe.deadline())
-            .filter(|at| *at > now)
-            .min()
-    }
-
-    pub fn can_call(&self) -> bool {
-        self.rescan.is_none()
-            && self.policy.allows_call(self.calls, self.untracked_calls as usize > self.selector.redeliveries.calls())
-    }
-
-    /// How many of these dead letters, counted from the first, can be sent now.
-    pub fn redeliverable(&self, letters: &StoredSlice) -> u32 {
-        match (self.can_call(), self.policy.is_ordered()) {
-            (false, _) => 0,
-            (true, false) => letters.count,
-            (true, true) => self.selector.redeliveries.count_free(letters, self.pending.runs()),
+    /// Offers messages that are to be sent once more. If an `obstacle` keeps the subscriber from being called, that is their result.
+    pub fn redrive(&mut self, slice: StoredSlice, obstacle: Option<&str>, now: Instant) {
+        self.advance(now);
+        if obstacle.is_some() || (self.opening.is_none() && self.rescan.is_none()) {
+            let pacer = self.selector.pacer.as_deref();
+            let mut intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer };
+            self.redriven.get_or_insert_default().offer(slice, &mut intake);
         }
+        obstacle.into_iter().for_each(|reason| self.give_up_redriven(reason));
     }
 
-    /// Starts a call that does not affect the checkpoint.
-    pub fn start_redelivery(&mut self, slice: StoredSlice) -> Request {
-        self.untracked_calls += 1;
-        let call = self.new_call();
-        self.selector.redeliveries.begin(call, &slice);
-        Request { call, slices: vec![slice], ..Request::default() }
+    /// Drops the results of the messages that were given up, so that the next command tries them.
+    pub fn forget_untried(&mut self) {
+        self.redriven.iter_mut().for_each(|redriven| redriven.forget_untried());
     }
 
-    /// The dead letters to store, oldest first.
-    pub const fn letters(&self) -> &VecDeque<Letter> {
-        &self.poison.letters
+    /// Takes the result of one of those messages, if it has one.
+    pub fn take_redriven(&mut self, id: MessageId) -> Option<Result<(), Unaccepted>> {
+        self.redriven.as_mut()?.take_result(id)
     }
 
-    /// The letters that can be stored in any order. Only a letter that was set aside can be followed by one that depends on it.
-    pub fn independent_letters(&self) -> impl Iterator<Item = &Letter> {
-        self.poison.letters.iter().take(if self.policy.is_ordered() && !self.pending.aside().is_empty() { 1 } else { usize::MAX })
+    /// Ends the wait of those messages, because the subscriber cannot be called.
+    pub fn give_up_redriven(&mut self, reason: &str) {
+        self.redriven.iter_mut().for_each(|redriven| redriven.give_up(reason, &mut self.lanes));
     }
 
-    /// The message that [`skip`](Self::skip) applies to: the oldest one that has led an unsuccessful call.
-    /// The `expected` message takes precedence if it is blocked.
-    pub fn skippable(&self, expected: Option<MessageId>) -> Option<MessageId> {
-        let blocked = expected.and_then(|id| self.pending.run_of(id)).filter(|run| run.state == MessageState::Blocked);
-        blocked.or_else(|| self.pending.runs().iter().find(|run| run.trouble.is_some())).map(|run| run.first)
+    /// Up to `limit` dead letters that can be stored in any order.
+    pub fn letters(&self, limit: usize) -> Vec<Letter> {
+        poison::letters(&self.lanes, limit)
     }
 
-    /// Dead-letters that message, unless a call in flight consumes it.
+    /// Dead-letters the first message of a lane, unless a call in flight consumes it.
     pub fn skip(&mut self, id: MessageId) {
-        if let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.first == id) {
-            self.poison.skip(run);
+        if let Some((lane, _)) = self.lanes.at(ordinal(id)).filter(|(_, lane)| lane.class != Class::DEAD) {
+            self.lanes.update(lane, |lane| poison::condemn(lane, ordinal(id) + 1, SKIPPED));
         }
     }
 
-    /// The checkpoint to store. `began` and `version` are not set.
-    pub fn checkpoint(&self) -> Checkpoint {
-        let Position { id, number } = self.pending.checkpoint();
-        let is_oldest = |run: &&Run| run.attempts() > 0 && self.pending.parked().tails().all(|tail| tail.start.id >= run.first);
-        let oldest = self.pending.runs().first().filter(is_oldest);
-        let (attempts, attempts_to) = oldest.map(|run| (run.attempts(), run.last)).or(self.restored_attempts).unzip();
-        Checkpoint { number, attempts: attempts.unwrap_or(0), attempts_to, ..Checkpoint::at(id) }
+    /// Dead-letters the messages of a key that have been read, except for those that a call in flight consumes.
+    pub fn skip_key(&mut self, key: &[u8]) {
+        let id = self.lanes.rules.naming.of_key(key);
+        self.lanes.update(id, |lane| poison::condemn(lane, lane.backlog.end(), SKIPPED));
+        // The record has to cover all of them, so that a restart goes on with the rest.
+        self.lanes.touched = self.cursor.mark();
     }
 
-    /// What to store with the checkpoint.
-    pub fn progress(&self) -> Progress {
-        match (self.rescan, &self.restored) {
-            (Some(true), _) => Progress::default(),
-            (None, None) => snapshot::save(&self.pending).unwrap_or_else(|| self.view().progress()),
-            _ => self.view().progress(),
+    /// While this is set, even quiet lanes are evicted to make room for further messages.
+    pub const fn read_to_end(&mut self, is_on: bool) {
+        self.cursor.is_read_to_end = is_on;
+    }
+
+    /// Returns how many messages have expired since the last call.
+    pub const fn take_expired(&mut self) -> u64 {
+        std::mem::replace(&mut self.lanes.expired, 0)
+    }
+
+    /// Frees what an idle subscriber does not need.
+    pub fn shrink(&mut self) {
+        self.lanes.release_if_empty();
+        if self.lanes.len() == 0 {
+            self.bodies = Bodies::default();
+            self.cursor.flood_watch = None;
         }
     }
 
-    /// Where the next read starts.
-    pub const fn read_position(&self) -> Position {
-        self.pending.end()
-    }
-
-    /// The oldest message that could be sent.
-    pub fn oldest(&self) -> Option<MessageId> {
-        self.pending.runs().first().map(|run| run.first)
-    }
-
-    pub fn loaded_bytes(&self) -> usize {
-        self.pending.runs().iter().map(Run::loaded_bytes).sum()
-    }
-
-    /// How many more messages may be read before a pending one is finished.
-    pub fn room(&self) -> u32 {
-        if self.rescan.is_some() { 0 } else { self.policy.room(&self.pending) }
-    }
-
-    pub fn view(&self) -> View<'_> {
-        View { policy: self.policy, pending: &self.pending, selector: &self.selector, restored: self.restored.as_deref() }
-    }
-
-    fn runs_where(&mut self, matches: impl Fn(&Run) -> bool) -> impl Iterator<Item = &mut Run> {
-        self.pending.runs_mut().iter_mut().filter(move |run| matches(run))
-    }
-
-    /// How many messages to read before the next call, which would start with `head`.
-    fn wanted(&self, head: Option<&Run>, capacity: Capacity, now: Instant) -> u32 {
-        let wanted = self.policy.wanted(&self.pending, head, capacity);
-        if wanted > 0 {
-            return wanted;
+    fn wanted(&self, head: Option<Head<'_>>, mut capacity: Capacity) -> u32 {
+        let view = self.view();
+        if view.is_changing() {
+            return 0;
+        } else if self.policy.ordering == Ordering::Key {
+            return view.room().wanted_by_key(self.policy, &self.lanes, head.is_some());
+        } else if head.is_none() && self.cursor.restored.is_some() {
+            capacity.messages = capacity.messages.max(RESTORE_READ);
         }
-        let has_only_retries = || self.policy.heads(self.pending.runs()).all(|(_, run)| run.trouble.is_some());
-        match self.probe.wanted(has_only_retries, || self.policy.has_untried(self.pending.runs()), now) {
-            0 => 0,
-            messages => messages.min(self.policy.probe_room(&self.pending)),
+        view.room().wanted_in_order(self.policy, &self.lanes, head, capacity, self.bodies.bytes())
+    }
+
+    fn append(&mut self, chunk: Chunk) {
+        let unfinished = self.view().unfinished();
+        let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.selector.pacer.as_deref() };
+        self.cursor.append(chunk, intake, &mut self.bodies, unfinished, self.call_bytes);
+    }
+
+    fn replies(&mut self) -> (Replies<'_>, &mut Calls) {
+        let Self { lanes, bodies, selector, poison, calls, .. } = self;
+        (Replies { lanes, bodies, retry: &mut selector.retry, pacer: selector.pacer.as_deref_mut(), poison: *poison }, calls)
+    }
+
+    fn complete(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
+        self.selector.retry.end_call(id);
+        if let Some(call) = self.calls.end(id) {
+            return self.replies().0.apply(call, reply, error, time_left);
         }
+        let Selector { retry, pacer, .. } = &mut self.selector;
+        self.redriven.as_mut()?.complete(id, reply, error, &mut self.lanes, retry, pacer.as_deref_mut());
+        None
     }
 
-    fn next_head(&self, now: Instant) -> Option<Head<'_>> {
-        self.selector.next_head(self.policy, self.pending.runs(), now)
-    }
-
-    fn park_if_crowded(&mut self, has_new_bodies: bool, now: Instant) {
-        if let Some(min_backlog) = self.policy.backlog_to_park(&self.pending, has_new_bodies.then_some(self.call_bytes)) {
-            self.pending.park(min_backlog, self.policy.pool(), |run| {
-                run.trouble.is_some() || self.selector.paced_until(run.key, now).is_some()
-            });
+    fn acknowledge(&mut self, id: CallId, count: u32) {
+        let (mut replies, calls) = self.replies();
+        if let Some(call) = calls.get_mut(id) {
+            replies.acknowledge(call, count);
+        } else if let Some(redriven) = &mut self.redriven {
+            redriven.acknowledge(id, count, &mut self.lanes, self.selector.pacer.as_deref_mut());
         }
     }
 
-    fn append(&mut self, mut chunk: Chunk) {
-        self.rereads.on_read(&chunk, !self.pending.parked().keys().is_empty());
-        let (messages, letters, mut slices) = (chunk.messages(), self.poison.letters.len(), std::mem::take(&mut chunk.slices));
-        if let Some(restored) = &self.restored {
-            slices = restored.split(slices);
-        }
-        self.pending.append(&chunk, messages, self.policy.split(slices), self.policy.pool(), |run| {
-            let Some(restored) = &mut self.restored else { return true };
-            let is_finished = run.slice().is_some_and(|slice| restored.skip(&slice));
-            if !is_finished && self.poison.can_dead_letter && restored.is_dead(run.first) {
-                self.poison.condemn(run, "it failed while the dead-letter queue was unavailable");
-            }
-            !is_finished
-        });
-        if self.poison.letters.len() > letters {
-            self.pending.set_aside();
-        }
-        self.restored.take_if(|restored| restored.end() <= self.pending.end().id);
-        self.restore_attempts();
-    }
-
-    /// Returns how many messages no longer exist.
-    fn reload(&mut self, from: MessageId, chunk: Chunk, now: Instant) -> u64 {
-        self.has_reloaded = true;
-        self.rereads.on_reload(&chunk);
-        let is_oldest = self.pending.parked().oldest_free().is_none_or(|start| start.successor() >= from);
-        let (lost, charged) = (self.pending.reload(from, &chunk), if is_oldest { 0 } else { chunk.bytes() });
-        let Some((released, lost_in_tails)) = self.pending.unpark(from, chunk, self.policy.pool()) else { return lost };
-        self.rereads.on_released(released, charged, now);
-        self.restore_attempts();
-        lost + lost_in_tails
-    }
-
-    fn restore_attempts(&mut self) {
-        let Some((attempts, last)) = self.restored_attempts else { return };
-        self.pending.split_to_fit(0, 1, usize::MAX);
-        if let Some(run) = self.pending.runs_mut().first_mut().filter(|run| run.first <= last) {
-            let trouble = run.trouble.get_or_insert_default();
-            (trouble.attempts, trouble.suspicion.failures, trouble.is_isolated) = (attempts, attempts, true);
-            (run.history, self.restored_attempts) = (History::Suspect, None);
-        } else if self.pending.end().id >= last && !self.pending.parked().holds(last, None) {
-            self.restored_attempts = None;
+    fn keep(&mut self, id: CallId, count: u32) {
+        let (mut replies, calls) = self.replies();
+        if let Some(call) = calls.get_mut(id) {
+            let returned = u32::try_from(call.messages()).unwrap_or(u32::MAX).saturating_sub(count);
+            let end = call.parts.back().map_or(0, |(_, end)| *end);
+            replies.keep(call, count);
+            self.selector.given_back =
+                Some((end, returned)).filter(|_| returned > 0 && self.policy.ordering != Ordering::Partition);
+        } else if let Some(redriven) = &mut self.redriven {
+            redriven.keep(id, count);
         }
     }
 
-    pub(super) fn new_call(&mut self) -> CallId {
-        self.calls += 1;
-        self.next_call += 1;
-        self.next_call
-    }
-
-    fn complete(&mut self, call: CallId, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
-        let in_call = move |run: &Run| run.state == MessageState::InFlight(call);
-        self.calls -= 1;
-        let seen = match reply {
-            Reply::All => u32::MAX,
-            Reply::First(count) => count,
-            _ => u32::from(reply != Reply::Inconclusive),
+    /// Applies an event to the lanes in memory. The others follow when they are loaded.
+    fn wake(&mut self, cause: Cause) {
+        let ids: Vec<LaneId> = if cause == Cause::Resume {
+            self.lanes.iter().filter(|(_, lane)| lane.setback.is_some()).map(|(id, _)| id).collect()
+        } else {
+            let classes = Classes::woken_by(cause).and(self.lanes.index().classes());
+            classes.iter().flat_map(|class| self.lanes.index().filed(class, 0)).map(|(_, id)| id).collect()
         };
-        self.selector.on_seen(call, self.pending.runs(), seen, now);
-        self.selector.end_call(call);
-        let Some(history) = self.pending.runs().iter().find(|run| in_call(run)).map(|run| run.history) else {
-            self.untracked_calls -= 1;
-            return None;
-        };
-        self.replies().apply(call, history, reply, ids, error, now)
-    }
-
-    const fn replies(&mut self) -> Replies<'_> {
-        let Self { policy, pending, selector, probe, poison, .. } = self;
-        Replies { policy: *policy, pending, retry: &mut selector.retry, probe, poison }
-    }
-
-    fn restart(&mut self, to: Checkpoint, progress: Progress) {
-        (self.pending, self.restored) = match snapshot::restore(&progress).filter(|_| self.policy.is_keyed()) {
-            Some(pending) => (pending, None),
-            None => (Pending::new(Position { id: to.id, number: to.number }), Restored::new(progress)),
-        };
-        self.restored_attempts = (to.attempts > 0).then(|| (to.attempts, to.attempts_to.unwrap_or(MessageId::MAX)));
-        self.untracked_calls = self.calls;
-        (self.rescan, self.selector.given_back) = (None, None);
-        self.poison.letters.clear();
-        self.selector.retry.reset();
-    }
-
-    fn resume(&mut self) {
-        self.restored_attempts = None;
-        self.selector.retry.reset();
-        for run in self.runs_where(|run| run.state != MessageState::DeadLettering) {
-            (run.trouble, run.history) = (None, History::Clean);
-            if !matches!(run.state, MessageState::InFlight(_)) {
-                run.state = MessageState::Ready;
-            }
+        let now = self.lanes.rules.now;
+        for id in ids {
+            self.lanes.update(id, |lane| wake(lane, cause, &mut self.selector.retry, self.poison, now));
         }
+        self.record.iter_mut().for_each(|record| record.note(cause));
     }
 
-    /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
-    fn reconfigure(&mut self, options: &SubscriptionOptions, now: Instant) {
-        self.policy = OrderingPolicy::new(options);
-        self.poison.reconfigure(options);
+    fn reconfigure(&mut self, options: &SubscriptionOptions) {
+        if options.ordering != self.policy.ordering {
+            self.rescan = self.rescan.max(Some(Rescan::Regroup));
+        }
+        self.policy = Policy::new(options);
+        self.poison = Poison::new(options, self.poison.can_dead_letter);
         self.selector.retry.reconfigure(options);
-        self.probe = Probe::default();
-        for run in self.pending.runs_mut().iter_mut().filter(|run| !run.is_postponed()) {
-            let failures = run.trouble.as_ref().map_or(0, |trouble| trouble.suspicion.failures.max(trouble.deferrals));
-            match &mut run.state {
-                MessageState::Backoff { until, .. } => *until = (*until).min(now + self.selector.retry.delay(failures)),
-                MessageState::Blocked if !self.poison.blocks() => run.state = MessageState::Ready,
-                _ => {}
-            }
+        self.wake(Cause::NewOptions);
+    }
+
+    /// Brings everything that is derived from the lanes up to date.
+    pub(super) fn settle(&mut self) {
+        if self.opening.is_some() {
+            return;
         }
+        // A lane that waits for a lookup has no place among the others yet.
+        let is_resolved = self.rescan == Some(Rescan::Restart) || self.lanes.index().needing_lookups().next().is_none();
+        if self.calls.count() == 0
+            && is_resolved
+            && let Some(rescan) = self.rescan.take()
+        {
+            self.apply(rescan);
+        }
+        let unfinished = self.view().unfinished();
+        if self.rescan != Some(Rescan::Restart) && self.record.as_ref().is_none_or(|record| record.knows_oldest(&self.lanes)) {
+            self.floor.advance(&mut self.lanes, &self.cursor, unfinished);
+        }
+        let passed = if self.lanes.touched.offset == self.cursor.offset { self.cursor.mark() } else { self.floor.mark };
+        if passed.after > self.lanes.touched.after {
+            self.lanes.touched = passed;
+        }
+        if unfinished == 0 {
+            self.selector.retry.reset();
+        }
+    }
+
+    fn apply(&mut self, rescan: Rescan) {
+        if rescan == Rescan::Restart {
+            return self.restart(self.floor.checkpoint);
+        }
+        self.redriven.iter_mut().for_each(|redriven| redriven.detach(&mut self.lanes));
+        let end: Mark = self.lanes.touched.max(self.record.as_ref().map(|record| record.end).unwrap_or_default());
+        self.lanes.adjust_where(|lane| lane.backlog.end() > end.next(), |lane| lane.backlog.truncate(end.next()));
+        self.cursor.rewind(end);
+        self.lanes.rules.expired_below = self.lanes.rules.expired_below.min(end.next());
+        self.bodies = Bodies::default();
+        if std::mem::replace(&mut self.filter.fingerprint, self.filter.next) != self.filter.next {
+            self.filter.since = end.offset;
+        }
+        self.record.iter_mut().for_each(|record| record.is_head_outdated = true);
+        if rescan == Rescan::Regroup {
+            self.lanes.rules.ordering = self.policy.ordering;
+            self.lanes.rules.naming.generation += 1;
+            self.lanes.adjust_where(|_| true, |_| ());
+            self.record.iter_mut().for_each(|record| record.find_former());
+        }
+    }
+
+    fn restart(&mut self, to: Checkpoint) {
+        self.redriven.iter_mut().for_each(|redriven| redriven.detach(&mut self.lanes));
+        self.floor = Floor::new(to);
+        let rules = Rules { ordering: self.policy.ordering, finished_below: 0, expired_below: 0, ..self.lanes.rules };
+        self.lanes = Lanes::new(rules, self.floor.mark);
+        self.cursor = Cursor::new(Position { id: to.id, number: to.number }, 0, None);
+        self.filter = Filter { fingerprint: self.filter.next, since: 0, ..self.filter };
+        self.bodies = Bodies::default();
+        self.calls.untrack_all();
+        self.record = None;
+        self.opening = None;
+        self.earlier_end = 0;
+        self.rescan = None;
+        self.selector.given_back = None;
+        self.selector.retry.reset();
+    }
+}
+
+pub(super) fn wake(lane: &mut Lane, cause: Cause, retry: &mut RetryState, poison: Poison, now: Instant) {
+    let first = lane.first();
+    let Some(setback) = &mut lane.setback else { return };
+    match cause {
+        Cause::Resume => setback.resume(first),
+        Cause::NewOptions => setback.reconfigure(|failures| retry.delay(failures), poison.blocks(), now),
+        Cause::NewEndpoint | Cause::Reroute | Cause::Recovery => setback.wake(cause),
     }
 }

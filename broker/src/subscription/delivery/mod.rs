@@ -3,44 +3,46 @@
 //! [`Delivery::handle`] takes an [`Event`] and may return an [`Effect`]. [`Delivery::poll`] returns the next [`Action`] for a free
 //! connection. There is no I/O, lock or clock in here: the `SubscriptionWorker` supplies those.
 //!
-//! It tracks only unfinished messages. Ordering by partition, by key or not at all is a policy within it. Under key ordering,
-//! these modules keep one key from delaying the others:
+//! Unfinished messages wait in `lanes`. Those that wait for long, or do not fit in memory, are stored in the `record`, of which
+//! memory is then only a cache. Their bodies stay in the log. Two rules decide what happens next:
 //!
-//! | Module | Job |
-//! |---|---|
-//! | `parked` | Reduces the backlog of a busy or blocked key to a position, its tail, so that reading can continue past it |
-//! | `rereads` | Chooses the tail to read again |
-//! | `turns` | Lets a key with a small backlog lead the next call |
-//! | `pacer` | Spaces each key's messages for `--rate-per-key` |
-//! | `snapshot` | Stores the tails with the checkpoint |
+//! - **The next call** carries the oldest message, unless a lane with a much smaller backlog is ready (`selector`).
+//! - **The next read** happens while too few quiet lanes are ready. Lanes that wait or have a backlog do not count (`read_ahead`).
 
+mod bodies;
+mod calls;
+mod checkpointing;
 mod event;
+mod ids;
+mod intake;
 mod jobs;
-mod key_set;
+mod lanes;
 mod machine;
-mod ordering;
 mod pacer;
-mod parked;
-mod pending;
 mod poison;
-mod probe;
-mod redeliveries;
+mod policy;
+mod read_ahead;
+mod record;
+mod redriven;
+mod reload;
 mod replies;
-mod rereads;
 mod restored;
 mod retry;
-mod run;
 mod selector;
-mod snapshot;
 #[cfg(test)]
 mod tests;
-mod turns;
+mod upkeep;
 mod view;
+mod waiting;
 
 pub use event::{Action, CallId, Capacity, Chunk, Effect, Event, Failure, Position, Reply, Request, Suspicion};
-pub use jobs::Unadopted;
-pub use key_set::key_of;
-pub use machine::Delivery;
+pub use jobs::{Adoption, Unadopted};
+pub use lanes::{LANE_BYTES, key_of};
+pub use machine::{Delivery, Start};
 pub use poison::Letter;
-pub use run::{MessageState, RUN_BYTES};
-pub use view::{Held, KeyStanding, Obstacle};
+#[cfg(test)]
+pub use record::finished_ids;
+pub use record::{Damaged, Query, RecordWrite, Token, head_key, rows_of, subscriber_of, token_of};
+pub use upkeep::Occasion;
+pub use view::Split;
+pub use waiting::{Blockage, Held, KeyStanding, MessageState, Obstacle};

@@ -2,116 +2,190 @@
 
 use std::time::Duration;
 
-use hqueue_protocol::id::MessageId;
-use tokio::time::Instant;
+use hqueue_metadata::Ordering;
 
-use super::event::{CallId, Effect, Reply};
-use super::ordering::OrderingPolicy;
-use super::pending::Pending;
+use super::bodies::Bodies;
+use super::calls::Call;
+use super::event::{Effect, Reply};
+use super::ids::Ordinal;
+use super::lanes::{History, Lane, Lanes, Wait, Wake};
+use super::pacer::Pacer;
 use super::poison::Poison;
-use super::probe::Probe;
 use super::retry::RetryState;
-use super::run::{History, MessageState, Run};
+
+/// A handler that always asks for no wait must not cause a busy loop.
+const MIN_POSTPONE: Duration = Duration::from_millis(10);
+/// Keeps a nonsensical time within the range of an `Instant`.
+const MAX_POSTPONE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The parts of the state machine that a reply can change.
 #[derive(Debug)]
 pub struct Replies<'a> {
-    pub policy: OrderingPolicy,
-    pub pending: &'a mut Pending,
+    pub lanes: &'a mut Lanes,
+    pub bodies: &'a mut Bodies,
     pub retry: &'a mut RetryState,
-    pub probe: &'a mut Probe,
-    pub poison: &'a mut Poison,
+    pub pacer: Option<&'a mut Pacer>,
+    pub poison: Poison,
+}
+
+/// What an unsuccessful call means for its messages after the first.
+#[derive(Clone, Copy, Debug)]
+struct Rest {
+    history: History,
+    wait: Option<Wait>,
+}
+
+impl Rest {
+    const UNAFFECTED: Self = Self { history: History::Clean, wait: None };
+    const SUSPECT: Self = Self { history: History::Suspect, wait: None };
+}
+
+/// The wait that a handler has asked for.
+pub fn postponement(wait: Duration) -> Duration {
+    wait.clamp(MIN_POSTPONE, MAX_POSTPONE)
 }
 
 impl Replies<'_> {
-    /// `history` is that of the call's first message.
-    pub fn apply(
-        &mut self,
-        call: CallId,
-        history: History,
-        reply: Reply,
-        ids: &[MessageId],
-        error: &str,
-        now: Instant,
-    ) -> Option<Effect> {
-        let in_call = move |run: &Run| run.state == MessageState::InFlight(call);
-        let mut effect = None;
-        if matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Failed(_)) {
-            self.probe.on_failure(|n| now + self.retry.outage_delay(n));
-        }
-        // What becomes of the messages that are still in flight after the reply has been applied.
-        let (state, history) = match reply {
+    /// `time_left` is what remains of the first message's TTL.
+    pub fn apply(&mut self, mut call: Call, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
+        let (rest, effect) = match reply {
             Reply::All => {
-                self.retry.on_success(history);
-                self.probe.on_success();
-                self.pending.finish(in_call);
+                let head = call.head(self.lanes).and_then(|id| self.lanes.get(id));
+                self.retry.on_success(head.map_or(History::Clean, Lane::history));
+                self.finish_below(&mut call, Ordinal::MAX);
                 return None;
             }
             Reply::First(count) => {
-                self.finish_first(call, count, ids);
-                (MessageState::Ready, History::Clean)
+                self.acknowledge(&mut call, count);
+                (Rest::UNAFFECTED, None)
             }
-            Reply::Busy { has_evidence } => self.defer(ids, has_evidence, now).unwrap_or((MessageState::Ready, History::Clean)),
-            Reply::Deferred(Duration::ZERO) if ids.len() > 1 => {
-                self.retry.search_again();
-                (MessageState::Ready, History::Suspect)
-            }
-            Reply::Deferred(wait) => {
-                self.pending.isolate_first(ids).into_iter().for_each(|run| run.postpone(wait, now));
-                (MessageState::Ready, History::Clean)
-            }
-            Reply::Rejected | Reply::Failed(_) => {
-                effect = self.fail_first(reply, ids, error, now);
-                (MessageState::Ready, if reply == Reply::Rejected { History::Clean } else { History::Suspect })
-            }
-            Reply::Inconclusive => (MessageState::Ready, History::Clean),
+            Reply::Inconclusive => (Rest::UNAFFECTED, None),
+            _ => self.decline_first(&mut call, reply, error, time_left).unwrap_or((Rest::UNAFFECTED, None)),
         };
-        for run in self.pending.runs_mut() {
-            if in_call(run) {
-                (run.state, run.history) = (state, run.history.max(history));
-            }
-            if run.trouble.as_ref().is_some_and(|trouble| trouble.must_skip) {
-                self.poison.skip(run);
+        for (id, to) in call.lanes {
+            self.lanes.update(id, |lane| {
+                lane.flight = None;
+                lane.mark(rest.history, to);
+                if let Some(wait) = rest.wait {
+                    begin_wait(lane, wait);
+                }
+            });
+            if let Some(lane) = self.lanes.get(id).filter(|lane| lane.setback.is_some() && !lane.class.is_ready()) {
+                self.bodies.forget(lane.backlog.loaded());
             }
         }
         effect
     }
 
-    pub fn finish_first(&mut self, call: CallId, count: u32, ids: &[MessageId]) {
-        let in_call = |run: &Run| run.state == MessageState::InFlight(call);
-        if self.pending.runs().iter().any(in_call) {
-            self.retry.reset();
-            self.probe.on_success();
-            self.pending.split_call(ids, count);
-            self.pending.finish(|run| in_call(run) && ids.get(count as usize).is_some_and(|next| run.last < *next));
-        }
+    /// Finishes the first `count` messages of a call.
+    pub fn acknowledge(&mut self, call: &mut Call, count: u32) {
+        self.retry.reset();
+        self.finish_below(call, call.id_after(count).unwrap_or(Ordinal::MAX));
     }
 
-    /// Applies a busy reply. It may be about one message, so a batch that keeps getting it is split if the others could overtake.
-    fn defer(&mut self, ids: &[MessageId], has_evidence: bool, now: Instant) -> Option<(MessageState, History)> {
-        let run = self.pending.isolate_first(ids)?;
-        let trouble = run.trouble.get_or_insert_default();
-        let backoff = self.retry.on_busy(trouble, has_evidence, now);
-        if !self.policy.allows_overtaking() || (trouble.deferrals == 1 && run.history != History::Suspect) {
-            return Some((backoff, History::Deferred));
-        }
-        self.retry.isolate(trouble);
-        Some((backoff, History::Suspect))
-    }
-
-    /// Applies a failure to the first message of a call. Unless rejected, a message is only poison once it has failed alone.
-    fn fail_first(&mut self, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
-        let run = self.pending.isolate_first(ids)?;
-        run.history = History::Suspect;
-        let trouble = run.trouble.get_or_insert_default();
-        if let Reply::Failed(failure) = reply {
-            run.state = self.retry.on_failure(trouble, failure, now);
-            if !failure.is_attempt || ids.len() > 1 || trouble.attempts < self.poison.max_attempts {
-                return None;
+    /// Takes back all but the first `count` messages of a call.
+    pub fn keep(&mut self, call: &mut Call, count: u32) {
+        let Some(limit) = call.id_after(count) else { return };
+        call.parts.retain_mut(|(first, end)| {
+            *end = limit.min(*end);
+            first < end
+        });
+        call.lanes.retain_mut(|(id, to)| {
+            if *to <= limit {
+                return true;
             }
-        } else {
-            trouble.attempts = trouble.attempts.saturating_add(1);
-        }
-        self.poison.give_up(run, reply == Reply::Rejected, error)
+            if let Some(rest) = self.lanes.split(*id, limit) {
+                self.lanes.adjust(rest, |lane| lane.flight = None);
+            }
+            let kept = self.lanes.adjust(*id, |lane| {
+                let last = lane.backlog.front().iter().take_while(|run| run.first < limit).last();
+                lane.flight = last.map(|run| run.end().min(limit));
+                lane.flight
+            });
+            kept.flatten().inspect(|end| *to = *end).is_some()
+        });
     }
+
+    fn finish_below(&mut self, call: &mut Call, limit: Ordinal) {
+        let now = self.lanes.rules.now;
+        for &(id, to) in &call.lanes {
+            self.lanes.finish(id, to.min(limit), |lane, count| {
+                lane.flight.take_if(|_| to <= limit);
+                // The handler may have reached the other keys only at the end of the call.
+                let seen = if id == call.leader { call.began } else { now };
+                self.pacer.iter_mut().for_each(|pacer| pacer.charge(id, lane, count, seen));
+            });
+        }
+        call.drop_below(limit);
+    }
+
+    /// Applies a reply that is about the call's first message.
+    fn decline_first(
+        &mut self,
+        call: &mut Call,
+        reply: Reply,
+        error: &str,
+        time_left: Duration,
+    ) -> Option<(Rest, Option<Effect>)> {
+        let id = call.head(self.lanes)?;
+        let first = self.lanes.get(id)?.first();
+        let is_alone = call.messages() == 1;
+        if !is_alone && matches!(reply, Reply::Deferred(_) | Reply::Rejected) {
+            self.retry.on_declined(call.messages());
+        }
+        if let Some(rest) = self.lanes.split(id, first + 1) {
+            let (_, to) = call.lanes.iter_mut().find(|(other, _)| *other == id)?;
+            let end = std::mem::replace(to, first + 1);
+            call.lanes.push((rest, end));
+        }
+        let Self { lanes, retry, pacer, poison, .. } = self;
+        let now = lanes.rules.now;
+        let may_overtake = lanes.rules.ordering != Ordering::Partition;
+        let seen = if id == call.leader { call.began } else { now };
+        lanes.update(id, |lane| {
+            pacer.iter_mut().for_each(|pacer| pacer.charge(id, lane, 1, seen));
+            if reply == Reply::Deferred(Duration::ZERO) && !is_alone {
+                retry.search_again();
+                return (Rest::SUSPECT, None);
+            }
+            let was_suspect = lane.history() == History::Suspect;
+            let trouble = lane.setback().trouble.get_or_insert_default();
+            let (wait, history, rest) = match reply {
+                Reply::Busy { has_evidence } => {
+                    let wait = Some(retry.on_busy(trouble, has_evidence, now));
+                    // It may be about one message, so a batch that keeps getting it is split if the others could overtake.
+                    let is_split = may_overtake && (trouble.deferrals > 1 || was_suspect);
+                    if is_split {
+                        retry.isolate(trouble);
+                    }
+                    let history = if is_split { History::Suspect } else { History::Deferred };
+                    (None, history, Rest { history, wait })
+                }
+                Reply::Deferred(wait) => {
+                    trouble.is_postponed = true;
+                    (Some(Wait::new(now + postponement(wait), Wake::default())), History::Deferred, Rest::UNAFFECTED)
+                }
+                Reply::Failed(failure) => (Some(retry.on_failure(trouble, failure, now)), History::Suspect, Rest::SUSPECT),
+                _ => {
+                    trouble.attempts = trouble.attempts.saturating_add(1);
+                    (None, History::Suspect, Rest::UNAFFECTED)
+                }
+            };
+            // Unless rejected, a message is only poison once it has failed alone.
+            let is_poison = matches!(reply, Reply::Failed(failure) if failure.is_attempt && is_alone)
+                && trouble.attempts >= poison.max_attempts;
+            lane.mark(history, first + 1);
+            if is_poison || reply == Reply::Rejected {
+                return (rest, poison.give_up(lane, !is_poison, error));
+            } else if let Some(wait) = wait {
+                begin_wait(lane, Wait { outlasts_message: wait.until - now > time_left, ..wait });
+            }
+            (rest, None)
+        })
+    }
+}
+
+fn begin_wait(lane: &mut Lane, wait: Wait) {
+    let woken = lane.trouble().map(|trouble| trouble.woken).unwrap_or_default();
+    lane.setback().wait = Some(Wait { wake: wait.wake.without(woken), ..wait });
 }

@@ -5,7 +5,8 @@
 //! handled fewer than three times on average.
 //!
 //! Without partition ordering, an outage would make every suspect fail and retry on its own. So after a streak of failures of
-//! different messages, resends are throttled until a call succeeds. New messages are never throttled.
+//! different messages, resends are throttled until a call succeeds. Only a new message can show that the consumer works, so those are
+//! merely spaced out.
 
 use std::time::Duration;
 
@@ -14,25 +15,32 @@ use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::event::{CallId, Failure};
-use super::run::{History, MessageState, Run, Trouble, Wake};
+use super::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
 use crate::subscription::outcome::MAX_OUTAGE_DELAY;
 
 /// The length of the streak at which throttling starts.
 const OUTAGE_STREAK: u32 = 32;
 /// After this many unsuccessful calls in a row, messages are not tried oldest first, because the oldest ones may all be poison.
 const SEARCH_AFTER: u32 = 2;
+/// New messages are spaced by a millisecond for each this many unsuccessful calls in a row. So 5,000 bad messages are passed in
+/// seconds, while a consumer that is down for an hour gets about ten calls a second.
+const MISSES_PER_MILLISECOND: u32 = 1000;
 
 #[derive(Debug)]
 pub struct RetryState {
     min: Duration,
     max: Duration,
-    random: fastrand::Rng,
+    pub random: fastrand::Rng,
     suspect_batch: u32,
+    /// The largest call while the consumer defers or rejects single messages, each of which makes it give back the rest of its call.
+    declined_batch: u32,
     /// Unsuccessful calls since the last success.
     misses: u32,
     /// Those of them that suggest an outage, not counting any during a throttle.
     streak: u32,
     throttle: Option<Throttle>,
+    /// When the next new message may be sent.
+    spaced_until: Option<Instant>,
     /// Picks the next message during a streak. It changes with every failure.
     choice: usize,
 }
@@ -46,12 +54,24 @@ struct Throttle {
 
 impl RetryState {
     pub fn new(options: &SubscriptionOptions, seed: u64) -> Self {
-        let (min, max, random) = (options.retry_min, options.retry_max, fastrand::Rng::with_seed(seed));
-        Self { min, max, random, suspect_batch: 1, misses: 0, streak: 0, throttle: None, choice: 0 }
+        Self {
+            min: options.retry_min,
+            max: options.retry_max,
+            random: fastrand::Rng::with_seed(seed),
+            suspect_batch: 1,
+            declined_batch: u32::MAX,
+            misses: 0,
+            streak: 0,
+            throttle: None,
+            spaced_until: None,
+            choice: 0,
+        }
     }
 
-    pub fn reconfigure(&mut self, options: &SubscriptionOptions) {
-        (self.min, self.max, self.throttle) = (options.retry_min, options.retry_max, None);
+    pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
+        self.min = options.retry_min;
+        self.max = options.retry_max;
+        self.throttle = None;
     }
 
     /// The backoff of a message with this many failed attempts.
@@ -64,43 +84,49 @@ impl RetryState {
         Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY)).jittered(failures, self.random.f64())
     }
 
-    /// The earliest time at which a run may be sent, if it has to wait at all.
-    pub fn not_before(&self, run: &Run) -> Option<Instant> {
-        let own = if let MessageState::Backoff { until, .. } = run.state { Some(until) } else { None };
-        own.max(self.throttle_of(run).map(|throttle| throttle.until))
+    /// The classes that may be sent now. Throttled lanes are sent one call at a time.
+    pub fn open_classes(&self, now: Instant) -> Classes {
+        let mut open = Classes::of(Class::RETRY);
+        if self.spaced_until.is_none_or(|until| until <= now) {
+            open = open.or(Classes::RANKED);
+        }
+        if self.throttle.is_none_or(|throttle| throttle.until <= now && throttle.call.is_none()) {
+            open = open.or(Classes::THROTTLED);
+        }
+        open
     }
 
-    /// Whether a run may be sent now. Throttled runs are sent one call at a time.
-    pub fn is_due(&self, run: &Run, now: Instant) -> bool {
-        run.is_waiting()
-            && self.not_before(run).is_none_or(|at| at <= now)
-            && self.throttle_of(run).is_none_or(|throttle| throttle.call.is_none())
+    /// Until when the throttle holds back the lanes of this class.
+    pub fn throttled_until(&self, class: Class) -> Option<Instant> {
+        self.throttle.filter(|_| Classes::THROTTLED.has(class)).map(|throttle| throttle.until)
     }
 
-    /// Whether so many calls have failed in a row that the next run is chosen at random.
-    pub const fn is_searching(&self) -> bool {
-        self.throttle.is_some() || self.misses >= SEARCH_AFTER
+    /// When one of these classes opens.
+    pub fn deadline(&self, classes: Classes, now: Instant) -> Option<Instant> {
+        let throttle = self.throttle.filter(|_| !classes.and(Classes::THROTTLED).is_empty());
+        throttle.map(|throttle| throttle.until).into_iter().chain(self.spaced_until).filter(|at| *at > now).min()
     }
 
-    /// Chooses a random one of the runs that are due, if possible one that has not failed.
-    pub fn choose<'a>(&self, due: impl Iterator<Item = (usize, &'a Run)>) -> Option<(usize, &'a Run)> {
-        let (tried, untried): (Vec<_>, Vec<_>) = due.partition(|(_, run)| run.is_isolated());
-        let due = if untried.is_empty() { tried } else { untried };
-        due.get(self.choice.checked_rem(due.len())?).copied()
+    /// Which of a class's `count` lanes to send next. After several failures in a row, that is a random one.
+    pub fn choose(&self, class: Class, count: usize) -> usize {
+        let is_searching = Classes::THROTTLED.has(class) && (self.throttle.is_some() || self.misses >= SEARCH_AFTER);
+        if is_searching { self.choice.checked_rem(count).unwrap_or(0) } else { 0 }
     }
 
-    /// The most messages in a call that starts with `head`.
-    pub fn batch_limit(&self, head: &Run) -> u32 {
-        match head.history {
+    /// The most messages in a call that this lane leads.
+    pub fn batch_limit(&self, head: &Lane) -> u32 {
+        match head.history() {
             _ if head.is_isolated() => 1,
             History::Suspect => self.suspect_batch,
-            History::Clean | History::Deferred => u32::MAX,
+            History::Clean | History::Deferred => self.declined_batch,
         }
     }
 
-    pub fn on_call(&mut self, head: &Run, call: CallId) {
-        if let Some(throttle) = self.throttle_of(head) {
-            self.throttle = Some(Throttle { call: Some(call), ..throttle });
+    pub fn on_call(&mut self, class: Class, call: CallId, now: Instant) {
+        if let Some(throttle) = self.throttle.as_mut().filter(|_| Classes::THROTTLED.has(class)) {
+            throttle.call = Some(call);
+        } else if class.is_ranked() && self.misses >= MISSES_PER_MILLISECOND {
+            self.spaced_until = Some(now + Duration::from_millis((self.misses / MISSES_PER_MILLISECOND).into()).min(self.max));
         }
     }
 
@@ -110,30 +136,42 @@ impl RetryState {
         }
     }
 
-    pub fn reset(&mut self) {
-        (self.misses, self.streak, self.throttle) = (0, 0, None);
+    pub const fn reset(&mut self) {
+        self.misses = 0;
+        self.streak = 0;
+        self.throttle = None;
+        self.spaced_until = None;
     }
 
     pub fn on_success(&mut self, history: History) {
         self.reset();
+        self.declined_batch = self.declined_batch.saturating_mul(2);
         if history == History::Suspect {
             self.suspect_batch = self.suspect_batch.saturating_mul(2);
         }
     }
 
+    /// The consumer has deferred or rejected the first of this many messages.
+    pub fn on_declined(&mut self, messages: u64) {
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
+        // A single decline is no reason for smaller calls.
+        let is_repeated = self.declined_batch < messages.saturating_mul(2);
+        self.declined_batch = if is_repeated { (messages / 2).max(1) } else { messages };
+    }
+
     /// Records a busy reply, and returns the backoff.
-    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, now: Instant) -> MessageState {
+    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, now: Instant) -> Wait {
         self.miss();
         trouble.deferrals = trouble.deferrals.saturating_add(1);
         note_evidence(trouble, has_evidence, now);
         self.extend_streak(now);
         // If only this message is deferred, waking it after every success would ignore the consumer's request.
-        let wake = Wake { on_reroute: false, on_recovery: !has_evidence && trouble.deferrals > 1 };
-        MessageState::Backoff { until: now + self.outage_delay(trouble.deferrals), wake }
+        let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Recovery, !has_evidence && trouble.deferrals > 1);
+        Wait::new(now + self.outage_delay(trouble.deferrals), wake)
     }
 
     /// Records a failure, and returns the backoff.
-    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, now: Instant) -> MessageState {
+    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, now: Instant) -> Wait {
         trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
         trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
@@ -157,10 +195,10 @@ impl RetryState {
             self.outage_delay(trouble.suspicion.failures)
         };
         if failure.is_attempt {
-            return MessageState::Backoff { until: now + self.delay(trouble.attempts).max(delay), wake: Wake::default() };
+            return Wait::new(now + self.delay(trouble.attempts).max(delay), Wake::default());
         }
-        let wake = Wake { on_reroute: true, on_recovery: !is_first && !failure.has_evidence };
-        MessageState::Backoff { until: now + delay, wake }
+        let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Reroute, true);
+        Wait::new(now + delay, wake.with(Cause::Recovery, !is_first && !failure.has_evidence))
     }
 
     /// Restarts the search at one message per call.
@@ -176,7 +214,8 @@ impl RetryState {
     }
 
     fn miss(&mut self) {
-        (self.misses, self.choice) = (self.misses.saturating_add(1), self.random.usize(..));
+        self.misses = self.misses.saturating_add(1);
+        self.choice = self.random.usize(..);
     }
 
     /// The throttle doubles once per period, so that its length follows the duration of an outage and not the traffic during it.
@@ -189,12 +228,6 @@ impl RetryState {
             let until = now + self.outage_delay(excess);
             self.throttle = Some(Throttle { until, call: None });
         }
-    }
-
-    /// A message whose last failure was an attempt, or whose handler chose the time, follows only its own backoff.
-    fn throttle_of(&self, run: &Run) -> Option<Throttle> {
-        let is_exempt = |trouble: &Trouble| trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0);
-        self.throttle.filter(|_| run.history != History::Clean && !run.trouble.as_deref().is_some_and(is_exempt))
     }
 }
 

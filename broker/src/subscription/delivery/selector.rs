@@ -1,48 +1,101 @@
-//! Decides which of the pending messages are due, and puts them together into a call.
+//! The rule for the next call.
+//!
+//! The oldest message goes first, unless a lane with a much smaller backlog is ready. Then the same rule applies among those lanes.
+//! The oldest message still gets a fixed share of the calls, so no lane starves. Lanes of a similar size thus advance through the log
+//! together, and one read serves them all.
 
-use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
-use tokio::time::Instant;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
+use hqueue_metadata::Ordering;
+
+use super::bodies::Bodies;
+use super::calls::Call;
 use super::event::{CallId, Capacity, Request};
-use super::key_set::KeyMap;
-use super::ordering::OrderingPolicy;
+use super::ids::{Ordinal, Run, id_of};
+use super::lanes::{Class, Classes, History, Lane, LaneId, Lanes, RANK_GAP};
 use super::pacer::Pacer;
-use super::pending::Pending;
-use super::redeliveries::Redeliveries;
 use super::retry::RetryState;
-use super::run::{History, MessageState, Run};
-use super::turns::{Head, LARGE_BACKLOG, Turns};
+
+/// The most calls in a row that overtake the oldest message.
+const MAX_OVERTAKES: u8 = 7;
+/// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
+const MAX_PASSED: usize = 64;
+
+/// The lane that leads a call.
+#[derive(Clone, Copy, Debug)]
+pub struct Head<'a> {
+    pub id: LaneId,
+    pub lane: &'a Lane,
+    /// It goes before an older lane with a larger backlog.
+    pub overtakes: bool,
+    /// The classes whose lanes may share its call.
+    pub company: Classes,
+}
 
 #[derive(Debug)]
 pub struct Selector {
     pub retry: RetryState,
-    pub redeliveries: Redeliveries,
     /// Set with `--rate-per-key`.
     pub pacer: Option<Box<Pacer>>,
-    /// The last of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
-    pub given_back: Option<(MessageId, u32)>,
-    turns: Turns,
+    /// The end of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
+    pub given_back: Option<(Ordinal, u32)>,
+    overtakes: u8,
+}
+
+/// A lane that is being added to a call.
+struct Member<'a> {
+    id: LaneId,
+    lane: &'a Lane,
+    /// The index of its next run.
+    index: usize,
+    /// The id after the last message that was taken, or 0.
+    taken_to: Ordinal,
+    /// How many more messages it may add, and the id at which it has to stop.
+    left: u32,
+    limit: Ordinal,
+}
+
+impl Member<'_> {
+    fn next_run(&mut self) -> Option<Run> {
+        let mut run = self.lane.backlog.front().get(self.index)?.from(self.taken_to);
+        if run.count == 0 {
+            self.index += 1;
+            run = *self.lane.backlog.front().get(self.index)?;
+        }
+        run.count = run.count_below(self.limit).min(self.left);
+        Some(run).filter(|run| run.count > 0)
+    }
 }
 
 impl Selector {
-    pub fn new(retry: RetryState) -> Self {
-        Self { retry, redeliveries: Redeliveries::default(), pacer: None, given_back: None, turns: Turns::default() }
+    pub const fn new(retry: RetryState) -> Self {
+        Self { retry, pacer: None, given_back: None, overtakes: 0 }
     }
 
-    pub fn next_head<'a>(&self, policy: OrderingPolicy, runs: &'a [Run], now: Instant) -> Option<Head<'a>> {
-        let due = policy.heads(runs).filter(|(_, run)| self.is_due(run, now));
-        if self.retry.is_searching() { self.retry.choose(due).map(Head::new) } else { self.turns.choose(due) }
+    /// The classes that have a lane which could be sent now.
+    pub fn ready(&self, lanes: &Lanes) -> Classes {
+        self.retry.open_classes(lanes.rules.now).and(lanes.index().classes())
     }
 
-    /// Until when the rate limit holds the key back.
-    pub fn paced_until(&self, key: u64, now: Instant) -> Option<Instant> {
-        self.pacer.as_ref()?.holds(key, now)
-    }
-
-    /// The earliest time at which a run may be sent, if it has to wait at all.
-    pub fn not_before(&self, run: &Run, now: Instant) -> Option<Instant> {
-        self.retry.not_before(run).max(if run.is_first_of_key { self.paced_until(run.key, now) } else { None })
+    pub fn next_head<'a>(&self, lanes: &'a Lanes) -> Option<Head<'a>> {
+        let ready = self.ready(lanes);
+        let index = lanes.index();
+        let oldest_up_to = |rank: u8| {
+            let classes = ready.iter().filter(|class| class.rank() <= rank);
+            classes.filter_map(|class| Some((index.filed(class, 0).next()?, class))).min().map(|(_, class)| class)
+        };
+        let oldest = oldest_up_to(u8::MAX)?;
+        let mut class = oldest;
+        while let Some(smaller) =
+            class.rank().checked_sub(RANK_GAP).filter(|_| self.overtakes < MAX_OVERTAKES).and_then(oldest_up_to)
+        {
+            class = smaller;
+        }
+        let (_, id) = index.filed(class, 0).nth(self.retry.choose(class, index.count(class)))?;
+        // A backlog must not join the call of a much smaller one, which would wait for all of it.
+        let company = ready.iter().filter(|other| other.rank() < class.rank() + RANK_GAP).collect();
+        Some(Head { id, lane: lanes.get(id)?, overtakes: class != oldest, company })
     }
 
     /// The most messages of one key in a call.
@@ -50,76 +103,106 @@ impl Selector {
         self.pacer.as_ref().map_or(u32::MAX, |pacer| pacer.group())
     }
 
-    /// Starts a call with the run at index `head`.
-    pub fn start_call(
-        &mut self,
-        call: CallId,
-        (head, overtakes): (usize, bool),
-        policy: OrderingPolicy,
-        pending: &mut Pending,
-        mut capacity: Capacity,
-        now: Instant,
-    ) -> Option<Request> {
-        let per_key = self.messages_per_key();
-        pending.split_to_fit(head, per_key, usize::MAX);
-        let run = pending.runs().get(head)?;
-        let mut request = Request { call, attempts: run.attempts(), suspicion: run.suspicion(), ..Request::default() };
-        capacity.messages = self.batch_limit(run, overtakes, capacity);
-        // A backlog must not join the call of a key that has a much smaller one, which would wait for all of it.
-        let max_backlog = if overtakes { 2 * run.backlog } else { (LARGE_BACKLOG - 1).max(4 * run.backlog) };
-        let is_suspect = run.history == History::Suspect;
-        let mut taken: KeyMap<u32> = self.pacer.iter().map(|_| (run.key, run.count)).collect();
-        let selected = policy.select(pending, head, capacity, |run| {
-            !run.is_isolated()
-                && (run.history == History::Suspect) == is_suspect
-                && (!run.is_first_of_key || run.backlog <= max_backlog)
-                && self.is_due(run, now)
-                && (taken.is_empty() || *taken.entry(run.key).and_modify(|sum| *sum += run.count).or_insert(run.count) <= per_key)
-        });
-        let run = pending.runs().get(head)?;
-        self.retry.on_call(run, call);
-        self.turns.on_call(overtakes);
-        self.pacer.iter_mut().for_each(|pacer| pacer.begin_call(call, run.key, now));
-        request.slices.reserve_exact(selected.len());
+    /// Puts a call together. The head's first body must be there. `window` is the number of messages that all calls share.
+    pub fn gather(
+        &self,
+        id: CallId,
+        head: Head<'_>,
+        lanes: &Lanes,
+        bodies: &mut Bodies,
+        capacity: Capacity,
+        window: u32,
+    ) -> (Request, Call) {
+        let mut messages = self.batch_limit(head, lanes, capacity);
+        let mut max_lanes = messages as usize;
+        if lanes.rules.ordering == Ordering::Key {
+            // A call locks its keys, so leave enough keys and messages for the other connections.
+            let shares = capacity.connections + capacity.connections / 4 + 1;
+            let keys = lanes.index().count_all(head.company) + lanes.index().tally().lanes_in_flight;
+            messages = messages.min(window.div_ceil(shares));
+            max_lanes = keys.div_ceil(shares as usize).min(messages as usize);
+        }
+        let mut members = self.members(head, lanes, max_lanes);
+        let mut next: BinaryHeap<_> = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at))).collect();
+        let trouble = head.lane.trouble().unwrap_or_default();
+        let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+        let mut call = Call { id, began: lanes.rules.now, parts: Default::default(), lanes: Vec::new(), leader: head.id };
+        let mut bytes = capacity.bytes;
         let mut next_offset = 0;
-        for index in selected {
-            let run = pending.runs_mut().get_mut(index)?;
-            if let Some(previous) = request.slices.last().filter(|_| run.offset != next_offset) {
-                request.gaps.push(previous.last.successor()..=run.start.id);
+        while let Some(Reverse((_, at))) = next.pop().filter(|_| messages > 0) {
+            let Some(member) = members.get_mut(at) else { break };
+            let Some(run) = member.next_run() else { continue };
+            let Some(slice) = bodies.take(run.first, run.count.min(messages), bytes) else { continue };
+            // A message that exceeds the byte limit is sent alone.
+            if slice.bytes.len() > bytes && !request.slices.is_empty() {
+                bodies.insert(slice);
+                break;
             }
-            request.slices.push(StoredSlice { bytes: run.take_body()?, count: run.count, first: run.first, last: run.last });
-            (run.state, next_offset) = (MessageState::InFlight(call), run.offset + u64::from(run.count));
+            if let Some(previous) = request.slices.last().filter(|_| run.start.offset != next_offset) {
+                request.gaps.push(previous.last.successor()..=id_of(run.start.after));
+            }
+            next_offset = run.start.offset + u64::from(slice.count);
+            messages -= slice.count;
+            bytes = bytes.saturating_sub(slice.bytes.len());
+            member.left -= slice.count;
+            member.taken_to = run.first + u64::from(slice.count);
+            call.parts.push_back((run.first, member.taken_to));
+            request.slices.push(slice);
+            next.extend(member.next_run().map(|run| Reverse((run.first, at))));
         }
-        Some(request)
+        call.lanes = members.iter().filter(|member| member.taken_to > 0).map(|member| (member.id, member.taken_to)).collect();
+        (request, call)
     }
 
-    /// The consumer has seen the first `messages` that are still in this call.
-    pub fn on_seen(&mut self, call: CallId, runs: &[Run], messages: u32, now: Instant) {
-        if let Some(pacer) = &mut self.pacer {
-            pacer.charge(call, runs.iter().filter(|run| run.state == MessageState::InFlight(call)), messages, now);
+    /// Marks the lanes of a call that `gather` has put together.
+    pub fn start(&mut self, call: &Call, overtakes: bool, lanes: &mut Lanes) {
+        let class = lanes.get(call.leader).map_or(Class::FIRST, |lane| lane.class);
+        self.retry.on_call(class, call.id, call.began);
+        self.overtakes = if overtakes { self.overtakes + 1 } else { 0 };
+        take_off(call, lanes);
+    }
+
+    /// The head, and the oldest later lanes that may join it.
+    fn members<'a>(&self, head: Head<'a>, lanes: &'a Lanes, max_lanes: usize) -> Vec<Member<'a>> {
+        let is_suspect = head.lane.history() == History::Suspect;
+        let may_join = |lane: &Lane| !lane.is_isolated() && (lane.history() == History::Suspect) == is_suspect;
+        let others = max_lanes.saturating_sub(1);
+        let mut chosen = vec![(head.id, head.lane)];
+        for class in head.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
+            let later = lanes.filed(class, head.lane.order + 1).take(others + MAX_PASSED);
+            chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
         }
+        chosen.sort_unstable_by_key(|(_, lane)| lane.order);
+        chosen.truncate(others + 1);
+        let member = |(id, lane): (LaneId, &'a Lane)| {
+            let suspect_to = lane.setback.as_ref().filter(|_| is_suspect).map(|setback| setback.suspect_to);
+            Member { id, lane, index: 0, taken_to: 0, left: self.messages_per_key(), limit: suspect_to.unwrap_or(Ordinal::MAX) }
+        };
+        chosen.into_iter().map(member).collect()
     }
 
-    pub fn end_call(&mut self, call: CallId) {
-        self.retry.end_call(call);
-        self.redeliveries.end(call);
-        self.pacer.iter_mut().for_each(|pacer| pacer.end_call(call));
-    }
-
-    fn is_due(&self, run: &Run, now: Instant) -> bool {
-        self.retry.is_due(run, now) && !self.redeliveries.holds(run.key) && self.paced_until(run.key, now).is_none()
-    }
-
-    fn batch_limit(&self, head: &Run, overtakes: bool, capacity: Capacity) -> u32 {
-        let given_back = self.given_back.filter(|(last, _)| head.first <= *last);
+    fn batch_limit(&self, head: Head<'_>, lanes: &Lanes, capacity: Capacity) -> u32 {
+        let given_back = self.given_back.filter(|(end, _)| head.lane.first() < *end);
         let spread = given_back.map_or(u32::MAX, |(_, count)| count.div_ceil(capacity.connections));
+        let is_contended = lanes.rules.ordering == Ordering::Key && (head.overtakes || head.lane.rank >= RANK_GAP);
         let brief = match &self.pacer {
             // A key's wait starts only when the call ends, unless it leads the call.
             Some(pacer) => pacer.group().max(capacity.brief_messages / 2),
             // Other keys need a free connection soon.
-            None if overtakes || head.backlog >= LARGE_BACKLOG => capacity.brief_messages,
+            None if is_contended => capacity.brief_messages,
             None => u32::MAX,
         };
-        capacity.messages.min(self.retry.batch_limit(head)).min(spread).min(brief)
+        capacity.messages.min(self.retry.batch_limit(head.lane)).min(spread).min(brief).max(1)
+    }
+}
+
+/// Marks the lanes of a call as in flight.
+pub fn take_off(call: &Call, lanes: &mut Lanes) {
+    for &(id, to) in &call.lanes {
+        lanes.split(id, to);
+        lanes.adjust(id, |lane| {
+            lane.flight = Some(to);
+            lane.setback.iter_mut().for_each(|setback| setback.wait = None);
+        });
     }
 }

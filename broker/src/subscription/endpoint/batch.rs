@@ -4,11 +4,10 @@ use std::sync::{Arc, Weak};
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
-use tokio::sync::oneshot;
 
 use crate::subscription::delivery::{CallId, Request, Suspicion};
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::outcome::{Exchange, Redelivered};
+use crate::subscription::outcome::Exchange;
 use crate::subscription::transport::Bodies;
 
 #[derive(Debug)]
@@ -20,16 +19,16 @@ pub struct Batch {
     pub first: MessageId,
     pub attempts: u32,
     pub suspicion: Suspicion,
-    /// For a redriven dead letter: where to report the result.
-    pub requester: Option<oneshot::Sender<Redelivered>>,
+    /// Its messages were finished before, so they count neither as delivered nor toward the dead letters in a row.
+    pub is_redelivery: bool,
     pub exchange: Exchange,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
 }
 
 impl Batch {
-    pub fn new(request: Request, mut memory: TransitPermit, requester: Option<oneshot::Sender<Redelivered>>) -> Self {
-        let Request { call, slices, attempts, suspicion, .. } = request;
+    pub fn new(request: Request, mut memory: TransitPermit) -> Self {
+        let Request { call, slices, attempts, suspicion, is_redelivery, .. } = request;
         let messages = slices.iter().map(|slice| slice.count).sum();
         let bytes = slices.iter().map(|slice| slice.bytes.len()).sum();
         let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
@@ -42,7 +41,7 @@ impl Batch {
             first,
             attempts,
             suspicion,
-            requester,
+            is_redelivery,
             exchange: Exchange::default(),
             bodies,
             ids: Vec::new(),
@@ -60,7 +59,7 @@ impl Batch {
             first,
             attempts,
             suspicion,
-            requester: None,
+            is_redelivery: false,
             exchange: Exchange::default(),
             bodies: None,
             ids: ids.to_vec(),

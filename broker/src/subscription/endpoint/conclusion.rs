@@ -48,7 +48,7 @@ async fn inquire<'a>(
     outcome: &Outcome,
 ) -> Option<Claim<'a>> {
     let may_count =
-        matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }) && batch.requester.is_none();
+        matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }) && !batch.is_redelivery;
     let inquiry =
         context.inquiry.as_ref().filter(|_| may_count && !endpoint.scheduler().health.has_worked(batch.suspicion.since))?;
     batch.free_bodies();

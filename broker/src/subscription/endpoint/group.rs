@@ -214,7 +214,7 @@ impl EndpointGroup {
     /// Records that a call has consumed messages, and wakes the partitions that were waiting for that.
     pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, ticket: &Ticket, batch: &Batch, count: u32) {
         let Reporter { queue, name: subscriber, counters, .. } = &*self.reporter;
-        if batch.requester.is_none() {
+        if !batch.is_redelivery {
             counters.delivered.fetch_add(count.into(), std::sync::atomic::Ordering::Relaxed);
         }
         let (mut inner, mut scheduler) = (self.inner.lock(), endpoint.scheduler());
@@ -245,7 +245,7 @@ impl EndpointGroup {
             trial: ticket.trial,
             outcome,
             messages: batch.messages,
-            first: batch.requester.is_none().then_some((partition, batch.first)),
+            first: (!batch.is_redelivery).then_some((partition, batch.first)),
             suspicion: batch.suspicion,
             has_substitute,
             waiting: scheduler.ready.len(),

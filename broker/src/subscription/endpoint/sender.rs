@@ -76,10 +76,6 @@ impl MessageSender<'_> {
             Box::pin(sleep_until(ticket.trial.started + SLOW_CALL)).await;
         }
         let [window, _] = &mut rooms;
-        // A redrive sends the rest again, and then learns of the failure.
-        if acknowledged > 0 && batch.requester.is_some() {
-            outcome = Outcome::Consumed(acknowledged);
-        }
         if !matches!(outcome, Outcome::Rejected(_) | Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_)) {
             window.ended(matches!(outcome, Outcome::Consumed(_)));
         }

@@ -42,10 +42,11 @@ pub struct Supervisor<'a> {
 impl Supervisor<'_> {
     /// Returns the outcome, and how many of the batch's remaining messages were acknowledged before it. The job has run for `age`.
     pub async fn follow(mut self, mut job: Job, mut age: Duration) -> (Outcome, u32) {
-        let (mut since, mut unwanted_since, mut redriven) = (Instant::now(), None, 0);
+        let mut since = Instant::now();
+        let mut unwanted_since = None;
         let (mut messages, mut dispatched) = (self.batch.messages, since);
         self.batch.free_bodies();
-        let (outcome, acknowledged) = loop {
+        loop {
             match timeout(CHECK_INTERVAL, job.report(messages)).await {
                 Ok(Ok(Report::Ended { outcome, acknowledged })) => break (outcome, acknowledged),
                 Ok(Ok(Report::Kept { consumed, kept })) => {
@@ -53,11 +54,7 @@ impl Supervisor<'_> {
                         (since, age) = (Instant::now(), Duration::ZERO);
                     }
                     messages = kept;
-                    // A redrive learns at the end how many of its letters were consumed, and sends the rest again.
-                    match self.batch.requester {
-                        Some(_) => redriven += consumed,
-                        None => self.keep(consumed, kept),
-                    }
+                    self.keep(consumed, kept);
                 }
                 Ok(Err(lost)) => match self.find_again(&job, &lost.reason).await {
                     Ok(found) => job = found,
@@ -80,10 +77,6 @@ impl Supervisor<'_> {
                 dispatched = Instant::now();
                 (self.dispatch)();
             }
-        };
-        match outcome {
-            Outcome::Consumed(count) => (Outcome::Consumed(redriven + count), 0),
-            outcome => (outcome, redriven + acknowledged),
         }
     }
 

@@ -1,17 +1,17 @@
-//! Limits how many runs of unfinished messages a worker keeps, by their memory.
+//! Limits the memory in which a worker keeps unfinished messages.
 //!
-//! A subscription may hold as much as it leaves free, divided among its workers. Runs cannot be evicted, and only finishing them frees
-//! their memory. So the second half of the quota is open only to workers whose consumer makes progress, and in proportion to it.
+//! A subscription may hold as much as it leaves free, divided among its workers. Only finishing messages, or a write of the record,
+//! frees their memory. So the second half of the quota is open only to workers whose consumer makes progress, and in proportion to it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::memory::{DeliveryBudget, Reservation, Tenant};
-use crate::subscription::delivery::RUN_BYTES;
+use crate::subscription::delivery::LANE_BYTES;
 
-/// Every worker may have this many without counting them, so delivery continues when the quota is used up.
-const FREE_RUNS: usize = 8;
+/// Every worker may have this much without counting it, so that calls of 8 messages continue when the quota is used up.
+const FREE_BYTES: usize = 20 * LANE_BYTES;
 
 /// What the workers of one subscription share.
 #[derive(Debug)]
@@ -41,32 +41,32 @@ impl Lookahead {
         Self { held: share.budget.lookahead.count(Tenant::BROKER, 0), share, earned: 0 }
     }
 
-    pub fn set_runs(&mut self, runs: usize) {
-        let bytes = runs.saturating_sub(FREE_RUNS) * RUN_BYTES;
+    pub fn set_bytes(&mut self, bytes: usize) {
+        let bytes = bytes.saturating_sub(FREE_BYTES);
         if (bytes > 0) != (self.held.size() > 0) {
             self.share.holders.fetch_add(usize::from(bytes > 0).wrapping_sub(usize::from(self.held.size() > 0)), Relaxed);
         }
         self.held.set(bytes);
     }
 
-    pub fn max_runs(&self) -> u32 {
+    pub fn max_bytes(&self) -> usize {
         let (quota, workers) =
             (self.held.budget().capacity(), self.share.holders.load(Relaxed) + usize::from(self.held.size() == 0));
         let part_of = |capacity| self.held.left_of(capacity) / (workers + 1);
-        let bytes = part_of(quota).min(self.earned).max(part_of(quota / 2));
-        u32::try_from(FREE_RUNS + bytes / RUN_BYTES).unwrap_or(u32::MAX)
+        FREE_BYTES + part_of(quota).min(self.earned).max(part_of(quota / 2))
     }
 
-    /// Records how many messages a call has consumed, before their runs are removed.
+    /// Records how many messages a call has consumed, before they are removed.
     pub fn on_call(&mut self, consumed: u32) {
-        let most = 2 * self.held.size() + FREE_RUNS * RUN_BYTES;
-        self.earned = if consumed == 0 { self.earned / 2 } else { most.min(self.earned + consumed as usize * RUN_BYTES) };
+        // A worker that delivers in order uses half of what it may.
+        let most = 4 * self.held.size() + 2 * FREE_BYTES;
+        self.earned = if consumed == 0 { self.earned / 2 } else { most.min(self.earned + consumed as usize * 2 * LANE_BYTES) };
     }
 }
 
 impl Drop for Lookahead {
     fn drop(&mut self) {
-        self.set_runs(0);
+        self.set_bytes(0);
     }
 }
 
@@ -82,12 +82,12 @@ mod tests {
     }
 
     /// Each worker fills its lookahead, and a call consumes all of it. Returns the smallest one.
-    fn consume(workers: &mut [Lookahead]) -> u32 {
+    fn consume(workers: &mut [Lookahead]) -> usize {
         let round = |worker: &mut Lookahead| {
-            let runs = worker.max_runs().min(2000);
-            worker.set_runs(runs as usize);
-            worker.on_call(runs);
-            runs
+            let lanes = (worker.max_bytes() / LANE_BYTES).min(2000);
+            worker.set_bytes(lanes * LANE_BYTES);
+            worker.on_call(lanes.try_into().unwrap());
+            lanes
         };
         workers.iter_mut().map(round).min().unwrap()
     }
@@ -96,10 +96,10 @@ mod tests {
     fn stalled_workers_leave_half_to_one_that_makes_progress() {
         let budget = DeliveryBudget::new(4 * QUOTA);
         let (mut stalled, mut healthy) = (workers(&budget, 50), workers(&budget, 1));
-        stalled.iter_mut().for_each(|worker| worker.set_runs(worker.max_runs().min(2000) as usize));
+        stalled.iter_mut().for_each(|worker| worker.set_bytes(worker.max_bytes().min(2000 * LANE_BYTES)));
         assert!(budget.used() <= QUOTA / 2);
-        let smallest: Vec<u32> = (0..10).map(|_| consume(&mut healthy)).collect();
-        assert!(smallest[0] == 8 && smallest[9] > 400, "{smallest:?}");
+        let smallest: Vec<usize> = (0..10).map(|_| consume(&mut healthy)).collect();
+        assert!(smallest[0] == 20 && smallest[9] * LANE_BYTES > 96_000, "{smallest:?}");
         drop((stalled, healthy));
         assert_eq!(budget.used(), 0);
     }
@@ -109,6 +109,6 @@ mod tests {
         let budget = DeliveryBudget::new(4 * QUOTA);
         let mut busy = workers(&budget, 50);
         let smallest = (0..200).map(|_| consume(&mut busy)).inspect(|_| assert!(budget.used() <= QUOTA)).last().unwrap();
-        assert!(smallest as usize > QUOTA / RUN_BYTES / busy.len() / 2, "{smallest}");
+        assert!(smallest > QUOTA / LANE_BYTES / busy.len() / 2, "{smallest}");
     }
 }

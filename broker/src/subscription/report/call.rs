@@ -63,18 +63,7 @@ impl Call {
             AttemptOutcome::of(outcome).map(|outcome| Details { outcome, messages, number, began, status, batch_id, error });
         let attempt = attempts.saturating_add(is_attempt.into());
         let result = CallResult::of(outcome);
-        let call = Self { first, last, gaps, consumed_to, endpoint, attempt, result, is_redelivery, details };
-        if is_redelivery && !ids.is_sorted() { call.narrowed_to(ids.get(..messages as usize).unwrap_or(ids)) } else { call }
-    }
-
-    /// Dead letters can be redriven out of order. The first few of them are then not the start of the call's range.
-    fn narrowed_to(self, ids: &[MessageId]) -> Self {
-        let mut ids = ids.to_vec();
-        ids.sort_unstable();
-        let (Some(&first), Some(&last)) = (ids.first(), ids.last()) else { return self };
-        let between = ids.iter().zip(ids.iter().skip(1)).map(|(a, b)| a.successor()..=b.predecessor());
-        let gaps = between.filter(|gap| !gap.is_empty()).collect();
-        Self { first, last, gaps, consumed_to: self.consumed_to.and(Some(last)), ..self }
+        Self { first, last, gaps, consumed_to, endpoint, attempt, result, is_redelivery, details }
     }
 
     pub(super) fn to_attempt(&self, details: &Details, partition: i16, ended: Moment) -> Attempt {
@@ -134,27 +123,6 @@ fn short(reason: &str) -> Box<str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_outcome_applies_to_the_dead_letters_that_were_sent_first() {
-        let ids @ [high, low, middle] = [2, 0, 1].map(|sequence| MessageId::new(1, sequence));
-        let ended = |outcome: Outcome| {
-            let call = InFlightCall {
-                first: low,
-                last: high,
-                gaps: Vec::new(),
-                messages: 3,
-                endpoint: "a:1".into(),
-                began: Moment(0),
-                attempts: 0,
-                is_redelivery: true,
-            };
-            let call = Call::ended(call, &outcome, true, &ids, Exchange::default());
-            (call.first, call.last, call.gaps, call.consumed_to)
-        };
-        assert_eq!(ended(Outcome::Rejected(String::new())), (high, high, vec![], None));
-        assert_eq!(ended(Outcome::Consumed(2)), (low, high, vec![middle..=middle], Some(high)));
-    }
 
     #[test]
     fn long_reasons_are_cut_between_characters() {

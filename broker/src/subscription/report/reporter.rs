@@ -1,5 +1,6 @@
 //! A subscription's name, counters, history and last error. They outlive changes of its options.
 
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
@@ -44,7 +45,11 @@ pub struct Reporter {
     last_error: Mutex<Option<LastError>>,
     /// The warning in the subscriber's record.
     pub stored_notice: Notice,
+    /// The warning about the messages for which a wider filter came too late.
+    pub passed_notice: Notice,
     pub pull_notice: Notice,
+    /// How often a command has moved its checkpoints on this broker.
+    pub seeks: AtomicU64,
     error_lines: LogGate,
 }
 
@@ -57,7 +62,9 @@ impl Reporter {
             calls,
             last_error: Mutex::default(),
             stored_notice: Notice::default(),
+            passed_notice: Notice::default(),
             pull_notice: Notice::default(),
+            seeks: AtomicU64::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }
     }

@@ -3,7 +3,8 @@
 //! begins anew from the checkpoints that were written, somebody moves checkpoints back, pauses and resumes.
 //!
 //! What must hold: every message is consumed or a dead letter in the end; in order, unless that was not asked for; only what failed alone
-//! is dead-lettered; no checkpoint ever passes what is not finished; what is unread is kept.
+//! is dead-lettered; no checkpoint or record ever passes what is not finished; what is unread is kept.
+//! `waiting` has the schedules for the rules of the record.
 //!
 //! `HQUEUE_SEED` runs one seed, and `HQUEUE_TEST_SCALE` multiplies the number of seeds.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "these are tests")]
@@ -12,7 +13,9 @@ mod consumer;
 mod outages;
 mod rules;
 mod scaling;
+mod table;
 mod tests;
+mod waiting;
 mod world;
 
 use std::sync::Arc;
@@ -24,7 +27,6 @@ use hqueue_metadata::{
     SubscriptionRecord, paths,
 };
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::key::key_hash;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::memory::MemoryStore;
 use hqueue_storage::store::{CommitListener, MessageStore, QueueSpec, QueueStore};
@@ -33,14 +35,16 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::table::{FaultyTable, check_record};
+use self::waiting::SharedJobs;
 use self::world::{Failure, Fate, Incarnation, MAX_INSTANCES, Place, Ticks, Trouble, World};
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::memory::DeliveryBudget;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::subscription::{
-    BrokerParts, CheckpointUpdater, Checkpointed, EndpointSpec, QueueParts, Readers, Subscription, SubscriptionState, Takes,
-    Unread,
+    BrokerParts, CheckpointUpdater, Checkpointed, EndpointSpec, QueueParts, Readers, RecordTable, Subscription,
+    SubscriptionState, Takes, Unread,
 };
 use crate::tasks::TaskScope;
 
@@ -61,6 +65,7 @@ struct Broker {
     store: Arc<dyn QueueStore>,
     waiters: Arc<CommitWaiters>,
     unread: Arc<Unread>,
+    records: Arc<RecordTable>,
 }
 
 struct Simulation {
@@ -73,6 +78,9 @@ struct Simulation {
     keys: usize,
     budget: Arc<DeliveryBudget>,
     instances: usize,
+    filter: TopicFilter,
+    /// Replaces the consumer that follows the world's fates.
+    jobs: Option<SharedJobs>,
     broker: Option<Broker>,
 }
 
@@ -90,18 +98,26 @@ impl Simulation {
             keys: 6,
             budget: DeliveryBudget::new(1 << 30),
             instances: 1,
+            filter: TopicFilter::default(),
+            jobs: None,
             broker: None,
         }
     }
 
-    /// Kills the broker, if there is one, and starts another.
-    async fn restart(&mut self) {
+    fn kill(&mut self) {
         if let Some(broker) = self.broker.take() {
             broker.incarnation.lives.store(false, Ordering::Relaxed);
             broker.scope.stop.cancel();
             broker.scope.abort.cancel();
             self.store = self.store.restarted();
         }
+    }
+
+    /// Kills the broker, if there is one, and starts another.
+    async fn restart(&mut self) {
+        self.kill();
+        let tokens = self.world.lock().table.tokens();
+        tokens.into_iter().for_each(|(partition, token)| check_record(&mut self.world.lock(), partition, token));
         for partition in 0..self.partitions {
             let first = Checkpoint::at(MessageId::MIN).to_payload();
             self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
@@ -115,7 +131,8 @@ impl Simulation {
         };
         let waiters = CommitWaiters::new(self.partitions, scope.clone());
         let uid = uuid::Uuid::from_u128(7);
-        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms: i64::MAX / 4, limit: None };
+        let ttl_ms = self.world.ttl_ms.load(Ordering::Relaxed);
+        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
         let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
         (0..self.partitions).for_each(|partition| ownership.claimed(partition, 1));
@@ -129,11 +146,16 @@ impl Simulation {
             letters: Arc::new(incarnation.clone()),
             budget: Arc::clone(&self.budget),
             calls: Arc::default(),
-            transports: Arc::new(incarnation.clone()),
+            transports: match &self.jobs {
+                Some(jobs) => jobs.consumer_for(&incarnation),
+                None => Arc::new(incarnation.clone()),
+            },
             attached: Arc::default(),
             owners: None,
             scope: scope.clone(),
         };
+        let table = FaultyTable { inner: store.waiting_table().unwrap(), broker: incarnation.clone() };
+        let records = Arc::new(RecordTable::new(Some(Arc::new(table)), Arc::clone(&ownership)));
         let queue = QueueParts {
             name: QUEUE.to_owned(),
             uid: uuid::Uuid::nil(),
@@ -141,16 +163,18 @@ impl Simulation {
             retention: Arc::new(incarnation.clone()),
             waiters: Arc::clone(&waiters),
             disabled: Arc::new(AtomicBool::new(false)),
+            records: Arc::clone(&records),
             ownership,
             unread: Arc::clone(&unread),
         };
-        let subscription = Arc::new(Subscription::new(&parts, queue, NAME, self.record(), TopicFilter::default()));
+        let subscription = Arc::new(Subscription::new(&parts, queue, NAME, self.record(), self.filter.clone()));
         subscription.set_endpoints(self.endpoints(0));
         for partition in 0..self.partitions {
             let payload = self.world.lock().nodes[&paths::checkpoint(QUEUE, partition, NAME)].0.clone();
-            subscription.start(partition, self.node(partition), Progress::from_payload(&payload, self.node(partition).id));
+            subscription.start(partition, self.node(partition), Progress::from_node(&payload, self.node(partition)));
+            subscription.worker(partition).unwrap().open().await;
         }
-        self.broker = Some(Broker { incarnation, parts, scope, subscription, store, waiters, unread });
+        self.broker = Some(Broker { incarnation, parts, scope, subscription, store, waiters, unread, records });
     }
 
     /// Stops the broker as `SIGTERM` does, and starts another.
@@ -236,8 +260,6 @@ impl Simulation {
         let append = broker.store.append(partition, batch).unwrap();
         let mut state = self.world.lock();
         state.fates.extend(append.ids.iter().zip(fates).map(|(id, fate)| ((partition, id), *fate)));
-        let hash = |key: usize| key_hash(if key > 0 { key.to_string() } else { String::new() }.as_bytes());
-        state.keys.extend(append.ids.iter().zip(&keys).map(|(id, key)| ((partition, id), hash(*key))));
         for (id, key) in append.ids.iter().zip(keys).filter(|_| self.world.ordering != MessageOrder::None) {
             let lane = (partition, if self.world.ordering == MessageOrder::Key { key } else { 0 });
             let previous = state.last_in_lane.insert(lane, (partition, id));
@@ -291,7 +313,7 @@ impl Simulation {
                     |id| matches!(self.world.lock().fates[&(worker.partition(), id)], Fate::Poison(_) | Fate::Flaky(1.., _));
                 if let Some(obstacle) = worker.summary().obstacles.iter().find(|o| o.uncounted > 2 && is_poison(o.id)) {
                     self.world.lock().blamed.insert((worker.partition(), obstacle.id));
-                    let _ = worker.skip(Some(obstacle.id)).await;
+                    let _ = worker.commands().skip(Some(obstacle.id)).await;
                 }
             }
         }

@@ -69,17 +69,16 @@ fn poison_keeps_its_attempts_beside_messages_that_need_three_tries() {
 
 #[test]
 #[ignore = "slow"]
-fn delivery_finds_the_good_messages_after_a_full_lookahead_of_failing_ones() {
+fn delivery_finds_the_good_messages_after_thousands_of_failing_ones() {
     for ordering in OVERTAKING {
         on_own_clock(async {
             let simulation = webhook(ordering, 16).await;
             simulation.put(0, &[[NOT_FOUND; 2010].as_slice(), &[Fate::Good; 100]].concat());
             let (started, accepted) = (Instant::now(), || simulation.world.lock().accepted.len());
             while accepted() == 0 {
-                assert!(started.elapsed() < Duration::from_secs(900), "{ordering:?}");
+                assert!(started.elapsed() < Duration::from_secs(120), "{ordering:?}");
                 sleep(Duration::from_secs(1)).await;
             }
-            assert!(started.elapsed() > Duration::from_secs(120), "{ordering:?}: one message per backoff");
             sleep(Duration::from_secs(15)).await;
             assert_eq!((accepted(), letters(&simulation)), (100, 0), "{ordering:?}");
         });

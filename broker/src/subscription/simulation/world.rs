@@ -7,15 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Created, Node, NodeKind, Observed, SessionState};
-use hqueue_metadata::{Checkpoint, Ordering as MessageOrder, Progress};
+use hqueue_metadata::{Checkpoint, Ordering as MessageOrder};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::clock::Clock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 
+use super::table::Table;
 use crate::subscription::{DeadLetter, DeadLetterBox, Retention};
 
 pub(super) const MAX_INSTANCES: usize = 3;
+const NO_TTL_MS: i64 = i64::MAX / 4;
 
 /// How a consumer does not consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +52,21 @@ pub(super) enum Trouble {
     Busy,
 }
 
+/// What is wrong with the metadata store, or with the table of waiting messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StoreTrouble {
+    None,
+    /// One call in ten fails.
+    Flaky,
+    Hangs,
+}
+
+impl StoreTrouble {
+    pub(super) fn fails(self, random: &mut fastrand::Rng) -> bool {
+        self == Self::Flaky && random.u8(0..10) == 0
+    }
+}
+
 /// A message by its place.
 pub(super) type Place = (i16, MessageId);
 /// A partition and a key.
@@ -74,17 +91,20 @@ pub(super) struct State {
     pub(super) first_failures: HashMap<Place, u32>,
     pub(super) accepted: HashMap<Place, u32>,
     pub(super) letters: HashSet<Place>,
+    /// Messages that need not be delivered, because of a seek, a filter, expiry or truncation.
+    pub(super) excused: HashSet<Place>,
     /// Failed alone in a call, and not because another ended the process.
     pub(super) blamed: HashSet<Place>,
     pub(super) nodes: HashMap<String, (Vec<u8>, i32)>,
+    /// It also applies to storing dead letters.
+    pub(super) metadata_trouble: StoreTrouble,
+    pub(super) table: Table,
     /// So often a checkpoint may fall in a partition: it was moved back by somebody.
     pub(super) may_fall: HashMap<i16, u32>,
     /// Everything before it is finished.
     finished_to: HashMap<i16, MessageId>,
     /// For each message, its lane and its predecessor in that lane. A lane is what the ordering policy keeps in order.
     pub(super) lanes: HashMap<Place, (Lane, Option<Place>)>,
-    /// The hash of each message's key.
-    pub(super) keys: HashMap<Place, u64>,
     pub(super) last_in_lane: HashMap<Lane, Place>,
     /// The server's thread pool. A connection occupies a thread until it is closed.
     pub(super) threads: Arc<Semaphore>,
@@ -105,7 +125,11 @@ pub(super) struct World {
     pub(super) calm: bool,
     /// Rises when an instance's process ends.
     pub(super) deaths: [watch::Sender<u64>; MAX_INSTANCES],
+    pub(super) ttl_ms: AtomicI64,
+    /// Looking at the wall clock does not advance it.
+    pub(super) is_clock_exact: AtomicBool,
     ticks: AtomicI64,
+    began: Instant,
 }
 
 impl World {
@@ -123,12 +147,14 @@ impl World {
             first_failures: HashMap::new(),
             accepted: HashMap::new(),
             letters: HashSet::new(),
+            excused: HashSet::new(),
             blamed: HashSet::new(),
             nodes: HashMap::new(),
+            metadata_trouble: if calm { StoreTrouble::None } else { StoreTrouble::Flaky },
+            table: Table::new(seed, calm),
             may_fall: HashMap::new(),
             finished_to: HashMap::new(),
             lanes: HashMap::new(),
-            keys: HashMap::new(),
             last_in_lane: HashMap::new(),
             threads: Arc::new(Semaphore::new(1000)),
             time_per_message: None,
@@ -143,8 +169,15 @@ impl World {
             call_timeout,
             calm,
             deaths: std::array::from_fn(|_| watch::Sender::new(0)),
+            ttl_ms: AtomicI64::new(NO_TTL_MS),
+            is_clock_exact: AtomicBool::new(false),
             ticks: AtomicI64::new(1_000_000),
+            began: Instant::now(),
         }
+    }
+
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.ticks.load(Ordering::Relaxed) + i64::try_from(self.began.elapsed().as_millis()).unwrap()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -154,10 +187,10 @@ impl World {
 
 impl State {
     pub(super) fn is_finished(&self, place: &Place) -> bool {
-        self.accepted.contains_key(place) || self.letters.contains(place)
+        self.accepted.contains_key(place) || self.letters.contains(place) || self.excused.contains(place)
     }
 
-    fn first_unfinished(&mut self, partition: i16) -> Option<MessageId> {
+    pub(super) fn first_unfinished(&mut self, partition: i16) -> Option<MessageId> {
         // What is finished stays so: the search goes on where it ended.
         let from = self.finished_to.get(&partition).copied().unwrap_or(MessageId::MIN);
         let of = self.fates.range((partition, from)..=(partition, MessageId::MAX));
@@ -206,17 +239,18 @@ impl State {
     }
 }
 
-/// The wall clock: each look is a millisecond later.
+/// The wall clock. It follows the test's clock, and each look is a millisecond later.
 #[derive(Debug)]
 pub(super) struct Ticks(pub(super) Arc<World>);
 
 impl Clock for Ticks {
     fn now_ms(&self) -> i64 {
-        self.0.ticks.fetch_add(1, Ordering::Relaxed)
+        self.0.ticks.fetch_add((!self.0.is_clock_exact.load(Ordering::Relaxed)).into(), Ordering::Relaxed);
+        self.monotonic_ms()
     }
 
     fn monotonic_ms(&self) -> i64 {
-        self.0.ticks.load(Ordering::Relaxed)
+        self.0.wall_ms()
     }
 }
 
@@ -242,22 +276,34 @@ impl Incarnation {
         }
     }
 
+    /// Returns once the condition is false, unless this broker has been killed by then.
+    pub(super) async fn wait_while(&self, condition: fn(&State) -> bool) {
+        while condition(&self.world.lock()) {
+            sleep(Duration::from_millis(100)).await;
+        }
+        self.alive().await;
+    }
+
     /// Something takes its time; true: it fails.
     async fn delay(&self) -> bool {
         let (wait, fails) = {
-            let random = &mut self.world.lock().random;
-            (random.u64(0..20), !self.world.calm && random.u8(0..10) == 0)
+            let state = &mut *self.world.lock();
+            (state.random.u64(0..20), state.metadata_trouble.fails(&mut state.random))
         };
         sleep(Duration::from_millis(wait)).await;
-        self.alive().await;
+        self.wait_while(|state| state.metadata_trouble == StoreTrouble::Hangs).await;
         fails
     }
 }
 
 impl Retention for Incarnation {
-    /// Nothing expires, but the clock sometimes suggests it.
+    /// Without a TTL nothing expires, but the clock sometimes suggests it.
     fn time_left(&self, id: MessageId) -> Duration {
-        if self.world.calm || id.sequence != 3 { Duration::MAX } else { Duration::ZERO }
+        match self.world.ttl_ms.load(Ordering::Relaxed) {
+            NO_TTL_MS if self.world.calm || id.sequence != 3 => Duration::MAX,
+            NO_TTL_MS => Duration::ZERO,
+            ttl_ms => Duration::from_millis((id.timestamp + ttl_ms - self.world.wall_ms()).try_into().unwrap_or(0)),
+        }
     }
 }
 
@@ -365,13 +411,6 @@ fn check_checkpoint(state: &mut State, path: &str, payload: &[u8], before: &[u8]
         && first <= new.id
     {
         state.note(format!("the checkpoint {} of partition {partition} passes {first}, which is not finished", new.id));
-    }
-    let progress = Progress::from_payload(payload, new.id);
-    let stored =
-        progress.finished.iter().flat_map(|range| state.fates.range((partition, *range.start())..=(partition, *range.end())));
-    let is_excepted = |place: &Place| progress.unfinished_keys.get(&state.keys[place]).is_some_and(|after| place.1 > *after);
-    if let Some(place) = stored.map(|(place, _)| *place).find(|place| !state.is_finished(place) && !is_excepted(place)) {
-        state.note(format!("{place:?} is stored as finished, and is not"));
     }
     if new.id < old.id {
         match state.may_fall.get_mut(&partition) {

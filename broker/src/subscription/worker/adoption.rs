@@ -1,16 +1,15 @@
-//! Finds the messages of a running job in the store, and starts a call for them.
+//! Finds the messages of a running job in the record or the log, and starts a call for them.
 
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 
+use super::keeper::Keeper;
 use super::reader::BatchReader;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Action, Capacity, Event, Unadopted};
+use crate::subscription::delivery::{Adoption, Event, Unadopted};
 use crate::subscription::endpoint::Batch;
-
-const READ_BYTES: usize = 256 << 10;
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a>(&'a Arc<SubscriptionWorker>);
@@ -37,29 +36,27 @@ impl Drop for Exclusive<'_> {
 pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], endpoint: Arc<str>) -> Result<Batch, Unadopted> {
     let _one_at_a_time = worker.context.adopting.lock().await;
     let _exclusive = Exclusive::new(worker);
-    let reader =
-        BatchReader::new(worker, Capacity { messages: u32::MAX, brief_messages: u32::MAX, bytes: READ_BYTES, connections: 1 });
-    let mut memory = None;
+    let reader = BatchReader::without_sender(worker);
+    let mut keeper = Keeper::new(worker).await;
+    // The keeper or the next sender reports a store error.
+    keeper.load(ids, None).await.ok_or(Unadopted::NotYet)?;
     loop {
-        let (action, epoch) = {
+        let (step, epoch) = {
             let state: &mut WorkerState = &mut worker.state.lock();
             match state.delivery.adopt(ids, state.reading.has_unread)? {
-                Action::Send(request) => return Ok(state.start_adopted(request, ids, endpoint)),
-                action => {
+                Adoption::Done(request) => return Ok(state.start_adopted(request, ids, endpoint)),
+                step => {
                     // The reservation covers one read.
                     state.handle(Event::Evict);
-                    (action, state.reading.epoch)
+                    (step, state.reading.epoch)
                 }
             }
         };
-        drop(memory.take());
-        memory = Some(worker.context.budget.reserve(READ_BYTES).await);
-        let result = match action {
-            Action::Read(messages) => reader.read(messages, epoch).await,
-            Action::Reload(ids, bytes) => reader.reload(ids, bytes, epoch).await,
-            Action::Send(_) => Ok(()),
-        };
-        // The next sender reports a store error.
-        result.map_err(|_| Unadopted::NotYet)?;
+        if let Adoption::Read(messages) = step {
+            let _memory = reader.reserve().await;
+            reader.read(messages, epoch).await.map_err(|_| Unadopted::NotYet)?;
+        } else {
+            keeper.load_needed().await.ok_or(Unadopted::NotYet)?;
+        }
     }
 }

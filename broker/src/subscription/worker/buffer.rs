@@ -19,8 +19,6 @@ pub struct Scan {
     pub chunk: Chunk,
     pub missing: MissingCounts,
     pub holes: Vec<Hole>,
-    /// There were no further messages.
-    pub at_end: bool,
     /// It needed the disk or a remote store.
     was_cold: bool,
 }
@@ -36,8 +34,9 @@ impl Scan {
         let is_drained = scanner.is_hand_empty();
         let id = slices.last().filter(|_| !is_drained).map_or(scanner.scanned_to().predecessor(), |slice| slice.last);
         let (end, missing) = (Position { id, number: scanner.number() }, scanner.take_missing());
-        let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), expired_to: missing.expired_to };
-        Ok(Self { chunk, missing, holes: scanner.take_holes(), at_end: is_drained && fill == Fill::End, was_cold })
+        let at_end = is_drained && fill == Fill::End;
+        let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), expired_to: missing.expired_to, at_end };
+        Ok(Self { chunk, missing, holes: scanner.take_holes(), was_cold })
     }
 
     pub fn bytes(&self) -> usize {
@@ -75,17 +74,17 @@ impl ScanBuffer {
         let held = scanner.buffered_bytes();
         let scan = Scan::run(&mut scanner, messages, bytes).await;
         self.bytes.fetch_add((scanner.buffered_bytes() + scan.as_ref().map_or(0, Scan::bytes)).wrapping_sub(held), Relaxed);
-        let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
+        let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.chunk.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
         self.has_backlog.store(has_backlog, Relaxed);
         self.input.send(scan).await.is_ok()
     }
 
-    /// Takes the next chunk. Only the sender that has the worker's turn may call this.
+    /// Takes the next chunk. Only one reader may call this at a time.
     pub async fn next(&self, messages: u32, bytes: usize) -> Result<Scan, StoreError> {
         let is_fresh = self.fill(messages, bytes).await;
         let mut scan = self.output.recv().await.map_err(|_| StoreError::Closed)??;
         self.bytes.fetch_sub(scan.bytes(), Relaxed);
-        scan.at_end &= is_fresh;
+        scan.chunk.at_end &= is_fresh;
         Ok(scan)
     }
 

@@ -16,6 +16,7 @@ use crate::subscription::endpoint::{Dispatcher, EndpointGroup};
 use crate::subscription::flow::{CacheAccount, DeliveryBudget, LookaheadShare};
 use crate::subscription::gate::Gate;
 use crate::subscription::letter::SharedDeadLetterBox;
+use crate::subscription::records::RecordTable;
 use crate::subscription::report::{Reporter, What};
 use crate::tasks::TaskScope;
 
@@ -37,6 +38,7 @@ pub struct WorkerContext {
     pub cache: CacheAccount,
     pub lookahead: Arc<LookaheadShare>,
     pub checkpoints: Arc<CheckpointUpdater>,
+    pub records: Arc<RecordTable>,
     pub unread: Arc<Unread>,
     pub letters: SharedDeadLetterBox,
     pub letter_gate: LetterGate,

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::context::WorkerContext;
 use super::letter_gate::{Turn, WRITE_BYTES};
 use super::state::{Update, WorkerState};
+use super::subscription_worker::SubscriptionWorker;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::delivery::{Event, Letter};
@@ -28,11 +29,10 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The most letters of one partition that are written together.
 const MAX_GROUP: usize = 64;
 
-pub(super) async fn store_all(context: Arc<WorkerContext>, partition: i16, worker: impl Update) {
+pub(super) async fn store_all(context: Arc<WorkerContext>, partition: i16, worker: Arc<SubscriptionWorker>) {
     let next = |state: &mut WorkerState| {
         let limit = if context.letter_gate.is_open() { MAX_GROUP } else { 1 };
-        let letters = state.delivery.independent_letters().take(limit).filter(|_| is_running(&context, state));
-        let letters: Vec<Letter> = letters.cloned().collect();
+        let letters = if is_running(&context, state) { state.delivery.letters(limit) } else { Vec::new() };
         // During shutdown the flag stays set, so that no other task starts.
         state.letters.is_storing = !letters.is_empty() || context.scope.stop.is_cancelled();
         Some(letters).filter(|letters| !letters.is_empty())
@@ -55,6 +55,7 @@ pub(super) async fn store_all(context: Arc<WorkerContext>, partition: i16, worke
             match timeout(MAX_WAIT, writes.next()).await {
                 Ok(Some(Some((result, letter)))) => {
                     worker.update(|state| apply(&context, partition, state, &letter, &result));
+                    worker.has_results.notify_waiters();
                     failure = failure.or(result.err());
                 }
                 Ok(Some(None)) => {}
@@ -75,7 +76,7 @@ fn is_running(context: &WorkerContext, state: &WorkerState) -> bool {
 }
 
 fn is_pending(state: &WorkerState, letter: &Letter) -> bool {
-    state.delivery.letters().iter().any(|pending| pending.id == letter.id)
+    state.delivery.view().is_letter(letter.id)
 }
 
 fn apply(context: &WorkerContext, partition: i16, state: &mut WorkerState, letter: &Letter, result: &Result<bool, String>) {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::context::WorkerContext;
 use super::state::{Update, WorkerState};
 use crate::partition::MessageScanner;
-use crate::subscription::delivery::{Effect, Event};
+use crate::subscription::delivery::Event;
 use crate::subscription::report::What;
 
 /// The shortest time between two checks.
@@ -18,33 +18,48 @@ const TIMER_HORIZON: Duration = Duration::from_secs(60);
 
 /// When a worker that is making no calls has to check.
 pub(super) fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> Option<Instant> {
-    let oldest = state.delivery.oldest().filter(|_| state.calls.is_empty() && !state.reading.filter.hides_messages())?;
+    let oldest = state.delivery.view().oldest().filter(|_| state.calls.is_empty() && !state.reading.filter.hides_messages())?;
     Some(context.retention.time_left(oldest)).filter(|left| *left < TIMER_HORIZON).map(|left| now + left.max(INTERVAL))
 }
 
 pub(super) fn is_check_due(state: &mut WorkerState) -> bool {
-    let is_due = state.delivery.oldest().is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
+    let is_due = state.delivery.view().oldest().is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
     if is_due {
         state.timers.expiry_checked = Instant::now();
     }
     is_due
 }
 
-pub(super) async fn drop_expired(context: &WorkerContext, partition: i16, worker: &impl Update) {
-    let (oldest, end, filter) =
-        worker.update(|state| (state.delivery.oldest(), state.delivery.read_position().id, state.reading.filter.clone()));
+/// `is_suspected`: the store seems to lack the oldest message, as it does after a size limit has dropped it.
+pub(super) async fn drop_expired(context: &WorkerContext, partition: i16, worker: &impl Update, is_suspected: bool) {
+    let (oldest, end, filter, is_changing) = worker.update(|state| {
+        let view = state.delivery.view();
+        (view.oldest(), view.read_position().id, state.reading.filter.clone(), view.is_changing())
+    });
     // Removed dead letters also disappear, but have not expired.
-    let Some(from) = oldest.filter(|id| !filter.hides_messages() && context.retention.time_left(*id).is_zero()) else { return };
+    let Some(from) = oldest.filter(|_| !filter.hides_messages()) else { return };
+    let has_expired = context.retention.time_left(from).is_zero();
+    if !has_expired && (!is_suspected || is_changing) {
+        return;
+    }
     let mut scanner = MessageScanner::new(Arc::clone(&context.store), partition, filter, from, end.successor());
-    // Store errors are reported by the next read.
+    // Store errors are reported by the next read, and so are damaged messages.
     let Ok(live) = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX)) else { return };
     let to = live.first().map_or(end.successor(), |slice| slice.first);
+    let is_truncated = scanner.missing().truncated > 0;
+    // A change in progress finishes truncated messages. Until it ends, `from` may be older than every pending message.
+    if to <= from || (!has_expired && scanner.missing().damaged > 0) || (is_truncated && is_changing) {
+        return;
+    } else if !has_expired && is_truncated {
+        // The record is from before the truncation.
+        return worker.update(|state| state.rescan(context.filter(), true));
+    }
     worker.update(|state| {
-        let after = state.checkpoint.current().id;
-        if let Some(Effect::Lost(lost)) = state.handle(Event::Expired(to)) {
+        let unfinished = state.delivery.view().unfinished();
+        state.handle(Event::Expired(to));
+        if state.delivery.view().unfinished() < unfinished {
             state.handle(Event::Evict);
             context.note(partition, What::Missed { from, to });
-            state.count_missing(context, partition, after, lost, 0);
         }
     });
 }

@@ -7,11 +7,17 @@ use hqueue_storage::store::{Backlog, StoreError};
 
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Tally, count_between};
+use crate::subscription::delivery::Split;
 
 impl SubscriptionWorker {
     /// How many messages after the checkpoint are finished. Some of them may no longer be stored.
     pub fn finished_out_of_order(&self) -> u64 {
         self.state.lock().delivery.view().finished()
+    }
+
+    /// How a position divides the unfinished messages that have been read.
+    pub fn split_at(&self, position: MessageId) -> Split {
+        self.state.lock().delivery.view().split_at(position)
     }
 
     /// Counts the backlog of a filter that the store cannot count. While the checkpoint rests, each call continues the previous one.
@@ -36,25 +42,25 @@ impl SubscriptionWorker {
     /// How many messages delivery has read after the checkpoint, and up to which id. `None` while it is repeating earlier reads.
     fn read_since_checkpoint(&self) -> Option<(u64, MessageId)> {
         let state = self.state.lock();
-        let (view, end) = (state.delivery.view(), state.delivery.read_position().id);
+        let view = state.delivery.view();
+        let end = view.read_position().id;
         (view.unfinished() > 0 && view.end() == end).then_some((view.finished() + view.unfinished(), end))
     }
 
     /// The lag, given how many messages the store has after the checkpoint, and the oldest of them if it is known.
     pub async fn lag(&self, stored: u64, oldest: Option<MessageId>) -> Result<u64, StoreError> {
-        let (finished, unfinished, end, is_intact) = {
+        let (unfinished, end, finished_unread) = {
             let state = self.state.lock();
             let view = state.delivery.view();
-            if stored == 0 || view.finished() == 0 {
-                return Ok(stored);
+            // Finished messages may have expired, and a new filter may count others than delivery did.
+            let is_intact = view.finished() == 0 || (oldest.is_some() && oldest <= view.oldest());
+            if stored == 0 || (is_intact && !view.spans_filters()) {
+                return Ok(stored.saturating_sub(view.finished()).max(stored.min(view.unfinished().max(1))));
             }
-            let is_intact = oldest.is_some() && oldest <= state.delivery.oldest();
-            (view.finished(), view.unfinished_from(oldest.unwrap_or(MessageId::MIN)), view.end(), is_intact)
+            (view.unfinished(), view.read_position().id, view.finished_unread())
         };
-        // Finished messages may have expired or been deleted, and must then not be subtracted from later ones.
-        let later = if is_intact { 0 } else { self.count_after(end).await?.min(stored) };
-        let known = stored - later;
-        Ok((later + known.saturating_sub(finished).max(known.min(unfinished))).max(1))
+        let later = self.count_after(end).await?.saturating_sub(finished_unread);
+        Ok((later + unfinished).clamp(1, stored))
     }
 
     async fn count_after(&self, id: MessageId) -> Result<u64, StoreError> {

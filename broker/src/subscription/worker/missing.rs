@@ -1,6 +1,6 @@
 //! Counts the messages that a subscription has lost.
 //!
-//! A worker notices expired messages only when it reads, which it does not while it is paused or has no consumer. `status` and the
+//! A worker notices that unread messages have expired only when it reads, which it does not while it is paused or has no consumer. `status` and the
 //! metrics therefore count them ahead of it, and the worker later counts only the rest.
 
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use super::context::WorkerContext;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::Event;
+use crate::subscription::delivery::{Event, Position};
 
 /// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl WorkerState {
-    /// Counts and logs messages that the worker has found missing.
+    /// Counts and logs messages that the worker has found missing when it read them.
     pub(super) fn count_missing(
         &mut self,
         context: &WorkerContext,
@@ -34,35 +34,43 @@ impl WorkerState {
         context.reporter.counters.damaged.fetch_add(damaged, Relaxed);
         context.reporter.log_missing(partition, after, expired, damaged);
     }
+
+    /// Counts and logs the messages that have expired while they were waiting.
+    pub(super) fn count_expired_waiting(&mut self, context: &WorkerContext, partition: i16) {
+        if let expired @ 1.. = self.delivery.take_expired() {
+            context.reporter.counters.expired.fetch_add(expired, Relaxed);
+            context.reporter.log_missing(partition, self.checkpoint.current().id, expired, 0);
+        }
+    }
 }
 
 impl SubscriptionWorker {
-    /// Counts the unfinished messages that have expired, given the running number of the first stored message after `checkpoint`.
-    pub fn count_expired(self: &Arc<Self>, checkpoint: MessageId, first_stored: u64) {
+    /// Where reading continues, if the running number there is known.
+    pub fn numbered_position(&self) -> Option<Position> {
+        let state = self.state.lock();
+        let view = state.delivery.view();
+        Some(view.read_position()).filter(|position| position.number.is_some() && !view.is_changing())
+    }
+
+    /// Counts the unread messages that have expired, given the running number of the first stored message after `read`.
+    pub fn count_expired(self: &Arc<Self>, read: Position, first_stored: u64) {
         let truncated = self.context.store.truncated_below(self.partition());
-        let mut state = self.state.lock();
-        let (current, read) = (state.checkpoint.current(), state.delivery.read_position());
-        let (Some(start), Some(read), true) = (current.number, read.number, current.id == checkpoint) else { return };
-        // Of the messages that were read, some are filtered out, and those in a call may still be consumed.
-        let in_flight = state.calls.iter().map(|(_, call)| u64::from(call.messages)).sum();
-        let waiting = state.delivery.view().unfinished().saturating_sub(in_flight);
-        let expired = first_stored.saturating_sub(start.max(truncated)).min((first_stored + waiting).saturating_sub(read));
-        self.context.reporter.counters.expired.fetch_add(expired.saturating_sub(state.reading.expired_ahead), Relaxed);
-        state.reading.expired_ahead = state.reading.expired_ahead.max(expired);
-        if expired > 0
-            && read == start
-            && state.calls.is_empty()
-            && state.timers.expiry_stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL)
-        {
-            state.timers.expiry_stored = Some(Instant::now());
-            drop(state);
-            // The stored number keeps the next owner, or the next start, from counting them again.
-            self.update(|state| {
-                if state.checkpoint.current() == current && state.delivery.read_position().number == Some(start) {
-                    state.handle(Event::Renumbered(Some(first_stored)));
-                    state.count_missing(&self.context, self.partition(), checkpoint, state.reading.expired_ahead, 0);
-                }
-            });
+        let expired = read.number.map_or(0, |number| first_stored.saturating_sub(number.max(truncated)));
+        if expired == 0 {
+            return;
         }
+        self.update(|state| {
+            if state.delivery.view().read_position() != read {
+                return;
+            }
+            self.context.reporter.counters.expired.fetch_add(expired.saturating_sub(state.reading.expired_ahead), Relaxed);
+            state.reading.expired_ahead = state.reading.expired_ahead.max(expired);
+            if state.calls.is_empty() && state.timers.expiry_stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL) {
+                state.timers.expiry_stored = Some(Instant::now());
+                // The stored number keeps the next owner, or the next start, from counting them again.
+                state.handle(Event::Renumbered(Some(first_stored)));
+                state.count_missing(&self.context, self.partition(), read.id, state.reading.expired_ahead, 0);
+            }
+        });
     }
 }

@@ -1,12 +1,14 @@
 //! Connects each partition's `Delivery` state machine to the store, the endpoints, timers and the checkpoint updater.
 
 mod adoption;
-mod blockage;
+mod ahead;
 mod buffer;
+mod commands;
 mod context;
 mod dead_letter;
 mod expiry;
 mod hold;
+mod keeper;
 mod lag;
 mod letter_gate;
 mod letters;
@@ -19,9 +21,9 @@ mod source;
 mod state;
 mod subscription_worker;
 mod timers;
-mod turn_reads;
 
+pub use commands::{KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
 pub use context::{Retention, WorkerContext};
 pub use letter_gate::LetterGate;
 pub use state::Summary;
-pub use subscription_worker::{SubscriptionWorker, Unskippable};
+pub use subscription_worker::SubscriptionWorker;

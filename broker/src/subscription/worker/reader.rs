@@ -12,7 +12,6 @@ use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::state::{Turn, Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
-use super::turn_reads::TurnReads;
 use crate::partition::{Hole, MessageScanner};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::delivery::{Action, Capacity, Effect, Event};
@@ -21,8 +20,10 @@ use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
+/// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
+const OWN_READ_BYTES: usize = 256 << 10;
 
-/// A sender's access to a worker's messages.
+/// Access to a worker's messages.
 #[derive(Debug)]
 pub struct BatchReader<'a> {
     worker: &'a Arc<SubscriptionWorker>,
@@ -34,56 +35,69 @@ impl<'a> BatchReader<'a> {
         Self { worker, capacity }
     }
 
-    /// Requires the worker's turn.
+    pub(super) const fn without_sender(worker: &'a Arc<SubscriptionWorker>) -> Self {
+        Self::new(worker, Capacity { messages: u32::MAX, brief_messages: u32::MAX, bytes: OWN_READ_BYTES, connections: 1 })
+    }
+
+    /// Waits for the memory of one read.
+    pub(super) async fn reserve(&self) -> TransitPermit {
+        self.worker.context.budget.reserve(self.capacity.bytes).await
+    }
+
+    /// Requires the worker's turn, which has at most one read and one reload.
     pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
         let (context, partition) = (&self.worker.context, self.worker.partition());
         if expiry::is_check_due(&mut self.worker.state.lock()) {
             Box::pin(self.worker.drop_expired()).await;
         }
-        let mut reads = None;
+        let mut has_read = false;
+        let mut has_reloaded = false;
         loop {
             let (action, epoch) = {
                 let (mut state, now) = (self.worker.state.lock(), Instant::now());
-                (state.turn, state.timers.suspended_until) = (Turn::Running, None);
+                state.turn = Turn::Running;
+                state.timers.suspended_until = None;
                 state.hold.begin_if(|| !context.gate.is_leaving(partition));
                 if state.is_closed || state.hold.is_active(now) || !context.gate.is_open(partition) {
                     return None;
-                } else if state.redeliverable() > 0 {
-                    return state.start_redelivery(self.capacity, endpoint, memory);
                 }
-                state.account_runs(now);
-                let reads = reads.get_or_insert_with(|| TurnReads::begin(&mut state, now));
-                reads.extend(&mut state, self.capacity.bytes, now);
-                let can_read = !reads.has_read && state.can_read(now);
+                state.account_lanes();
+                let can_read = !has_read && state.can_read(now);
                 match state.delivery.poll(self.capacity, can_read, now)? {
-                    Action::Send(request) => return state.start_call(request, endpoint, memory, None),
-                    action if !reads.take(&action) => return None,
+                    Action::Send(request) => return state.start_call(request, endpoint, memory),
+                    Action::Reload(..) if has_reloaded => return None,
                     action => (action, state.reading.epoch),
                 }
             };
+            has_read |= matches!(action, Action::Read(_));
+            has_reloaded |= matches!(action, Action::Reload(..));
             let result = match action {
                 Action::Read(messages) => self.read(messages, epoch).await,
                 Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
                 Action::Send(_) => return None,
             };
             if let Err(error) = result {
-                // `NotHeld` is a normal part of a handover.
-                if !matches!(error, StoreError::NotHeld { .. }) {
-                    context.reporter.note_error(&format!("partition {partition} cannot be read: {error}"));
-                }
-                let mut state = self.worker.state.lock();
-                (state.reading.buffer, state.reading.has_unread, state.timers.suspended_until) =
-                    (None, true, Some(Instant::now() + STORE_ERROR_BACKOFF));
+                self.on_error(&error);
                 return None;
             }
         }
+    }
+
+    pub(super) fn on_error(&self, error: &StoreError) {
+        // `NotHeld` is a normal part of a handover.
+        if !matches!(error, StoreError::NotHeld { .. }) {
+            self.worker.context.reporter.note_error(&format!("partition {} cannot be read: {error}", self.worker.partition()));
+        }
+        let mut state = self.worker.state.lock();
+        state.reading.restart();
+        state.timers.suspended_until = Some(Instant::now() + STORE_ERROR_BACKOFF);
     }
 
     /// Fills the buffer in the background if the worker is reading a backlog.
     pub fn prefetch(&self) {
         let (context, bytes) = (&self.worker.context, self.capacity.bytes);
         let state = self.worker.state.lock();
-        let messages = self.capacity.messages.min(state.delivery.room());
+        let messages = self.capacity.messages.min(state.delivery.view().room_left());
         let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && context.cache.has_room(2 * bytes);
         let Some(buffer) = state.reading.buffer.as_ref().filter(is_useful).cloned() else { return };
         drop(state);
@@ -97,7 +111,7 @@ impl<'a> BatchReader<'a> {
     }
 
     pub(super) async fn read(&self, messages: u32, epoch: u64) -> Result<(), StoreError> {
-        let Some(buffer) = self.if_current(epoch, |state| self.begin_read(state)) else { return Ok(()) };
+        let Some(buffer) = self.if_current(epoch, |state| self.begin_read(state)).flatten() else { return Ok(()) };
         let scan = buffer.next(messages, self.capacity.bytes).await?;
         self.worker.context.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
@@ -109,8 +123,11 @@ impl<'a> BatchReader<'a> {
             if is_lazy {
                 state.urgency = Urgency::Lazy;
             }
-            if !scan.at_end {
-                (state.reading.has_unread, state.timers.linger_until) = (true, None);
+            state.reading.is_reading = false;
+            state.reading.is_behind = !scan.chunk.at_end;
+            if state.reading.is_behind {
+                state.reading.has_unread = true;
+                state.timers.linger_until = None;
             }
             // A dropped buffer makes the next scanner find the same holes again.
             let end = scan.holes.last().map(|(_, to)| *to);
@@ -123,25 +140,25 @@ impl<'a> BatchReader<'a> {
         Ok(())
     }
 
-    fn begin_read(&self, state: &mut WorkerState) -> Arc<ScanBuffer> {
+    /// Returns `None` if another read is in progress.
+    fn begin_read(&self, state: &mut WorkerState) -> Option<Arc<ScanBuffer>> {
+        if std::mem::replace(&mut state.reading.is_reading, true) {
+            return None;
+        }
         // Cleared first, so that a commit during the read sets it again.
         state.reading.has_unread = false;
         let buffer = state.reading.buffer.take().unwrap_or_else(|| {
-            let start = state.delivery.read_position();
+            let start = state.delivery.view().read_position();
             let mut scanner = self.scanner(state, start.id.successor(), MessageId::MAX);
             scanner.reset(start.id.successor(), start.number);
             Arc::new(ScanBuffer::new(scanner))
         });
-        Arc::clone(state.reading.buffer.insert(buffer))
+        Some(Arc::clone(state.reading.buffer.insert(buffer)))
     }
 
-    pub(super) async fn reload(&self, ids: RangeInclusive<MessageId>, bytes: usize, epoch: u64) -> Result<(), StoreError> {
-        let ((from, to), bytes) = (ids.into_inner(), bytes.min(self.capacity.bytes));
-        let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
-        // A single message needs no read-ahead.
-        scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
-        let Scan { mut chunk, missing, holes, at_end, .. } = Scan::run(&mut scanner, u32::MAX, bytes).await?;
-        chunk.end.id = if at_end { to } else { chunk.end.id.min(to) };
+    async fn reload(&self, ids: RangeInclusive<MessageId>, bytes: usize, epoch: u64) -> Result<(), StoreError> {
+        let from = *ids.start();
+        let Scan { chunk, missing, holes, .. } = self.read_again(ids, bytes).await?;
         self.if_current(epoch, |state| {
             if let Some(Effect::Lost(lost)) = state.handle(Event::Reloaded { from, chunk }) {
                 // Truncated messages and removed dead letters also disappear, but have not expired.
@@ -151,6 +168,33 @@ impl<'a> BatchReader<'a> {
             }
         });
         Ok(())
+    }
+
+    /// Takes one step after a change of the ordering or filter.
+    pub(super) async fn regroup(&self) -> Result<(), StoreError> {
+        // Whatever the read lacks is taken to be unwanted, so expired messages have to be counted first.
+        self.worker.drop_expired().await;
+        let (ids, epoch) = self.worker.update(|state| (state.delivery.upkeep().regrouping(), state.reading.epoch));
+        let Some(ids) = ids else { return Ok(()) };
+        let from = *ids.start();
+        let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
+        self.if_current(epoch, |state| {
+            if missing.damaged > 0 {
+                self.report(state, holes, 0, missing.damaged);
+            }
+            state.delivery.upkeep().regroup(from, chunk);
+        });
+        Ok(())
+    }
+
+    async fn read_again(&self, ids: RangeInclusive<MessageId>, bytes: usize) -> Result<Scan, StoreError> {
+        let ((from, to), bytes) = (ids.into_inner(), bytes.min(self.capacity.bytes));
+        let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
+        // A single message needs no read-ahead.
+        scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
+        let mut scan = Scan::run(&mut scanner, u32::MAX, bytes).await?;
+        scan.chunk.end.id = if scan.chunk.at_end { to } else { scan.chunk.end.id.min(to) };
+        Ok(scan)
     }
 
     /// Skips the change if the worker was repositioned since `epoch`.

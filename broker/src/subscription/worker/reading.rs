@@ -16,6 +16,12 @@ pub(super) struct Reading {
     /// Changes when the buffer is dropped, which invalidates a read in progress.
     pub(super) epoch: u64,
     pub(super) has_unread: bool,
+    /// The last read did not reach the end of the partition.
+    pub(super) is_behind: bool,
+    /// A read of this epoch is in progress, and no other may begin.
+    pub(super) is_reading: bool,
+    /// The task that reads without a sender is running.
+    pub(super) is_ahead_running: bool,
     /// Missing messages below this id have been reported.
     pub(super) reported_to: MessageId,
     /// Expired messages that are counted, but that the worker has not reached.
@@ -24,7 +30,17 @@ pub(super) struct Reading {
 
 impl Reading {
     pub(super) const fn new(filter: TopicFilter) -> Self {
-        Self { filter, buffer: None, epoch: 0, has_unread: false, reported_to: MessageId::MIN, expired_ahead: 0 }
+        Self {
+            filter,
+            buffer: None,
+            epoch: 0,
+            has_unread: false,
+            is_behind: false,
+            is_reading: false,
+            is_ahead_running: false,
+            reported_to: MessageId::MIN,
+            expired_ahead: 0,
+        }
     }
 
     /// Drops whatever the event makes obsolete.
@@ -44,7 +60,9 @@ impl Reading {
 
     /// Drops the buffer, and the result of a read in progress.
     pub(super) fn restart(&mut self) {
-        (self.buffer, self.has_unread) = (None, true);
+        self.buffer = None;
+        self.has_unread = true;
+        self.is_reading = false;
         self.epoch += 1;
     }
 

@@ -18,15 +18,15 @@ impl SubscriptionWorker {
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
         let urgency = if self.context.unread.is_tracked() { Urgency::Prompt } else { Urgency::Lazy };
         self.update(|state| {
-            let position = state.delivery.read_position().id;
+            let position = state.delivery.view().read_position().id;
             let is_idle = state.turn == Turn::Idle && !state.reading.has_unread && state.hold.adoptions == 0;
-            if !is_idle || state.is_closed || state.delivery.awaits_rescan() || !(after..last).contains(&position) {
+            if !is_idle || state.is_closed || state.delivery.view().is_changing() || !(after..last).contains(&position) {
                 return position >= last;
             }
             state.reading.restart();
             (state.reading.has_unread, state.urgency) = (false, urgency);
             let end = Position { id: last, number: Some(next_number) };
-            state.handle(Event::Read(Chunk { slices: Vec::new(), end, is_filtered: true, expired_to: None }));
+            state.handle(Event::Read(Chunk { slices: Vec::new(), end, is_filtered: true, expired_to: None, at_end: true }));
             true
         })
     }

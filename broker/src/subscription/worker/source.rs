@@ -11,10 +11,10 @@ use super::adoption::adopt;
 use super::reader::BatchReader;
 use super::state::{Turn, Update};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Capacity, Effect, Event, Reply, Unadopted};
+use crate::subscription::delivery::{Capacity, Effect, Event, Failure, Reply, Unadopted};
 use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::outcome::Outcome;
+use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall, What};
 
 impl Source for SubscriptionWorker {
@@ -39,14 +39,12 @@ impl Source for SubscriptionWorker {
         self.update(|state| state.turn = Turn::Idle);
     }
 
-    fn cancel(self: Arc<Self>, mut batch: Batch, rate_limit: Option<Duration>) {
+    fn cancel(self: Arc<Self>, batch: Batch, rate_limit: Option<Duration>) {
         self.update(|state| {
             state.end_call(batch.call);
-            state.handle(Event::Completed { call: batch.call, reply: Reply::Inconclusive, ids: &[], error: "" });
-            (state.turn, state.timers.rate_limited_until) = (Turn::Queued, rate_limit.map(|wait| Instant::now() + wait));
-            if let Some(redelivery) = batch.slices().first().cloned().zip(batch.requester.take()) {
-                state.redelivery.get_or_insert(Box::new(redelivery));
-            }
+            state.handle(Event::Completed { call: batch.call, reply: Reply::Inconclusive, error: "", time_left: Duration::MAX });
+            state.turn = Turn::Queued;
+            state.timers.rate_limited_until = rate_limit.map(|wait| Instant::now() + wait);
         });
     }
 
@@ -59,8 +57,11 @@ impl Source for SubscriptionWorker {
                 self.context.note(self.partition(), What::Call(ended));
                 (rest.first, rest.attempts, rest.messages) = (next, 0, rest.messages - count);
             }
-            state.handle(Event::Acknowledged { call, count, ids })
+            state.handle(Event::Acknowledged { call, count })
         });
+        if batch.is_redelivery {
+            self.has_results.notify_waiters();
+        }
         batch.skip(count);
     }
 
@@ -71,7 +72,7 @@ impl Source for SubscriptionWorker {
             if let Some((_, kept)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
                 (kept.last, kept.messages) = (last, count);
             }
-            state.delivery.keep(call, count, ids);
+            state.handle(Event::Kept { call, count });
         });
         batch.truncate(count);
     }
@@ -82,21 +83,23 @@ impl Source for SubscriptionWorker {
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
         let state = self.state.lock();
-        state.is_closed || (batch.requester.is_none() && state.delivery.is_obsolete(batch.call))
+        state.is_closed || (!batch.is_redelivery && state.delivery.view().is_obsolete(batch.call))
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) {
-        let (first, call, requester) = (batch.first, batch.call, batch.requester.take());
+        let Batch { first, call, is_redelivery, .. } = batch;
         let (reporter, partition) = (&self.context.reporter, self.partition());
         let exchange = std::mem::take(&mut batch.exchange);
-        let ids = if reply == Reply::All && requester.is_none() { &[] } else { batch.free_bodies() };
-        if let Some(error) = outcome.error().filter(|_| requester.is_none()) {
+        let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
+        let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
+        let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
+        if let Some(error) = outcome.error().filter(|_| !is_redelivery) {
             reporter.note_error(error);
         }
         let error = outcome.error().unwrap_or_default();
         let is_attempt = match reply {
             Reply::All | Reply::First(_) | Reply::Rejected => true,
-            Reply::Failed(failure) => failure.is_attempt || requester.is_some(),
+            Reply::Failed(failure) => failure.is_attempt || is_redelivery,
             Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive => false,
         };
         let effect = self.update(|state| {
@@ -104,34 +107,46 @@ impl Source for SubscriptionWorker {
                 state.hold.expect_jobs();
             }
             if let Some(ended) = state.end_call(call) {
-                let listed = if reply == Reply::All { &[] } else { ids };
-                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, listed, exchange)));
+                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
-            let effect = state.handle(Event::Completed { call, reply, ids, error });
+            let effect = state.handle(Event::Completed { call, reply, error, time_left });
             if matches!(reply, Reply::Failed(_)) {
                 state.letters.in_a_row.get_or_insert(0);
             }
             if effect == Some(Effect::Poison) && !state.is_closed {
                 self.context.group().with_ledger(|ledger| ledger.on_dead_letter((partition, first)));
             }
-            if let Some(Effect::Blocked(id)) = effect {
-                state.causes.record(id, error, |id| state.delivery.view().is_pending(id));
-            }
-            if state.letters.are_delayed && !state.delivery.letters().is_empty() {
+            if state.letters.are_delayed && state.delivery.view().has_letters() {
                 state.delay_letters();
             }
-            if let Some(Err(result)) = requester.map(|requester| requester.send(outcome.redelivered())) {
-                state.letters.late.record(ids, result);
+            if is_redelivery && matches!(outcome, Outcome::Gone(_) | Outcome::Unsent(_) | Outcome::Moved) {
+                state.delivery.give_up_redriven(outcome.error().unwrap_or("the partition is moving to another broker"));
             }
             effect
         });
+        if is_redelivery {
+            self.has_results.notify_waiters();
+        }
         if let Some(Effect::Blocked(id)) = effect {
-            reporter.note_error(&format!("partition {partition} is blocked by message {id}: {error}"));
+            self.report_blocked(id, error);
         }
     }
 
     fn notify(self: Arc<Self>, event: Event<'_>) {
         self.handle(event);
+    }
+}
+
+/// A redriven message is not sent again after a failure that the handler may have seen, whoever was to blame for it.
+const fn tried_once(outcome: &Outcome, exchange: &Exchange, reply: Reply) -> Reply {
+    match outcome {
+        // Each message had a request of its own, so the failure is that of the first.
+        Outcome::Failed(_) | Outcome::Doubtful { .. } if exchange.single_began.is_some() => Reply::Rejected,
+        Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Doubtful { .. } => {
+            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false })
+        }
+        Outcome::Unsent(_) => Reply::Inconclusive,
+        _ => reply,
     }
 }

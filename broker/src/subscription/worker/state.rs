@@ -5,27 +5,26 @@ use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::blockage::Causes;
 use super::hold::Hold;
+use super::keeper::Keeping;
 use super::letters::Letters;
 use super::pulls::Pulls;
 use super::reading::Reading;
 use super::timers::Timers;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
-use crate::subscription::delivery::{CallId, Capacity, Delivery, Effect, Event, Obstacle, Request};
+use crate::subscription::delivery::{CallId, Delivery, Effect, Event, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
-use crate::subscription::outcome::Redelivered;
-use crate::subscription::report::InFlightCall;
+use crate::subscription::report::{InFlightCall, Standing};
 use crate::time::Moment;
 
 /// How often a worker that is stuck for lack of memory checks whether others have freed some.
 const MEMORY_CHECK: Duration = Duration::from_secs(5);
+/// `status` lists this many blocked keys.
+const MAX_OBSTACLES: usize = 100;
 
 /// Access to a worker's state.
 pub(super) trait Update {
@@ -35,12 +34,18 @@ pub(super) trait Update {
 /// A snapshot of a worker, for `status`.
 #[derive(Debug)]
 pub struct Summary {
+    /// The oldest obstacle, and the oldest of those that have failed.
     pub obstacles: Vec<Obstacle>,
+    /// A message that will expire before its wait ends.
+    pub outlasting: Option<Obstacle>,
     pub is_retrying: bool,
-    /// There are unread messages, but too many earlier ones are unfinished.
-    pub is_full: bool,
-    /// The limit that it has reached is `--max-span`.
+    pub is_blocked: bool,
+    /// There are unread messages beyond `--max-span`.
     pub is_span_full: bool,
+    /// Why the record of waiting messages cannot be read or written.
+    pub record_failure: Option<String>,
+    /// There are unread messages, and no memory for them until the record is written.
+    pub is_memory_full: bool,
     /// A pull consumer has fetched or committed recently.
     pub is_pulled: bool,
 }
@@ -68,10 +73,9 @@ pub(super) struct WorkerState {
     pub(super) timers: Timers,
     pub(super) hold: Hold,
     pub(super) letters: Letters,
-    pub(super) causes: Causes,
+    pub(super) keeping: Keeping,
     pub(super) pulls: Option<Box<Pulls>>,
     pub(super) calls: Vec<(CallId, InFlightCall)>,
-    pub(super) redelivery: Option<Box<(StoredSlice, oneshot::Sender<Redelivered>)>>,
     pub(super) is_closed: bool,
     /// Set if the watchdog found the worker stalled.
     pub(super) was_stalled: bool,
@@ -89,7 +93,7 @@ impl WorkerState {
         hold: Hold,
     ) -> Self {
         Self {
-            checkpoint: CheckpointState::new(checkpoint, (delivery.view().finished(), dead_in_a_row)),
+            checkpoint: CheckpointState::new(checkpoint, (delivery.view().token(), dead_in_a_row)),
             delivery,
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
@@ -97,10 +101,9 @@ impl WorkerState {
             timers: Timers::new(Instant::now()),
             letters: Letters { in_a_row: (dead_in_a_row > 0).then_some(dead_in_a_row), ..Letters::default() },
             hold,
-            causes: Causes::default(),
+            keeping: Keeping::default(),
             pulls: None,
             calls: Vec::new(),
-            redelivery: None,
             is_closed: false,
             was_stalled: false,
             lookahead,
@@ -118,76 +121,101 @@ impl WorkerState {
         self.handle(Event::DeadLettersDelayed);
     }
 
-    /// Messages of a new topic may lie among the finished ones, so a new filter repeats those.
-    pub(super) fn rescan(&mut self, filter: TopicFilter) {
-        let repeats_finished = std::mem::replace(&mut self.reading.filter, filter) != self.reading.filter;
+    /// Applies a filter to the messages that are not finished. `may_be_gone`: some of them may no longer be stored.
+    pub(super) fn rescan(&mut self, filter: TopicFilter, may_be_gone: bool) {
+        let event =
+            Event::Rescan { filter: filter.fingerprint(), may_exclude: may_be_gone || !filter.includes(&self.reading.filter) };
+        self.reading.filter = filter;
         self.checkpoint.hurry();
-        self.handle(Event::Rescan { repeats_finished });
+        self.handle(event);
     }
 
     /// Returns an urgency if the caller has to queue the worker for a checkpoint write.
     pub(super) fn record_progress(&mut self) -> Option<Urgency> {
         let view = self.delivery.view();
-        self.letters.skip.take_if(|skip| view.is_finished(skip.0, Some(0)));
+        self.letters.skip.take_if(|skip| !view.is_head(skip.0));
         if self.hold.record(!self.calls.is_empty()) {
             self.checkpoint.touch();
         }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
-        self.checkpoint.advance(self.delivery.checkpoint(), (view.finished(), self.letters.in_a_row.unwrap_or(0)), urgency)
+        self.checkpoint.advance(view.checkpoint(), (view.token(), self.letters.in_a_row.unwrap_or(0)), urgency)
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let mut progress = self.delivery.progress();
-        (progress.topics, progress.dead_in_a_row) = (self.reading.filter.fingerprint(), self.letters.in_a_row.unwrap_or(0));
+        let mut progress = self.delivery.view().progress();
+        progress.dead_in_a_row = self.letters.in_a_row.unwrap_or(0);
         progress.has_workers = self.hold.is_stored();
         progress
     }
 
-    pub(super) fn summary(&self, now: Instant) -> Summary {
-        let obstacles: Vec<Obstacle> = self.delivery.view().obstacles(now).collect();
-        let has_failures = obstacles.iter().any(|obstacle| !self.delivery.view().is_deferred_key(obstacle.id));
+    pub(super) fn summary(&self, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Summary {
+        let view = self.delivery.view();
         Summary {
-            is_retrying: self.timers.suspended_until.is_some() || self.checkpoint.current().attempts > 0 || has_failures,
-            is_full: self.reading.has_unread && self.delivery.room() == 0,
-            is_span_full: self.delivery.view().is_span_full(),
+            obstacles: self.delivery.waiting().obstacles(now).take(MAX_OBSTACLES).collect(),
+            outlasting: self.delivery.waiting().outlasting(time_left, now),
+            is_retrying: self.timers.suspended_until.is_some()
+                || self.checkpoint.current().attempts > 0
+                || self.delivery.waiting().has_failures(now),
+            is_blocked: self.delivery.waiting().blockage().is_some(),
+            is_span_full: self.reading.has_unread && view.is_span_full(),
+            record_failure: self.keeping.failure().map(str::to_owned),
+            is_memory_full: self.reading.has_unread && view.is_cramped(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
-            obstacles,
         }
+    }
+
+    /// `is_loaded`: the lanes of the message and its key are in memory if they exist.
+    pub(super) fn standing(&self, id: MessageId, key: Option<&[u8]>, is_loaded: bool, now: Instant) -> Standing {
+        let view = self.delivery.view();
+        let paced_until = self.timers.rate_limited_until.max(key.and_then(|key| self.delivery.waiting().paced_until(key, now)));
+        Standing {
+            is_finished: view.is_finished(id, key, is_loaded),
+            began: self.checkpoint.current().began,
+            obstacle: self.delivery.waiting().obstacle_for(id, key, now),
+            span_is_full: view.is_span_full() && id > view.read_position().id,
+            calls_are_full: !view.can_call(),
+            pace: paced_until.filter(|until| *until > now).map(|until| until - now),
+            is_lingering: self.reading.has_unread && self.is_lingering(now),
+            calls: self.calls.iter().map(|(_, call)| call.clone()).collect(),
+        }
+    }
+
+    fn is_lingering(&self, now: Instant) -> bool {
+        self.timers.linger_until.is_some_and(|until| until > now)
     }
 
     pub(super) fn can_read(&self, now: Instant) -> bool {
-        self.reading.has_unread && self.timers.linger_until.is_none_or(|until| until <= now)
+        self.reading.has_unread && !self.reading.is_reading && !self.is_lingering(now)
     }
 
-    pub(super) fn has_work(&self, now: Instant) -> bool {
-        if self.hold.is_active(now) {
-            return false;
-        } else if self.redeliverable() > 0 {
-            return true;
-        }
-        self.timers.suspended_until.is_none_or(|until| until <= now) && self.delivery.has_work(self.can_read(now), now)
+    pub(super) fn has_work(&mut self, now: Instant) -> bool {
+        let can_read = self.can_read(now);
+        self.delivery.has_work(can_read, now)
+            && !self.hold.is_active(now)
+            && self.timers.suspended_until.is_none_or(|until| until <= now)
     }
 
     /// Returns a deadline for which the caller has to start a timer.
     pub(super) fn arm_timer(&mut self, expiry: Option<Instant>, now: Instant) -> Option<Instant> {
-        let is_stuck = self.reading.has_unread && self.calls.is_empty() && self.delivery.view().is_short_of_memory();
+        let view = self.delivery.view();
+        let is_stuck = self.reading.has_unread && self.calls.is_empty() && view.is_cramped();
         let memory = is_stuck.then(|| now + MEMORY_CHECK);
-        self.timers.arm(&[expiry, memory, self.hold.until(), self.delivery.next_deadline(now)], now)
+        self.timers.arm(&[expiry, memory, self.hold.until(), view.next_deadline()], now)
     }
 
-    /// Counts the runs, and limits further reads to what the budget allows now.
-    pub(super) fn account_runs(&mut self, now: Instant) {
-        self.lookahead.set_runs(self.delivery.view().allocated_runs());
-        self.delivery.limit_runs(self.lookahead.max_runs(), now);
+    /// Counts the memory of the unfinished messages, and limits it to what the budget allows now.
+    pub(super) fn account_lanes(&mut self) {
+        self.lookahead.set_bytes(self.delivery.view().memory());
+        self.delivery.limit_memory(self.lookahead.max_bytes());
     }
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.
     pub(super) fn account_memory(&mut self, cache: &CacheAccount, now: Instant) {
-        // During a turn or an adoption, the reader's permit covers what is read.
-        if self.turn == Turn::Running || self.hold.adoptions > 0 {
+        // During a turn, a read or an adoption, the reader's permit covers what is read.
+        if self.turn == Turn::Running || self.reading.is_reading || self.hold.adoptions > 0 {
             return;
         }
-        let bytes = self.delivery.loaded_bytes() + self.reading.buffered_bytes();
+        let bytes = self.delivery.view().body_bytes() + self.reading.buffered_bytes();
         let is_active = self.turn == Turn::Queued || !self.calls.is_empty() || self.delivery.view().keeps_bodies(now);
         if !((bytes == 0 || is_active) && cache.resize(&mut self.cached_bytes, bytes)) {
             self.handle(Event::Evict);
@@ -195,51 +223,13 @@ impl WorkerState {
         }
     }
 
-    pub(super) fn is_redelivering(&self, id: MessageId) -> bool {
-        self.calls.iter().any(|(_, call)| call.is_redelivery && call.carries(id))
-    }
-
-    /// How many of the letters that a redrive has asked for can be sent now.
-    pub(super) fn redeliverable(&self) -> u32 {
-        self.redelivery.as_ref().map_or(0, |waiting| self.delivery.redeliverable(&waiting.0))
-    }
-
-    pub(super) fn start_redelivery(
-        &mut self,
-        capacity: Capacity,
-        endpoint: Arc<str>,
-        mut memory: TransitPermit,
-    ) -> Option<Batch> {
-        // The redrive accounts for its letters, so their write is never abandoned for the sake of others.
-        memory.shrink_to(0);
-        let messages = self.redeliverable().min(capacity.messages);
-        let (slice, requester) = *self.redelivery.take()?;
-        let (slice, _) = slice.split_front(messages, capacity.bytes).ok()?;
-        let mut ids: Vec<MessageId> = slice.messages().flatten().map(|message| message.id).collect();
-        ids.sort_unstable();
-        let mut request = self.delivery.start_redelivery(slice);
-        // Dead letters are not adjacent, and the call carries none of the messages between them.
-        let between = ids.iter().zip(ids.iter().skip(1)).map(|(a, b)| a.successor()..=b.predecessor());
-        request.gaps = between.filter(|gap| !gap.is_empty()).collect();
-        let batch = self.start_call(request, endpoint, memory, Some(requester))?;
-        // With key ordering or none, they can also be out of order.
-        if let (Some((_, call)), Some(first), Some(last)) = (self.calls.last_mut(), ids.first(), ids.last()) {
-            (call.first, call.last) = (*first, *last);
-        }
-        Some(batch)
-    }
-
-    pub(super) fn start_call(
-        &mut self,
-        mut request: Request,
-        endpoint: Arc<str>,
-        memory: TransitPermit,
-        requester: Option<oneshot::Sender<Redelivered>>,
-    ) -> Option<Batch> {
-        let (first, last, gaps) = (request.slices.first()?.first, request.slices.last()?.last, std::mem::take(&mut request.gaps));
-        let (is_redelivery, began) = (requester.is_some(), Moment::now());
-        let batch = Batch::new(request, memory, requester);
-        let Batch { call, messages, attempts, .. } = batch;
+    pub(super) fn start_call(&mut self, mut request: Request, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
+        let first = request.slices.first()?.first;
+        let last = request.slices.last()?.last;
+        let gaps = std::mem::take(&mut request.gaps);
+        let began = Moment::now();
+        let batch = Batch::new(request, memory);
+        let Batch { call, messages, attempts, is_redelivery, .. } = batch;
         self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
         Some(batch)
     }

@@ -2,43 +2,30 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
+use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{Checkpoint, Ordering, Progress, paths};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::store::Committed;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
-use super::blockage::Blockage;
+use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::state::{Summary, Turn, Update, WorkerState};
-use super::{dead_letter, expiry};
+use super::{ahead, dead_letter, expiry, keeper};
 use crate::partition::{MissingCounts, Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
-use crate::subscription::delivery::{Delivery, Event, KeyStanding, key_of};
+use crate::subscription::delivery::{Blockage, Delivery, Event, KeyStanding, Start, Token};
 use crate::subscription::flow::Lookahead;
-use crate::subscription::outcome::{Redelivered, Unaccepted};
-use crate::subscription::report::{Mover, Standing, What};
+use crate::subscription::records::RecordHandle;
+use crate::subscription::report::{Mover, What};
 
-/// How long a redelivery may wait for a connection, in addition to the call timeout.
-const REDELIVERY_WAIT: Duration = Duration::from_secs(10);
-/// How long a redrive waits before it is told to ask again about a letter that is still running.
-const REDELIVERY_POLL: Duration = Duration::from_secs(1);
-const SKIP_WAIT: Duration = Duration::from_secs(8);
-
-/// Why [`SubscriptionWorker::skip`] did not dead-letter a message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unskippable {
-    NothingBlocks,
-    /// This message blocks the partition, and not the expected one.
-    Other(MessageId),
-    /// The subscriber reads a dead-letter queue.
-    NoDeadLetterQueue,
-    NotStored(String),
-}
+/// `status` lists this many keys that are held back.
+const LISTED_KEYS: usize = 20;
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);
@@ -51,6 +38,12 @@ pub struct SubscriptionWorker {
     pub(super) state: Mutex<WorkerState>,
     writing: tokio::sync::Mutex<()>,
     pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
+    /// Locked while the record is read or written.
+    pub(super) record: tokio::sync::Mutex<Option<Box<RecordHandle>>>,
+    /// Wakes the task that keeps the record.
+    pub(super) has_upkeep: Notify,
+    /// Wakes the commands that wait for redriven messages or for dead letters.
+    pub(super) has_results: Notify,
 }
 
 impl Wake for SubscriptionWorker {
@@ -77,6 +70,7 @@ impl Update for Arc<SubscriptionWorker> {
     fn update<T>(&self, change: impl FnOnce(&mut WorkerState) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
+        state.count_expired_waiting(&self.context, self.partition);
         if state.letters.in_a_row.is_some() && !state.is_closed {
             let view = state.delivery.view();
             state.letters.in_a_row =
@@ -85,7 +79,7 @@ impl Update for Arc<SubscriptionWorker> {
         if let Some(urgency) = state.record_progress() {
             self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
         }
-        if !state.delivery.letters().is_empty() && !state.is_closed && !std::mem::replace(&mut state.letters.is_storing, true) {
+        if state.delivery.view().has_letters() && !state.is_closed && !std::mem::replace(&mut state.letters.is_storing, true) {
             self.context.scope.spawn(dead_letter::store_all(Arc::clone(&self.context), self.partition, Arc::clone(self)));
         }
         self.schedule(state);
@@ -102,21 +96,34 @@ impl Checkpointed for SubscriptionWorker {
         &self.writing
     }
 
+    fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move { keeper::flush(&self).await })
+    }
+
     fn begin_write(&self) -> Option<Write> {
         let WorkerContext { gate, reporter, .. } = &*self.context;
         let mut state = self.state.lock();
-        let (is_owned, is_final) =
-            (gate.ownership.owned(self.partition).is_some(), state.is_closed || gate.is_leaving(self.partition));
-        if is_final {
-            state.checkpoint.complete();
-        }
+        let is_owned = gate.ownership.owned(self.partition).is_some();
         let checkpoint = state.checkpoint.begin_write(is_owned)?;
         let path = paths::checkpoint(&reporter.queue, self.partition, &reporter.name);
-        Some(Write { path, checkpoint, progress: state.progress(), is_owned, is_final })
+        Some(Write { path, checkpoint, progress: state.progress(), is_owned })
+    }
+
+    fn recognise(&self, node: Checkpoint, payload: &[u8]) {
+        if self.token().is_some_and(|token| Progress::from_node(payload, node).record == Some(token)) {
+            self.checkpoint_state().adopt(node);
+        }
     }
 
     fn seen(self: Arc<Self>, node: Checkpoint) -> bool {
-        let is_foreign = self.checkpoint_state().observe(node, |id| self.context.stored(self.partition, id));
+        let mut stored = None;
+        let is_foreign = self.checkpoint_state().observe(node, |id| {
+            self.context.stored(self.partition, id);
+            stored = Some(id);
+        });
+        if let Some(id) = stored.filter(|_| self.token().is_some()) {
+            self.update(|state| state.delivery.upkeep().on_checkpoint_stored(id));
+        }
         if is_foreign {
             let (queue, subscriber, partition) = (&self.context.reporter.queue, &self.context.reporter.name, self.partition);
             tracing::info!(queue, subscriber, partition, "the checkpoint was moved to {} by hand", node.id);
@@ -134,19 +141,74 @@ impl Checkpointed for SubscriptionWorker {
 }
 
 impl SubscriptionWorker {
-    pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, mut progress: Progress) -> Self {
+    pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, progress: Progress) -> Self {
         let (filter, dead_in_a_row) = (context.filter(), progress.dead_in_a_row);
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
         let hold = Hold::new(progress.has_workers, has_unfinished);
-        if progress.topics != filter.fingerprint() {
-            progress = Progress::default();
-        }
-        let mut delivery =
-            Delivery::new(&context.delivery_options(), context.can_dead_letter(), checkpoint, progress, fastrand::u64(..));
+        let can_dead_letter = context.can_dead_letter();
+        let start = Start { checkpoint, progress, filter: filter.fingerprint(), can_dead_letter, seed: fastrand::u64(..) };
+        let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
         delivery.limit_keys(context.options().key_interval());
         let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
         let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row, lookahead, hold));
-        Self { partition, context, state, writing: tokio::sync::Mutex::default(), tally: Mutex::default() }
+        Self {
+            partition,
+            context,
+            state,
+            writing: tokio::sync::Mutex::default(),
+            tally: Mutex::default(),
+            record: tokio::sync::Mutex::default(),
+            has_upkeep: Notify::new(),
+            has_results: Notify::new(),
+        }
+    }
+
+    /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
+    pub async fn open(self: &Arc<Self>) {
+        keeper::open(self).await;
+        self.blockage().inspect(|blockage| self.report_blocked(blockage.id, &blockage.cause));
+    }
+
+    pub(super) fn report_blocked(&self, id: MessageId, cause: &str) {
+        self.context.reporter.note_error(&format!("partition {} is blocked by message {id}: {cause}", self.partition));
+    }
+
+    /// The log can be older than the record, after a restore or a power failure with `--durability async`.
+    pub(super) fn reconcile_with_log(&self, state: &mut WorkerState) {
+        let store = &self.context.store;
+        let end = state.delivery.view().read_position();
+        // Errors mean that the partition is no longer ours.
+        let is_older = |log: Committed| log.last < Some(end.id) || end.number.is_some_and(|number| number > log.next_number);
+        if state.delivery.view().token().is_some() && store.committed(self.partition).is_ok_and(is_older) {
+            state.handle(Event::Renumbered(None));
+            state.rescan(self.context.filter(), true);
+        }
+        let _ = store.raise_ids(self.partition, end.id);
+    }
+
+    /// The token of the record of waiting messages.
+    pub fn token(&self) -> Option<Token> {
+        self.state.lock().delivery.view().token()
+    }
+
+    /// Makes the record follow the wall clock and the read position.
+    pub(super) fn refresh_record(&self) {
+        let mut state = self.state.lock();
+        if state.delivery.view().token().is_some() {
+            state.delivery.advance(Instant::now());
+            state.delivery.upkeep().refresh(self.context.store.now().latest_ms);
+        }
+    }
+
+    /// The watchdog's visit.
+    pub async fn maintain(self: &Arc<Self>) {
+        self.refresh_record();
+        self.state.lock().delivery.shrink();
+        self.drop_expired().await;
+    }
+
+    pub const fn commands(self: &Arc<Self>) -> Commands<'_> {
+        Commands(self)
     }
 
     #[must_use]
@@ -163,14 +225,11 @@ impl SubscriptionWorker {
 
     fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
         let (mut endpoint, mut deadline, now) = (None, None, Instant::now());
-        state.account_runs(now);
+        state.delivery.advance(now);
+        state.account_lanes();
         state.hold.begin_if(|| !self.context.gate.is_leaving(self.partition));
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
             if state.has_work(now) {
-                if state.calls.is_empty() && state.delivery.oldest().is_none() {
-                    // Idle time earns no extra reads.
-                    state.timers.polled = now;
-                }
                 endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);
                 state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
             } else {
@@ -180,6 +239,8 @@ impl SubscriptionWorker {
             }
         }
         state.account_memory(&self.context.cache, now);
+        keeper::schedule(self, &mut state, now);
+        ahead::schedule(self, &mut state, endpoint.is_some(), now);
         drop(state);
         if let Some(endpoint) = endpoint {
             self.context.dispatcher.dispatch(&endpoint);
@@ -200,7 +261,7 @@ impl SubscriptionWorker {
     /// Checks for work. Needed when calls become possible again.
     pub fn wake(self: &Arc<Self>) {
         let last = self.context.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
-        self.update(|state| state.reading.has_unread |= last > Some(state.delivery.read_position().id));
+        self.update(|state| state.reading.has_unread |= last > Some(state.delivery.view().read_position().id));
     }
 
     /// Passes on an event that has no effect to carry out.
@@ -208,16 +269,21 @@ impl SubscriptionWorker {
         self.update(|state| state.handle(event));
     }
 
-    /// Reads again from the checkpoint, with the subscription's current topics.
-    pub fn rescan(self: &Arc<Self>) {
-        self.update(|state| state.rescan(self.context.filter()));
+    /// Applies the subscription's current filter. `is_truncated`: the queue's messages have been deleted.
+    pub fn rescan(self: &Arc<Self>, is_truncated: bool) {
+        self.update(|state| {
+            if is_truncated {
+                state.handle(Event::Renumbered(None));
+            }
+            state.rescan(self.context.filter(), is_truncated);
+        });
     }
 
     /// Starts no more calls.
     pub fn close(self: &Arc<Self>) {
         self.update(|state| {
-            (state.is_closed, state.redelivery, state.letters.skip) = (true, None, None);
-            state.checkpoint.complete();
+            state.is_closed = true;
+            state.letters.skip = None;
         });
     }
 
@@ -226,7 +292,7 @@ impl SubscriptionWorker {
         let options = self.context.delivery_options();
         self.update(|state| {
             if options.ordering != former {
-                state.rescan(self.context.filter());
+                state.reading.restart();
             }
             state.timers.rate_limited_until = None;
             state.handle(Event::Reconfigured(&options));
@@ -241,67 +307,14 @@ impl SubscriptionWorker {
 
     /// Finishes the pending messages that have expired.
     pub async fn drop_expired(self: &Arc<Self>) {
-        expiry::drop_expired(&self.context, self.partition, self).await;
+        expiry::drop_expired(&self.context, self.partition, self, false).await;
     }
 
-    // Commands.
-
-    /// Dead-letters the oldest message that has failed or was deferred. An `expected` message must be that one, or be blocked.
-    pub async fn skip(self: &Arc<Self>, expected: Option<MessageId>) -> Result<MessageId, Unskippable> {
-        let (requester, reply) = oneshot::channel();
-        let id = self.update(|state| {
-            let id = state.delivery.skippable(expected).filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
-            if !self.context.can_dead_letter() {
-                return Err(Unskippable::NoDeadLetterQueue);
-            } else if expected.is_some_and(|expected| expected != id) {
-                return Err(Unskippable::Other(id));
-            }
-            state.delivery.skip(id);
-            state.letters.skip = Some(Box::new((id, requester)));
-            Ok(id)
-        })?;
-        let reason = match timeout(SKIP_WAIT, reply).await {
-            Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
-            Ok(Err(_)) if self.standing(id, None).is_finished => return Err(Unskippable::NothingBlocks),
-            Ok(Err(_)) => "another command or a handover came in between",
-            Err(_) if self.in_flight() > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
-            Err(_) => "the dead-letter queue is slow; the broker keeps trying",
-        };
-        Err(Unskippable::NotStored(reason.to_owned()))
-    }
-
-    /// Sends as many of these dead letters as fit in one call, ahead of other messages. The checkpoint is not affected.
-    ///
-    /// Returns 0 if the call is still running. The caller then repeats the request.
-    pub async fn redeliver(self: &Arc<Self>, slice: StoredSlice) -> Redelivered {
-        let untried = |reason: &str| Err(Unaccepted::Untried(reason.to_owned()));
-        let first = slice.first;
-        let is_running = || self.state.lock().is_redelivering(first);
-        if is_running() {
-            sleep(REDELIVERY_POLL).await;
-            return Ok(0);
-        }
-        if let Some(result) = self.state.lock().letters.late.take(&slice) {
-            return result;
-        }
-        if let Some(reason) = self.context.why_no_calls(self.partition) {
-            return untried(&reason);
-        }
-        let (requester, mut reply) = oneshot::channel();
-        if self.update(|state| state.redelivery.is_some() || state.redelivery.replace(Box::new((slice, requester))).is_some()) {
-            return untried("another redelivery is in progress");
-        }
-        let deadline = Instant::now() + self.context.options().call_timeout + REDELIVERY_WAIT;
-        loop {
-            if let Ok(result) = timeout(REDELIVERY_WAIT, &mut reply).await {
-                return result.unwrap_or_else(|_| untried("the subscription was stopped"));
-            } else if is_running() {
-                reply.close();
-                return reply.try_recv().unwrap_or(Ok(0));
-            } else if Instant::now() >= deadline {
-                self.update(|state| state.redelivery = None);
-                return untried("the subscriber does not answer, or is busy with other messages");
-            }
+    /// Finishes the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.
+    pub async fn drop_missing(self: &Arc<Self>, oldest_stored: Option<MessageId>) {
+        let oldest = self.state.lock().delivery.view().oldest();
+        if oldest.is_some_and(|oldest| oldest_stored.is_none_or(|stored| stored > oldest)) {
+            expiry::drop_expired(&self.context, self.partition, self, true).await;
         }
     }
 
@@ -356,7 +369,8 @@ impl SubscriptionWorker {
     fn renumber(self: &Arc<Self>, expected: Checkpoint, number: Option<u64>, expired: u64) {
         self.update(|state| {
             let current = state.checkpoint.current();
-            if number.is_some() && (current.id, current.number) == (expected.id, expected.number) {
+            let is_at_checkpoint = state.delivery.view().read_position().id == current.id;
+            if number.is_some() && is_at_checkpoint && (current.id, current.number) == (expected.id, expected.number) {
                 state.handle(Event::Renumbered(number));
                 state.count_missing(&self.context, self.partition, expected.id, expired, 0);
             }
@@ -372,7 +386,6 @@ impl SubscriptionWorker {
         state.pulls.iter_mut().filter(|_| by != Mover::Commit).for_each(|pulls| pulls.clear());
         state.reading.reported_to = MessageId::MIN;
         self.context.group().end_streak();
-        state.letters.late = Default::default();
         state.handle(Event::Seek(to));
     }
 
@@ -388,49 +401,37 @@ impl SubscriptionWorker {
         self.state.lock().calls.iter().map(|(_, call)| u64::from(call.messages)).sum()
     }
 
-    /// A new ordering or filter waits for the calls in flight.
-    pub fn awaits_rescan(&self) -> bool {
-        self.state.lock().delivery.awaits_rescan()
+    /// A new ordering or filter is being applied.
+    pub fn is_changing(&self) -> bool {
+        self.state.lock().delivery.view().is_changing()
     }
 
     pub fn keys(&self) -> Vec<KeyStanding> {
         let state = self.state.lock();
-        state.delivery.view().keys(state.reading.has_unread || state.turn == Turn::Running, Instant::now())
+        state.delivery.waiting().keys(LISTED_KEYS, state.reading.has_unread || state.reading.is_reading, Instant::now())
     }
 
     pub fn blockage(&self) -> Option<Blockage> {
-        let state = self.state.lock();
-        state.causes.blockage(state.delivery.view().obstacles(Instant::now()))
+        self.state.lock().delivery.waiting().blockage()
     }
 
     pub fn summary(&self) -> Summary {
-        self.state.lock().summary(Instant::now())
+        self.state.lock().summary(|id| self.context.retention.time_left(id), Instant::now())
     }
 
-    #[must_use]
-    pub fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
-        let (state, now, key) = (self.state.lock(), Instant::now(), message.map(key_of));
-        let paced_until = state.timers.rate_limited_until.max(key.and_then(|key| state.delivery.view().paced_until(key, now)));
-        Standing {
-            is_finished: state.delivery.view().is_finished(id, key),
-            began: state.checkpoint.current().began,
-            obstacle: state.delivery.view().obstacle_for(id, key, now),
-            span_is_full: self.context.options().ordering != Ordering::Partition
-                && state.delivery.room() == 0
-                && id > state.delivery.read_position().id,
-            calls_are_full: !state.delivery.can_call(),
-            pace: paced_until.filter(|until| *until > now).map(|until| until - now),
-            is_lingering: state.reading.has_unread && !state.can_read(now),
-            calls: state.calls.iter().map(|(_, call)| call.clone()).collect(),
-        }
+    /// The delivery status of a message, as far as memory knows it.
+    #[cfg(test)]
+    pub fn standing(&self, id: MessageId) -> crate::subscription::report::Standing {
+        self.state.lock().standing(id, None, false, Instant::now())
     }
 
     /// Whether the worker was idle despite having work at both this check and the previous one. `last` is the partition's newest id.
     pub fn rests_on_work(&self, last: Option<MessageId>) -> bool {
         let mut state = self.state.lock();
+        let can_read = last > Some(state.delivery.view().read_position().id) && !state.reading.is_reading;
         let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
             && state.timers.armed.is_none()
-            && state.delivery.has_work(last > Some(state.delivery.read_position().id), Instant::now())
+            && state.delivery.has_work(can_read, Instant::now())
             && self.context.why_no_calls(self.partition).is_none();
         std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled
     }

@@ -8,8 +8,6 @@ pub(super) struct Timers {
     /// Set by a store error.
     pub(super) suspended_until: Option<Instant>,
     pub(super) rate_limited_until: Option<Instant>,
-    /// When a sender last asked for a batch.
-    pub(super) polled: Instant,
     pub(super) expiry_checked: Instant,
     pub(super) expiry_stored: Option<Instant>,
     /// The deadline of the earliest running timer.
@@ -22,7 +20,6 @@ impl Timers {
             linger_until: None,
             suspended_until: None,
             rate_limited_until: None,
-            polled: now,
             expiry_checked: now,
             expiry_stored: None,
             armed: None,

@@ -13,6 +13,7 @@ use hqueue_storage::backup::{PinnedFile, Snapshot};
 use hqueue_storage::data_format::BROKER_NAME_FILE;
 use hqueue_storage::disk::RealDisk;
 use hqueue_storage::log::pin_skipped_queue;
+use hqueue_storage::store::StoreError;
 use uuid::Uuid;
 
 use crate::api::context::Context;
@@ -36,6 +37,9 @@ pub(super) enum WhenOffline {
 }
 
 pub(super) async fn capture(broker: &Context, when_offline: WhenOffline) -> Result<(Snapshot, Skipped), Refusal> {
+    for subscription in broker.registry.queues().iter().flat_map(|queue| queue.subscriptions()).collect::<Vec<_>>() {
+        subscription.store_records().await;
+    }
     broker.checkpoints.flush().await;
     for _ in 0..ATTEMPTS {
         let Some((mut files, skipped)) = pin_queues(broker, when_offline).await? else { continue };
@@ -60,6 +64,15 @@ async fn pin_queues(broker: &Context, when_offline: WhenOffline) -> Result<Optio
     let mut files = vec![blocking(move || PinnedFile::journal(&RealDisk, &journal)).await?];
     if shapes(broker).await? != queues {
         return Ok(None);
+    }
+    // Before any log, because a record calls a message finished once its dead letter is in another queue.
+    for name in queues.keys() {
+        // A queue that is missing or closed is reported below.
+        let Ok(queue) = broker.registry.find(name.as_bytes()).await else { continue };
+        match queue.store.pin_waiting_files().await {
+            Err(StoreError::Closed) => {}
+            pinned => files.extend(pinned?),
+        }
     }
     let mut skipped = Skipped::new();
     for (name, expected) in queues {

@@ -1,15 +1,19 @@
+mod disk;
 mod fairness;
 mod model;
+mod record;
+mod redrives;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::key::key_hash;
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use tokio::time::Instant;
 
+use self::disk::Disk;
+use self::model::Model;
 use super::*;
 
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
@@ -23,6 +27,7 @@ fn id(n: i64) -> MessageId {
 struct Fixture {
     options: SubscriptionOptions,
     delivery: Delivery,
+    disk: Disk,
     stored: RangeInclusive<i64>,
     keys: i64,
     now: Instant,
@@ -35,17 +40,25 @@ impl Fixture {
     }
 
     fn with(options: SubscriptionOptions, messages: i64, keys: i64) -> Self {
-        let delivery = Delivery::new(&options, true, Checkpoint::at(id(0)), Progress::default(), 1);
-        Self { options, delivery, stored: 1..=messages, keys, now: Instant::now(), lost: 0 }
+        let now = Instant::now();
+        let mut disk = Disk::new(now);
+        Self { delivery: disk.start(&options, 0, now), disk, options, stored: 1..=messages, keys, now, lost: 0 }
     }
 
-    /// Continues from the stored form of the checkpoint. Returns its size.
+    /// Continues from what a clean shutdown stores. Returns the size of the checkpoint node.
     fn restart(&mut self) -> usize {
-        let (payload, is_complete) = self.delivery.progress().to_payload(self.delivery.checkpoint(), 60_000);
-        let checkpoint = Checkpoint::from_payload(&payload, 0).unwrap();
-        self.delivery = Delivery::new(&self.options, true, checkpoint, Progress::from_payload(&payload, checkpoint.id), 1);
-        assert!(is_complete);
-        payload.len()
+        self.disk.flush(&mut self.delivery, self.now);
+        self.delivery = self.disk.start(&self.options, 0, self.now);
+        self.disk.keep(&mut self.delivery, self.now);
+        self.disk.node.len()
+    }
+
+    fn complete(&mut self, call: CallId, reply: Reply) {
+        self.delivery.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX }, self.now);
+    }
+
+    fn checkpoint(&self) -> MessageId {
+        self.delivery.view().checkpoint().id
     }
 
     fn chunk(&self, from: MessageId, last: i64) -> Chunk {
@@ -58,12 +71,14 @@ impl Fixture {
             end: Position { id: id(last.min(*self.stored.end())), number: None },
             is_filtered: false,
             expired_to: None,
+            at_end: last >= *self.stored.end(),
         }
     }
 
     fn next_call(&mut self) -> Option<(CallId, Vec<MessageId>)> {
         loop {
-            let at = self.delivery.read_position().id;
+            self.disk.keep(&mut self.delivery, self.now);
+            let at = self.delivery.view().read_position().id;
             let can_read = at.timestamp < *self.stored.end();
             let has_work = self.delivery.has_work(can_read, self.now);
             let action = self.delivery.poll(
@@ -96,8 +111,8 @@ impl Fixture {
     fn drain(&mut self, mut consumer: impl FnMut(&[MessageId]) -> Reply) -> Vec<(MessageId, u32)> {
         let mut letters = Vec::new();
         while let Some((call, ids)) = self.next_call() {
-            self.delivery.handle(Event::Completed { call, reply: consumer(&ids), ids: &ids, error: "" }, self.now);
-            while let Some(Letter { id, attempts, .. }) = self.delivery.letters().front().cloned() {
+            self.complete(call, consumer(&ids));
+            while let Some(Letter { id, attempts, .. }) = self.delivery.letters(1).pop() {
                 letters.push((id, attempts));
                 self.delivery.handle(Event::DeadLettered(id), self.now);
             }
@@ -113,7 +128,7 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
         for poison in [1, 2, 3, 63, 100, 127, 200] {
             let mut fixture = Fixture::new(ordering, 200, 10);
             let (mut handled, mut letters) = (0, Vec::new());
-            while fixture.delivery.checkpoint().id < id(200) {
+            while fixture.checkpoint() < id(200) {
                 letters.extend(fixture.drain(|ids| {
                     handled += ids.iter().filter(|other| **other < id(poison)).count();
                     if ids.contains(&id(poison)) { FAILED } else { Reply::All }
@@ -130,9 +145,9 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
 fn a_failing_key_blocks_only_itself_up_to_the_span() {
     let mut fixture = Fixture::new(Ordering::Key, 3000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
-    assert!((1..=3000).all(|n| fixture.delivery.view().is_finished(id(n), None) == (n <= 2000 && n % 10 != 1)));
-    let obstacle = fixture.delivery.view().obstacle_for(id(11), None, fixture.now).unwrap();
-    assert_eq!((obstacle.id, obstacle.key.as_deref(), fixture.delivery.checkpoint().id), (id(1), Some(&b"1"[..]), id(0)));
+    assert!((1..=3000).all(|n| fixture.delivery.view().is_finished(id(n), None, false) == (n <= 2000 && n % 10 != 1)));
+    let obstacle = fixture.delivery.waiting().obstacle_for(id(11), None, fixture.now).unwrap();
+    assert_eq!((obstacle.id, obstacle.key.as_deref(), fixture.checkpoint()), (id(1), Some(&b"1"[..]), id(0)));
 }
 
 #[test]
@@ -152,7 +167,7 @@ fn messages_that_expire_between_attempts_are_counted_and_not_retried() {
             delivered += ids.len();
             Reply::All
         });
-        assert_eq!((fixture.lost, delivered, fixture.delivery.checkpoint().id), (490, 20, id(510)), "{ordering:?}");
+        assert_eq!((fixture.lost, delivered, fixture.checkpoint()), (490, 20, id(510)), "{ordering:?}");
     }
 }
 
@@ -163,7 +178,7 @@ fn a_call_from_before_a_seek_keeps_its_keys_and_moves_nothing() {
         let (call, _) = fixture.next_call().unwrap();
         fixture.delivery.handle(Event::Seek(Checkpoint::at(id(3))), fixture.now);
         assert_eq!(fixture.next_call(), None);
-        fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+        fixture.complete(call, Reply::All);
         assert_eq!(fixture.next_call().unwrap().1, (4..=10).map(id).collect::<Vec<_>>());
     }
 }
@@ -192,6 +207,7 @@ fn many_messages_pass_a_failing_one_and_a_restart_repeats_none() {
             assert!(fixture.delivery.view().unfinished() == (last - i64::try_from(consumed.len()).unwrap()).unsigned_abs());
             assert!(fixture.restart() < 1000, "{keys} keys");
             assert_eq!(fixture.delivery.view().finished(), finished.unsigned_abs(), "{ordering:?}, {keys} keys");
+            fixture.now += Duration::from_secs(100);
         }
         consumed.sort_by_key(|n| if ordering == Ordering::Key { n % keys } else { *n });
         let mut expected: Vec<i64> = (1..=15_000).collect();
@@ -205,7 +221,10 @@ fn the_messages_that_wait_for_a_key_take_no_space_in_the_checkpoint() {
     let mut fixture = Fixture::new(Ordering::Key, 2000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert!(fixture.restart() < 300);
-    assert!((1..=2000).all(|n| fixture.delivery.view().is_finished(id(n), Some(key_hash((n % 10).to_string().as_bytes()))) == (n % 10 != 1)));
+    assert!(
+        (1..=2000)
+            .all(|n| fixture.delivery.view().is_finished(id(n), Some((n % 10).to_string().as_bytes()), false) == (n % 10 != 1))
+    );
 }
 
 #[test]
@@ -221,7 +240,7 @@ fn a_message_that_is_always_deferred_does_not_hold_its_batch() {
 }
 
 #[test]
-fn parked_keys_stay_in_order_whatever_fails() {
+fn long_backlogs_stay_in_order_whatever_fails() {
     for seed in 0..6 {
         let mut random = fastrand::Rng::with_seed(seed);
         let options =
@@ -254,40 +273,41 @@ fn parked_keys_stay_in_order_whatever_fails() {
 #[test]
 fn an_overtaken_dead_letter_is_not_sent_again_after_a_restart() {
     let mut fixture = Fixture::new(Ordering::Partition, 5, 1);
-    let (call, ids) = fixture.next_call().unwrap();
-    fixture.delivery.handle(Event::Completed { call, reply: Reply::Rejected, ids: &ids, error: "" }, fixture.now);
+    let (call, _) = fixture.next_call().unwrap();
+    fixture.complete(call, Reply::Rejected);
     assert_eq!(fixture.next_call(), None);
     fixture.delivery.handle(Event::DeadLettersDelayed, fixture.now);
     let (call, ids) = fixture.next_call().unwrap();
-    fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
-    assert_eq!((ids.len(), fixture.delivery.checkpoint().id), (4, id(0)));
+    fixture.complete(call, Reply::All);
+    assert_eq!((ids.len(), fixture.checkpoint()), (4, id(0)));
     fixture.restart();
-    assert_eq!((fixture.next_call(), fixture.delivery.letters()[0].id), (None, id(1)));
+    assert_eq!((fixture.next_call(), fixture.delivery.letters(1)[0].id), (None, id(1)));
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
-    assert_eq!(fixture.delivery.checkpoint().id, id(5));
+    assert_eq!(fixture.checkpoint(), id(5));
 }
 
 #[test]
 fn expiry_finishes_cached_and_waiting_messages_at_once() {
     let mut fixture = Fixture::new(Ordering::Key, 500, 100);
-    let (call, ids) = fixture.next_call().unwrap();
-    fixture.delivery.handle(Event::Completed { call, reply: FAILED, ids: &ids, error: "" }, fixture.now);
-    assert_eq!(fixture.delivery.handle(Event::Expired(id(491)), fixture.now), Some(Effect::Lost(490)));
-    assert_eq!(fixture.delivery.checkpoint().id, id(490));
+    let (call, _) = fixture.next_call().unwrap();
+    fixture.complete(call, FAILED);
+    fixture.delivery.handle(Event::Expired(id(491)), fixture.now);
+    assert_eq!(fixture.delivery.take_expired(), 490);
+    assert_eq!(fixture.checkpoint(), id(490));
 }
 
 #[test]
-fn a_limit_on_runs_bounds_the_memory_and_stops_nothing() {
+fn a_limit_bounds_the_memory_and_stops_nothing() {
     for (ordering, seed) in ORDERINGS.into_iter().flat_map(|ordering| (0..5).map(move |seed| (ordering, seed))) {
         let (mut fixture, mut random) = (Fixture::new(ordering, 1500, 30), fastrand::Rng::with_seed(seed));
         let (mut delivered, mut highest) = (Vec::new(), 0);
         loop {
-            let max_runs = random.u32(1..50);
-            highest = highest.max(max_runs as usize);
-            fixture.delivery.limit_runs(max_runs, fixture.now);
+            let limit = random.usize(20..50) * LANE_BYTES;
+            highest = highest.max(limit);
+            fixture.delivery.limit_memory(limit);
             let Some((call, ids)) = fixture.next_call() else { break };
-            assert!(fixture.delivery.view().allocated_runs() <= highest + 1, "{ordering:?}, seed {seed}");
-            fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+            assert!(fixture.delivery.view().memory() <= highest + 10 * LANE_BYTES, "{ordering:?}, seed {seed}");
+            fixture.complete(call, Reply::All);
             delivered.extend(ids);
         }
         delivered.sort_by_key(|id| id.timestamp % 30);
@@ -301,11 +321,11 @@ fn a_limit_on_runs_bounds_the_memory_and_stops_nothing() {
 fn a_failing_key_does_not_fill_a_small_lookahead() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
-    fixture.delivery.limit_runs(8, fixture.now);
+    fixture.delivery.limit_memory(20 * LANE_BYTES);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert_eq!(fixture.delivery.view().finished(), 200);
-    while fixture.delivery.checkpoint().id < id(300) {
-        fixture.now = fixture.delivery.next_deadline(fixture.now).unwrap();
+    while fixture.checkpoint() < id(300) {
+        fixture.now = fixture.delivery.view().next_deadline().unwrap();
         fixture.drain(|_| Reply::All);
     }
     assert_eq!(fixture.lost, 0);
@@ -320,45 +340,29 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
             fixture.delivery.handle(event, fixture.now);
         }
         let view = fixture.delivery.view();
-        let obstacle = view.obstacles(fixture.now).next().unwrap();
+        let obstacle = fixture.delivery.waiting().obstacles(fixture.now).next().unwrap();
         assert_eq!((view.unfinished(), obstacle.wait, obstacle.attempts), (waiting, Some(wait), 0), "{ordering:?}");
     }
 }
 
-#[test]
-fn a_full_lookahead_tries_one_message_per_backoff_and_continues_after_a_success() {
-    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
-    let mut fixture = Fixture::with(options, 0, 10_000);
-    let reply = |ids: &[MessageId]| if ids[0] <= id(2002) { Reply::Deferred(Duration::from_secs(3600)) } else { Reply::All };
-    // Calls of one message keep the test quick.
-    for last in 1..=2000 {
-        fixture.stored = 1..=last;
-        let (call, ids) = fixture.next_call().unwrap();
-        fixture.delivery.handle(Event::Completed { call, reply: reply(&ids), ids: &ids, error: "" }, fixture.now);
-    }
-    fixture.stored = 1..=2200;
-    for read in [2000, 2001, 2002, 2200] {
-        fixture.drain(reply);
-        assert_eq!(fixture.delivery.read_position().id, id(read));
-        fixture.now = fixture.delivery.next_deadline(fixture.now).unwrap();
-    }
-    assert_eq!(fixture.delivery.view().finished(), 198);
-}
-
 impl Fixture {
     fn adopt(&mut self, numbers: &[i64]) -> Result<CallId, Unadopted> {
+        let ids: Vec<_> = numbers.iter().copied().map(id).collect();
+        let queries = self.delivery.upkeep().queries_for(&ids, None);
+        self.disk.scan(&mut self.delivery, queries, self.now);
         loop {
-            let at = self.delivery.read_position().id;
-            let ids: Vec<_> = numbers.iter().copied().map(id).collect();
-            let event = match self.delivery.adopt(&ids, at.timestamp < *self.stored.end())? {
-                Action::Read(count) => Event::Read(self.chunk(at.successor(), at.timestamp + i64::from(count))),
-                Action::Reload(ids, _) => {
-                    Event::Reloaded { from: *ids.start(), chunk: self.chunk(*ids.start(), ids.end().timestamp) }
+            let at = self.delivery.view().read_position().id;
+            match self.delivery.adopt(&ids, at.timestamp < *self.stored.end())? {
+                Adoption::Read(count) => {
+                    let chunk = self.chunk(at.successor(), at.timestamp + i64::from(count));
+                    self.delivery.handle(Event::Read(chunk), self.now);
                 }
-                Action::Send(request) => return Ok(request.call),
-            };
-            self.delivery.handle(Event::Evict, self.now);
-            self.delivery.handle(event, self.now);
+                Adoption::Load => {
+                    let queries = self.delivery.upkeep().queries().collect();
+                    self.disk.scan(&mut self.delivery, queries, self.now);
+                }
+                Adoption::Done(request) => return Ok(request.call),
+            }
         }
     }
 }
@@ -380,11 +384,11 @@ fn adopted_jobs_are_not_sent_and_finish_only_their_own_messages() {
     let calls = [fixture.adopt(&[1500]).unwrap(), fixture.adopt(&[7, 9]).unwrap()];
     assert_eq!(fixture.adopt(&[9]), Err(Unadopted::NotYet));
     for call in calls {
-        fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+        fixture.complete(call, Reply::All);
     }
     let sent: Vec<_> = std::iter::from_fn(|| {
         let (call, ids) = fixture.next_call()?;
-        fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+        fixture.complete(call, Reply::All);
         Some(ids)
     })
     .collect();
@@ -394,11 +398,11 @@ fn adopted_jobs_are_not_sent_and_finish_only_their_own_messages() {
 }
 
 #[test]
-fn the_job_of_a_parked_key_is_adopted_after_a_restart() {
+fn the_job_of_a_key_with_a_stored_backlog_is_adopted_after_a_restart() {
     let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
-    let mut fixture = Fixture::with(options, 10_000, 3);
+    let mut fixture = Fixture::with(options, 30_000, 3);
     while fixture.next_call().is_some() {}
     fixture.restart();
-    assert_eq!(fixture.delivery.read_position().id, id(10_000));
+    assert_eq!(fixture.delivery.view().read_position().id, id(30_000));
     assert_eq!([&[2, 5][..], &[3], &[4], &[9000]].map(|job| fixture.adopt(job).is_ok()), [true, true, false, false]);
 }

@@ -1,130 +1,231 @@
-//! A partition and a consumer with several connections, driven on a simulated clock. Message `n` has the id `n:0`.
+//! A partition and a consumer with several connections, driven on a simulated clock. Each call is checked against the guarantees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+/// A crash may forget what happened this long before it: one interval to notice that a record is needed, and one to write it.
+const FORGOTTEN: Duration = Duration::from_millis(2001);
+/// Messages share a timestamp in groups of this many, so that some runs are longer than one.
+const PER_TIMESTAMP: usize = 3;
 
 pub(super) struct Stored {
     pub(super) key: u32,
-    /// The previous message of its key, or 0.
-    previous: usize,
+    /// The narrow filter excludes it, so it may never be delivered.
+    is_optional: bool,
     pub(super) put: Instant,
     pub(super) consumed: Vec<Instant>,
+    may_repeat: bool,
+    /// When it was last declined, the earliest time for its next call, and its attempts.
+    declined: Option<(Instant, Instant, u32)>,
 }
 
 pub(super) struct Model {
     pub(super) delivery: Delivery,
+    pub(super) disk: Disk,
+    options: SubscriptionOptions,
+    is_narrow: bool,
     /// Index 0 is unused.
     pub(super) log: Vec<Stored>,
-    latest: BTreeMap<u32, usize>,
+    /// The key and number of each message that has to be delivered still.
+    unfinished: BTreeSet<(u32, usize)>,
     /// The first message that has not expired.
     pub(super) live: usize,
     pub(super) now: Instant,
+    next_write: Instant,
+    /// When the table last failed.
+    unwritable_until: Option<Instant>,
     pub(super) connections: u32,
     pub(super) call_bytes: usize,
-    pub(super) max_runs: u32,
+    pub(super) memory: usize,
     pub(super) interval: Option<Duration>,
-    /// How the consumer declines the messages of these keys.
-    pub(super) declined: BTreeMap<u32, Reply>,
-    calls: Vec<(Instant, CallId, Vec<MessageId>)>,
+    /// The consumer's reply to the messages of a key, if it declines them.
+    pub(super) declines: Box<dyn Fn(u32) -> Option<Reply>>,
+    /// One in this many messages is optional.
+    pub(super) optional_every: usize,
+    calls: Vec<(Instant, CallId, Vec<usize>)>,
     pub(super) reads: usize,
     pub(super) lost: u64,
-    pub(super) most_runs: usize,
-}
-
-fn number(id: MessageId) -> usize {
-    id.timestamp.try_into().unwrap()
+    pub(super) most_memory: usize,
 }
 
 fn id_of(number: usize) -> MessageId {
-    id(number.try_into().unwrap())
+    MessageId::new((number / PER_TIMESTAMP).try_into().unwrap(), (number % PER_TIMESTAMP).try_into().unwrap())
 }
 
-fn start(checkpoint: Checkpoint, progress: Progress) -> Delivery {
-    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, max_attempts: 1000, ..Default::default() };
-    Delivery::new(&options, true, checkpoint, progress, 1)
+/// The number of the last message up to this id.
+fn number(id: MessageId) -> usize {
+    usize::try_from(id.timestamp).unwrap() * PER_TIMESTAMP + usize::try_from(id.sequence).unwrap().min(PER_TIMESTAMP - 1)
 }
 
 impl Model {
     pub(super) fn new(connections: u32) -> Self {
+        Self::with(Ordering::Key, connections)
+    }
+
+    pub(super) fn with(ordering: Ordering, connections: u32) -> Self {
         let now = Instant::now();
+        let options =
+            SubscriptionOptions { ordering, calls: 1000, max_span: 1_000_000, max_attempts: 100_000, ..Default::default() };
+        let mut disk = Disk::new(now);
+        let unused =
+            Stored { key: u32::MAX, is_optional: false, put: now, consumed: vec![now], may_repeat: false, declined: None };
         Self {
-            delivery: start(Checkpoint::at(id(0)), Progress::default()),
-            log: vec![Stored { key: u32::MAX, previous: 0, put: now, consumed: vec![now] }],
-            latest: BTreeMap::new(),
+            delivery: disk.start(&options, 0, now),
+            disk,
+            options,
+            is_narrow: false,
+            log: vec![unused],
+            unfinished: BTreeSet::new(),
             live: 1,
             now,
+            next_write: now + SECOND,
+            unwritable_until: None,
             connections,
             call_bytes: 1 << 17,
-            max_runs: u32::MAX,
+            memory: usize::MAX,
             interval: None,
-            declined: BTreeMap::new(),
+            declines: Box::new(|_| None),
+            optional_every: usize::MAX,
             calls: Vec::new(),
             reads: 0,
             lost: 0,
-            most_runs: 0,
+            most_memory: 0,
         }
     }
 
     pub(super) fn put(&mut self, keys: impl IntoIterator<Item = u32>) {
         for key in keys {
-            let previous = self.latest.insert(key, self.log.len()).unwrap_or(0);
-            self.log.push(Stored { key, previous, put: self.now, consumed: Vec::new() });
+            let is_optional = self.log.len().is_multiple_of(self.optional_every);
+            self.unfinished.extend((!is_optional).then_some((key, self.log.len())));
+            self.log.push(Stored { key, is_optional, put: self.now, consumed: Vec::new(), may_repeat: false, declined: None });
         }
     }
 
-    pub(super) fn payload(&self) -> Vec<u8> {
-        self.delivery.progress().to_payload(self.delivery.checkpoint(), 60_000).0
+    /// Lets the calls end, stores everything, and starts again.
+    pub(super) fn restart(&mut self) {
+        self.end_calls();
+        self.disk.flush(&mut self.delivery, self.now);
+        self.start();
     }
 
-    /// Loses the calls in flight, and continues from this checkpoint node.
-    pub(super) fn crash(&mut self, payload: &[u8]) {
-        let checkpoint = Checkpoint::from_payload(payload, 0).unwrap();
-        (self.delivery, self.calls) = (start(checkpoint, Progress::from_payload(payload, checkpoint.id)), Vec::new());
+    /// Loses the calls in flight, and whatever is not stored. Either of the two writes may have just happened.
+    pub(super) fn crash(&mut self) {
+        match fastrand::u8(..3) {
+            0 => self.disk.store_node(&mut self.delivery),
+            1 => _ = self.disk.store_record(&mut self.delivery, Occasion::Interval, self.now),
+            _ => {}
+        }
+        let is_forgotten =
+            |at: Instant| at + FORGOTTEN > self.now || self.unwritable_until.is_some_and(|until| until + FORGOTTEN > self.now);
+        for message in &mut self.log {
+            message.may_repeat |= message.consumed.last().copied().is_some_and(is_forgotten);
+            message.declined.take_if(|(at, ..)| is_forgotten(*at));
+        }
+        self.start();
+    }
+
+    fn start(&mut self) {
+        self.calls.clear();
+        self.delivery = self.disk.start(&self.options, self.is_narrow.into(), self.now);
+        self.delivery.limit_memory(self.memory);
+        self.disk.keep(&mut self.delivery, self.now);
     }
 
     /// Seeks back to just after this message.
     pub(super) fn replay(&mut self, after: usize) {
-        let after = after.min(number(self.delivery.checkpoint().id));
+        let after = after.min(number(self.delivery.view().checkpoint().id));
         self.handle(Event::Seek(Checkpoint::at(id_of(after))));
-        while !self.calls.is_empty() {
-            self.complete(0);
+        self.disk.store_node(&mut self.delivery);
+        self.end_calls();
+        for (number, message) in self.log.iter_mut().enumerate().skip(after + 1) {
+            message.consumed.clear();
+            message.declined = None;
+            self.unfinished.extend((!message.is_optional && number >= self.live).then_some((message.key, number)));
         }
-        self.log[after + 1..].iter_mut().for_each(|message| message.consumed.clear());
     }
 
     pub(super) fn expire(&mut self, messages: usize) {
         self.live = self.log.len().min(self.live + messages);
-        self.handle(Event::Expired(id_of(self.live)));
+        self.unfinished.retain(|(_, number)| *number >= self.live);
+        let read_to = self.delivery.view().read_position().id;
+        self.handle(Event::Expired(id_of(self.live).min(read_to.successor())));
+    }
+
+    /// Runs while the table cannot be written.
+    pub(super) fn run_unwritable(&mut self, millis: u32) {
+        self.disk.is_failing = true;
+        self.run(millis);
+        self.disk.is_failing = false;
+        self.unwritable_until = Some(self.now + SECOND);
+    }
+
+    pub(super) fn set_narrow(&mut self, is_narrow: bool) {
+        self.is_narrow = is_narrow;
+        self.handle(Event::Rescan { filter: is_narrow.into(), may_exclude: is_narrow });
+    }
+
+    pub(super) fn set_ordering(&mut self, ordering: Ordering) {
+        self.end_calls();
+        self.options.ordering = ordering;
+        self.handle(Event::Reconfigured(&self.options.clone()));
+        // Only the first message of a lane has a wait, and new options may shorten a backoff.
+        self.log.iter_mut().for_each(|message| message.declined = None);
+    }
+
+    pub(super) fn resume(&mut self) {
+        self.end_calls();
+        self.handle(Event::Resume);
+        self.disk.flush(&mut self.delivery, self.now);
+        self.log.iter_mut().for_each(|message| message.declined = None);
     }
 
     pub(super) fn handle(&mut self, event: Event<'_>) {
         if let Some(Effect::Lost(lost)) = self.delivery.handle(event, self.now) {
             self.lost += lost;
         }
-        self.most_runs = self.most_runs.max(self.delivery.pending.runs().len());
+        self.lost += self.delivery.take_expired();
+        self.most_memory = self.most_memory.max(self.delivery.view().memory());
     }
 
     /// Each message takes a millisecond.
     pub(super) fn run(&mut self, millis: u32) {
         let end = self.now + MILLISECOND * millis;
-        self.delivery.limit_keys(self.interval);
         while self.now < end {
+            self.delivery.limit_keys(self.interval);
             while self.calls.len() < self.connections as usize && self.start_call() {}
+            self.read_ahead();
             let ends = self.calls.iter().map(|(at, ..)| *at);
-            self.now = ends.chain(self.delivery.next_deadline(self.now)).fold(end, Instant::min);
+            self.now = ends.chain(self.delivery.view().next_deadline()).fold(end.min(self.next_write), Instant::min);
             while let Some(index) = self.calls.iter().position(|(at, ..)| *at <= self.now) {
                 self.complete(index);
+            }
+            if self.now >= self.next_write {
+                self.next_write = self.now + SECOND;
+                self.keep();
+                self.disk.store_record(&mut self.delivery, Occasion::Interval, self.now);
+                self.disk.store_node(&mut self.delivery);
             }
         }
     }
 
+    /// Runs until the checkpoint is at the end, where it must leave no record.
     pub(super) fn drain(&mut self) {
-        self.run(u32::MAX);
-        assert_eq!(self.log[self.live..].iter().position(|message| message.consumed.is_empty()), None);
-        assert_eq!((number(self.delivery.checkpoint().id), self.delivery.view().unfinished()), (self.log.len() - 1, 0));
+        let deadline = self.now + SECOND * 20_000;
+        while number(self.delivery.view().checkpoint().id) < self.log.len() - 1 {
+            assert!(
+                self.now < deadline,
+                "{} are left, from {:?}",
+                self.delivery.view().unfinished(),
+                self.delivery.view().oldest()
+            );
+            self.run(1000);
+        }
+        self.run(1000);
+        assert_eq!((self.unfinished.first(), self.delivery.view().unfinished()), (None, 0));
+        assert_eq!((self.delivery.view().token(), self.delivery.view().memory() < 1 << 20), (None, true));
     }
 
     /// The longest time from a put to the end of its call, in milliseconds.
@@ -133,68 +234,129 @@ impl Model {
         messages.map(|message| (*message.consumed.first().unwrap_or(&self.now) - message.put).as_millis()).max().unwrap()
     }
 
+    pub(super) fn end_calls(&mut self) {
+        while !self.calls.is_empty() {
+            self.complete(0);
+        }
+    }
+
+    fn keep(&mut self) {
+        self.delivery.limit_memory(self.memory);
+        self.disk.keep(&mut self.delivery, self.now);
+        while self.delivery.upkeep().can_regroup() {
+            let ids = self.delivery.upkeep().regrouping().unwrap();
+            let chunk = self.chunk_of(&ids, self.call_bytes);
+            self.delivery.upkeep().regroup(*ids.start(), chunk);
+            self.disk.keep(&mut self.delivery, self.now);
+        }
+    }
+
+    fn has_unread(&self) -> bool {
+        number(self.delivery.view().read_position().id) + 1 < self.log.len()
+    }
+
+    fn read(&mut self, messages: u32) {
+        let next = number(self.delivery.view().read_position().id) + 1;
+        let chunk = self.chunk(next, self.log.len() - 1, (messages as usize).min(self.call_bytes / Self::size()));
+        self.handle(Event::Read(chunk));
+    }
+
+    fn read_ahead(&mut self) {
+        self.keep();
+        while self.has_unread() && self.delivery.view().wanted_ahead() > 0 {
+            self.read(self.delivery.view().wanted_ahead());
+            self.keep();
+        }
+    }
+
     fn start_call(&mut self) -> bool {
         let brief_messages = self.connections.max(40);
         let capacity = Capacity { messages: 1000, brief_messages, bytes: self.call_bytes, connections: self.connections };
-        let size = Self::slices(&self.log[..1], 0)[0].bytes.len();
         for _ in 0..1_000_000 {
-            self.delivery.limit_runs(self.max_runs, self.now);
-            let next = number(self.delivery.read_position().id) + 1;
-            let has_work = self.delivery.has_work(next < self.log.len(), self.now);
-            let action = self.delivery.poll(capacity, next < self.log.len(), self.now);
+            self.keep();
+            let has_work = self.delivery.has_work(self.has_unread(), self.now);
+            let action = self.delivery.poll(capacity, self.has_unread(), self.now);
             assert_eq!(action.is_some(), has_work);
-            let event = match action {
+            match action {
                 None => return false,
-                Some(Action::Read(count)) => {
-                    Event::Read(self.chunk(next, self.log.len() - 1, (count as usize).min(self.call_bytes / size)))
-                }
+                Some(Action::Read(count)) => self.read(count),
                 Some(Action::Reload(ids, bytes)) => {
-                    let from = *ids.start();
-                    let chunk = self.chunk(number(from.predecessor()) + 1, number(*ids.end()), (bytes / size).max(1));
-                    Event::Reloaded { from, chunk }
+                    let chunk = self.chunk_of(&ids, bytes);
+                    self.handle(Event::Reloaded { from: *ids.start(), chunk });
                 }
                 Some(Action::Send(request)) => {
                     self.send(&request);
                     return true;
                 }
-            };
-            self.handle(event);
+            }
         }
         panic!("reading does not end");
     }
 
-    fn slices(messages: &[Stored], first: usize) -> Vec<StoredSlice> {
-        let (mut batch, mut numbers) = (PutBatch::default(), first..);
-        messages.iter().for_each(|message| batch.push(b"t", b"v", &[("hq-key", &message.key.to_be_bytes())]));
-        batch.seal(0, || id_of(numbers.next().unwrap())).into_iter().collect()
+    fn size() -> usize {
+        let mut batch = PutBatch::default();
+        batch.push(b"t", b"v", &[("hq-key", &[0; 4])]);
+        batch.seal(0, || id(0)).unwrap().bytes.len()
     }
 
-    fn chunk(&mut self, first: usize, last: usize, messages: usize) -> Chunk {
-        let first = first.max(self.live).min(last + 1);
-        let last = last.min(first + messages - 1);
+    fn chunk_of(&mut self, ids: &RangeInclusive<MessageId>, bytes: usize) -> Chunk {
+        let mut chunk = self.chunk(number(ids.start().predecessor()) + 1, number(*ids.end()), (bytes / Self::size()).max(1));
+        chunk.end.id = if chunk.at_end { *ids.end() } else { chunk.end.id };
+        chunk
+    }
+
+    fn chunk(&mut self, first: usize, limit: usize, messages: usize) -> Chunk {
+        let first = first.max(self.live).min(limit + 1);
+        let last = limit.min(first + messages - 1);
         self.reads += last + 1 - first;
+        let mut wanted = (first..=last).filter(|number| !(self.is_narrow && self.log[*number].is_optional));
+        let mut batch = PutBatch::default();
+        wanted.clone().for_each(|number| batch.push(b"t", b"v", &[("hq-key", &self.log[number].key.to_be_bytes())]));
+        let slices = batch.seal(0, || id_of(wanted.next().unwrap())).into_iter().collect();
         let end = Position { id: id_of(last), number: None };
-        Chunk { slices: Self::slices(&self.log[first..=last], first), end, is_filtered: false, expired_to: None }
+        Chunk { slices, end, is_filtered: self.is_narrow, expired_to: None, at_end: last == limit }
     }
 
     fn send(&mut self, request: &Request) {
-        let ids: Vec<_> = request.slices.iter().flat_map(StoredSlice::messages).map(|message| message.unwrap().id).collect();
-        for (index, id) in ids.iter().enumerate() {
-            let previous = self.log[number(*id)].previous;
-            let is_done = previous < self.live || !self.log[previous].consumed.is_empty();
-            assert!(is_done || ids[..index].binary_search(&id_of(previous)).is_ok(), "{id} overtakes {previous}");
+        let ids = request.slices.iter().flat_map(StoredSlice::messages).map(|message| message.unwrap().id);
+        let numbers: Vec<usize> = ids.map(number).collect();
+        assert!(numbers.is_sorted());
+        let mut earlier_in_call = BTreeMap::new();
+        for &number in &numbers {
+            let message = &self.log[number];
+            assert!(message.consumed.is_empty() || message.may_repeat, "{number} was finished");
+            assert!(!(self.is_narrow && message.is_optional), "{number} is filtered out");
+            assert!(message.declined.is_none_or(|(_, due, _)| self.now + MILLISECOND >= due), "{number} comes early");
+            assert!(self.calls.iter().all(|(.., others)| others.binary_search(&number).is_err()), "{number} is in two calls");
+            let from = earlier_in_call.insert(message.key, number).map_or(0, |earlier| earlier + 1);
+            let overtaken = self.unfinished.range((message.key, from)..(message.key, number)).next();
+            assert!(self.options.ordering == Ordering::None || overtaken.is_none(), "{number} overtakes {overtaken:?}");
         }
-        self.calls.push((self.now + MILLISECOND * u32::try_from(ids.len()).unwrap(), request.call, ids));
+        let attempts = self.log[numbers[0]].declined.map_or(0, |(.., attempts)| attempts);
+        assert!(request.attempts >= attempts, "{} has lost its {attempts} attempts", numbers[0]);
+        self.calls.push((self.now + MILLISECOND * u32::try_from(numbers.len()).unwrap(), request.call, numbers));
     }
 
     fn complete(&mut self, index: usize) {
-        let (_, call, ids) = self.calls.remove(index);
-        let declined = ids.iter().zip(0..).find_map(|(id, count)| Some((count, *self.declined.get(&self.log[number(*id)].key)?)));
-        let (consumed, rest) = ids.split_at(declined.map_or(ids.len(), |(count, _)| count as usize));
-        consumed.iter().for_each(|id| self.log[number(*id)].consumed.push(self.now));
-        if let Some((count @ 1.., _)) = declined {
-            self.handle(Event::Acknowledged { call, count, ids: &ids });
+        let (_, call, numbers) = self.calls.remove(index);
+        let declined = numbers.iter().zip(0..).find_map(|(number, count)| Some((count, (self.declines)(self.log[*number].key)?)));
+        let (consumed, rest) = numbers.split_at(declined.map_or(numbers.len(), |(count, _)| count as usize));
+        for &number in consumed {
+            let message = &mut self.log[number];
+            message.consumed.push(self.now);
+            message.may_repeat = false;
+            message.declined = None;
+            self.unfinished.remove(&(message.key, number));
         }
-        self.handle(Event::Completed { call, reply: declined.map_or(Reply::All, |(_, reply)| reply), ids: rest, error: "" });
+        if let Some((count @ 1.., _)) = declined {
+            self.handle(Event::Acknowledged { call, count });
+        }
+        let reply = declined.map_or(Reply::All, |(_, reply)| reply);
+        if let Some(message) = rest.first().map(|number| &mut self.log[*number]) {
+            let attempts = message.declined.map_or(0, |(.., attempts)| attempts) + u32::from(reply == FAILED);
+            let wait = if let Reply::Deferred(wait) = reply { wait } else { Duration::ZERO };
+            message.declined = Some((self.now, self.now + wait, attempts));
+        }
+        self.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX });
     }
 }

@@ -1,0 +1,196 @@
+//! Hands dead letters to the workers of their partitions, on whichever brokers those are, and collects the results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TMessage, TOffered};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::{OfferLetters, OfferLettersArgs, Redeliver, RedeliverArgs};
+use hqueue_protocol::stored::{PutBatch, StoredSlice};
+use tokio::time::Instant;
+
+use super::selection::Letter;
+use crate::catalog::{Queue, letter_format};
+use crate::peer::{Access, Origin, Peer, Router};
+use crate::refusal::Refusal;
+use crate::subscription::{SubscriptionWorker, Unaccepted};
+use crate::wire::{to_i32, wire_id};
+
+/// A broker before 0.1.3 replies only when its call to the subscriber has ended.
+const PEER_TIMEOUT: Duration = Duration::from_secs(50);
+/// Far below the time for which a worker keeps an offer.
+const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// The brokers that one call of a redrive talks to.
+#[derive(Debug)]
+pub(super) struct Owners<'a> {
+    router: &'a Router,
+    queue: &'a Queue,
+    subscriber: &'a str,
+    /// An offer waits, so each broker gets a connection of its own.
+    peers: BTreeMap<String, Peer>,
+}
+
+impl<'a> Owners<'a> {
+    pub(super) const fn new(router: &'a Router, queue: &'a Queue, subscriber: &'a str) -> Self {
+        Self { router, queue, subscriber, peers: BTreeMap::new() }
+    }
+
+    /// Offers the letters to all of their owners at once. Those of an offline partition fail.
+    pub(super) async fn offer(&mut self, letters: Vec<&Letter>, wait: Duration, withdraw: bool) -> Vec<TOffered> {
+        let router = self.router;
+        let queue = self.queue;
+        let messages =
+            by_partition(letters.into_iter().map(|letter| letter_format::original(letter.message.clone(), &letter.key)));
+        let mut lookups = Vec::new();
+        for partition in messages.keys() {
+            lookups.push(router.owner(Origin::Client, queue, *partition, Access::Write));
+        }
+        let owners = join_all(lookups).await;
+        let mut by_owner = BTreeMap::<Option<String>, Vec<TMessage>>::new();
+        let mut replies = Vec::new();
+        for (messages, owner) in messages.into_values().zip(owners) {
+            match owner {
+                Ok(None) => by_owner.entry(None).or_default().extend(messages),
+                Ok(Some(peer)) => {
+                    self.peers.entry(peer.address().to_owned()).or_insert_with(|| peer.dedicated(PEER_TIMEOUT));
+                    by_owner.entry(Some(peer.address().to_owned())).or_default().extend(messages);
+                }
+                Err(refusal) => replies.push(refused(messages.iter().map(origin_of).collect(), refusal)),
+            }
+        }
+        let mut offers = Vec::new();
+        for (address, messages) in by_owner {
+            let queue_name = queue.wire_name();
+            let subscriber = self.subscriber.into();
+            let wait_ms = to_i32(wait.as_millis());
+            let args = OfferLettersArgs { queue_name, subscriber, messages, wait_ms, withdraw };
+            offers.push(offer_at(address.and_then(|address| self.peers.get(&address)), queue, args));
+        }
+        replies.extend(join_all(offers).await);
+        replies
+    }
+}
+
+async fn offer_at(peer: Option<&Peer>, queue: &Queue, args: OfferLettersArgs) -> TOffered {
+    let origins = args.messages.iter().map(origin_of).collect();
+    let reply = match peer {
+        None => offer_local(queue, args).await,
+        Some(peer) => match peer.call_if_supported::<OfferLetters>(&args).await {
+            Ok(Some(reply)) => Ok(reply),
+            Ok(None) => offer_to_older(peer, args).await,
+            Err(error) => Err(error.into()),
+        },
+    };
+    reply.unwrap_or_else(|refusal| refused(origins, refusal))
+}
+
+/// A broker before 0.1.3 cannot say which message of a batch has failed, so it gets them one by one.
+async fn offer_to_older(peer: &Peer, args: OfferLettersArgs) -> Result<TOffered, Refusal> {
+    let OfferLettersArgs { queue_name, subscriber, messages, withdraw, .. } = args;
+    let mut args = RedeliverArgs { queue_name, subscriber, partition: 0, messages: Vec::new() };
+    let mut reply = TOffered::new(None, None, None, None, !withdraw);
+    let deadline = Instant::now() + MAX_WAIT;
+    for message in messages {
+        if withdraw || Instant::now() >= deadline {
+            break;
+        }
+        let origin = origin_of(&message);
+        args.partition = origin.partition.unwrap_or_default();
+        args.messages = vec![message];
+        match peer.call::<Redeliver>(&args).await.map_err(Refusal::from) {
+            Ok(0) => break,
+            Ok(_) => note(&mut reply, origin, Ok(())),
+            Err(refusal) if refusal.code == TErrorCode::FAILED => {
+                note(&mut reply, origin, Err(Unaccepted::Failed(refusal.message)))
+            }
+            Err(refusal) if reply.accepted.is_none() && reply.failed.is_none() => return Err(refusal),
+            // The results so far are reported first.
+            Err(_) => break,
+        }
+    }
+    Ok(reply)
+}
+
+/// Serves `offerLetters` for this broker's partitions.
+pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffered, Refusal> {
+    let OfferLettersArgs { subscriber, messages, wait_ms, withdraw, .. } = args;
+    let wait = Duration::from_millis(wait_ms.try_into().unwrap_or_default()).min(MAX_WAIT);
+    let mut offers = Vec::new();
+    for (partition, messages) in by_partition(messages.into_iter()) {
+        let worker = worker_of(queue, &String::from_utf8_lossy(&subscriber), partition)?;
+        let Some(slice) = slice_of(partition, messages)? else { continue };
+        offers.push(async move { (partition, worker.commands().offer(slice, wait, withdraw).await) });
+    }
+    let mut reply = TOffered::new(None, None, None, None, false);
+    for (partition, offered) in join_all(offers).await {
+        reply.moving = reply.moving.max(Some(offered.is_moving));
+        for (id, result) in offered.results {
+            note(&mut reply, TDeadLetterID::new(partition, wire_id(id)), result);
+        }
+    }
+    Ok(reply)
+}
+
+/// Serves `redeliver`, which brokers before 0.1.3 call. Returns how many of the messages were accepted.
+pub async fn redeliver_local(queue: &Queue, args: RedeliverArgs) -> Result<i32, Refusal> {
+    let worker = worker_of(queue, &String::from_utf8_lossy(&args.subscriber), args.partition)?;
+    let Some(slice) = slice_of(args.partition, args.messages)? else { return Ok(0) };
+    worker.commands().redeliver(slice).await.map(to_i32).map_err(|why| match why {
+        Unaccepted::Failed(reason) => Refusal::new(TErrorCode::FAILED, reason),
+        Unaccepted::Untried(reason) => Refusal::new(TErrorCode::WRONG_STATE, reason),
+    })
+}
+
+fn worker_of(queue: &Queue, subscriber: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
+    let worker = queue.subscription(subscriber)?.worker(partition);
+    worker.ok_or_else(|| Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")))
+}
+
+fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlice>, Refusal> {
+    let mut batch = PutBatch::with_capacity(messages.len(), 0);
+    let mut ids = Vec::with_capacity(messages.len());
+    for message in messages {
+        let id = message.id.as_ref().and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)));
+        ids.push(id.ok_or_else(|| Refusal::invalid("a message without an id cannot be redelivered"))?);
+        letter_format::encode(&message, &mut batch).map_err(Refusal::invalid)?;
+    }
+    let mut ids = ids.into_iter();
+    Ok(batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)))
+}
+
+fn by_partition(messages: impl Iterator<Item = TMessage>) -> BTreeMap<i16, Vec<TMessage>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for message in messages {
+        groups.entry(message.partition_i_d.unwrap_or_default()).or_default().push(message);
+    }
+    groups
+}
+
+fn origin_of(message: &TMessage) -> TDeadLetterID {
+    TDeadLetterID { partition: message.partition_i_d, id: message.id.clone() }
+}
+
+fn note(reply: &mut TOffered, origin: TDeadLetterID, result: Result<(), Unaccepted>) {
+    match result {
+        Ok(()) => reply.accepted.get_or_insert_default().push(origin),
+        Err(Unaccepted::Failed(error)) => {
+            reply.failed.get_or_insert_default().push(origin);
+            reply.error.get_or_insert(error);
+        }
+        Err(Unaccepted::Untried(obstacle)) => {
+            reply.obstacle.get_or_insert(obstacle);
+        }
+    }
+}
+
+/// While one broker is offline, the others may still deliver their letters.
+fn refused(origins: Vec<TDeadLetterID>, refusal: Refusal) -> TOffered {
+    if refusal.code == TErrorCode::OFFLINE {
+        TOffered::new(None, origins, refusal.message, None, false)
+    } else {
+        TOffered::new(None, None, None, refusal.message, false)
+    }
+}

@@ -1,0 +1,94 @@
+//! Message ids as numbers, so that consecutive messages can be counted and split without their bodies.
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+
+/// An id as one number. The messages of a put have consecutive ordinals.
+pub type Ordinal = u64;
+
+/// A sequence number is a non-negative `i16`.
+const SEQUENCE_BITS: u32 = 15;
+
+pub fn ordinal(id: MessageId) -> Ordinal {
+    let timestamp = u64::try_from(id.timestamp).unwrap_or(0);
+    timestamp.saturating_mul(1 << SEQUENCE_BITS).saturating_add(u64::try_from(id.sequence).unwrap_or(0))
+}
+
+pub fn id_of(ordinal: Ordinal) -> MessageId {
+    let timestamp = i64::try_from(ordinal >> SEQUENCE_BITS).unwrap_or(i64::MAX);
+    MessageId::new(timestamp, i16::try_from(ordinal % (1 << SEQUENCE_BITS)).unwrap_or(0))
+}
+
+/// A point between two messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Mark {
+    /// The id before this point.
+    pub after: Ordinal,
+    /// How many messages the subscriber had read at this point.
+    pub offset: u64,
+}
+
+impl Mark {
+    /// The lowest id after this point.
+    pub const fn next(self) -> Ordinal {
+        self.after.saturating_add(1)
+    }
+}
+
+/// Messages with consecutive ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Run {
+    /// The checkpoint once every earlier message is finished.
+    pub start: Mark,
+    pub first: Ordinal,
+    pub count: u32,
+}
+
+impl Run {
+    pub const fn end(self) -> Ordinal {
+        self.first + self.count as u64
+    }
+
+    /// How many of its messages have a lower id than `limit`.
+    pub fn count_below(self, limit: Ordinal) -> u32 {
+        u32::try_from(limit.saturating_sub(self.first)).unwrap_or(u32::MAX).min(self.count)
+    }
+
+    /// The part with lower ids than `limit`.
+    pub fn below(self, limit: Ordinal) -> Self {
+        Self { count: self.count_below(limit), ..self }
+    }
+
+    /// The part from `limit` on. If that is empty, it still marks the point after the run.
+    pub fn from(self, limit: Ordinal) -> Self {
+        let skipped = self.count_below(limit);
+        if skipped == 0 {
+            return self;
+        }
+        let first = self.first + u64::from(skipped);
+        let start = Mark { after: first - 1, offset: self.start.offset + u64::from(skipped) };
+        Self { start, first, count: self.count - skipped }
+    }
+}
+
+/// Whether the messages of a slice have consecutive ids.
+pub fn is_dense(slice: &StoredSlice) -> bool {
+    ordinal(slice.last).checked_sub(ordinal(slice.first)).map(|distance| distance + 1) == Some(slice.count.into())
+}
+
+/// Splits a slice into dense parts whose messages have the same label. The parts share its memory.
+pub fn split<L: PartialEq>(slice: &StoredSlice, label: impl Fn(&StoredMessage<'_>) -> L, parts: &mut Vec<(L, StoredSlice)>) {
+    let mut messages = slice.messages().flatten().map(|message| (label(&message), message.id, message.raw.len())).peekable();
+    let mut start = 0;
+    while let Some((label, first, mut bytes)) = messages.next() {
+        let mut last = first;
+        let mut count = 1;
+        while let Some((_, id, more)) = messages.next_if(|(other, id, _)| *other == label && *id == last.successor()) {
+            last = id;
+            bytes += more;
+            count += 1;
+        }
+        parts.push((label, StoredSlice { bytes: slice.bytes.slice(start..start + bytes), count, first, last }));
+        start += bytes;
+    }
+}

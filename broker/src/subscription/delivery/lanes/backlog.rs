@@ -1,0 +1,228 @@
+//! The ids of a lane's messages. Of a long backlog, memory holds only the two ends.
+//!
+//! ```text
+//!   front, in memory     a gap, only in the record's pieces     tail, in memory
+//! [ run run run ]      [ piece ][ piece ][ piece ]            [ run run ]
+//! ```
+
+use std::collections::VecDeque;
+
+use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
+
+/// The memory of a run, with the average spare capacity of its list.
+pub const RUN_BYTES: usize = size_of::<Run>() * 3 / 2;
+
+#[derive(Clone, Debug, Default)]
+pub struct Backlog {
+    front: VecDeque<Run>,
+    paged: Option<Box<Paged>>,
+    count: u64,
+    /// The id after the last message that was added.
+    end: Ordinal,
+}
+
+/// The state of a backlog that has pieces in the record.
+#[derive(Clone, Debug, Default)]
+pub struct Paged {
+    /// All lower ids are in pieces, and no others are.
+    pub to: Ordinal,
+    /// An empty run at or before the first message of the gap.
+    pub gap_start: Run,
+    pub gap_end: Ordinal,
+    tail: Vec<Run>,
+    /// The end and the number of runs of each piece outside the gap. It is deleted once its messages are finished.
+    pieces: Vec<(Ordinal, usize)>,
+}
+
+impl Paged {
+    const fn has_gap(&self) -> bool {
+        self.gap_start.first < self.gap_end
+    }
+}
+
+impl Backlog {
+    /// A backlog from the record. The messages from `first` up to `paged_to` are in pieces, and `runs` follow them.
+    pub fn stored(first: Run, paged_to: Ordinal, runs: Vec<Run>, count: u64) -> Self {
+        let end = runs.last().map_or(paged_to, |run| run.end());
+        if paged_to <= first.first {
+            return Self { front: runs.into(), paged: None, count, end };
+        }
+        let gap_start = Run { count: 0, ..first };
+        let paged = Paged { to: paged_to, gap_start, gap_end: paged_to, tail: runs, pieces: Vec::new() };
+        Self { front: VecDeque::new(), paged: Some(Box::new(paged)), count, end }
+    }
+
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub const fn end(&self) -> Ordinal {
+        self.end
+    }
+
+    /// The runs before the gap.
+    pub const fn front(&self) -> &VecDeque<Run> {
+        &self.front
+    }
+
+    pub fn gap(&self) -> Option<&Paged> {
+        self.paged.as_deref().filter(|paged| paged.has_gap())
+    }
+
+    /// The first run. While the backlog begins with the gap, this is an empty run that is no later than the first message.
+    pub fn head(&self) -> Run {
+        self.front.front().copied().or_else(|| self.gap().map(|gap| gap.gap_start)).unwrap_or_default()
+    }
+
+    pub fn first(&self) -> Ordinal {
+        self.head().first
+    }
+
+    pub fn paged_to(&self) -> Ordinal {
+        self.paged.as_ref().map_or(0, |paged| paged.to)
+    }
+
+    /// Every run in memory, in id order.
+    pub fn loaded(&self) -> impl DoubleEndedIterator<Item = Run> + '_ {
+        self.front.iter().chain(self.paged.iter().flat_map(|paged| &paged.tail)).copied()
+    }
+
+    pub fn bytes(&self) -> usize {
+        let paged = self.paged.as_ref().map_or(0, |paged| size_of::<Paged>() + paged.tail.len() * RUN_BYTES);
+        paged + self.front.len() * RUN_BYTES
+    }
+
+    /// Whether this message is in the backlog, or lies in the gap.
+    pub fn may_hold(&self, id: Ordinal) -> bool {
+        self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id))
+            || self.loaded().any(|run| (run.first..run.end()).contains(&id))
+    }
+
+    /// The runs from `limit` on, newest first. `limit` must not lie before the end of the gap.
+    pub fn newest_from(&self, limit: Ordinal) -> impl Iterator<Item = Run> + '_ {
+        self.loaded().rev().take_while(move |run| run.end() > limit).map(move |run| run.from(limit))
+    }
+
+    /// How many messages have a lower id than `limit`, which must not lie before the end of the gap.
+    pub fn count_below(&self, limit: Ordinal) -> u64 {
+        self.count - self.newest_from(limit).map(|run| u64::from(run.count)).sum::<u64>()
+    }
+
+    pub fn push(&mut self, run: Run) {
+        self.count += u64::from(run.count);
+        self.end = run.end();
+        match self.paged.as_mut().filter(|paged| paged.has_gap()) {
+            Some(paged) => paged.tail.push(run),
+            None => {
+                if self.front.capacity() == 0 {
+                    // Most lanes never get a second run.
+                    self.front.reserve_exact(1);
+                }
+                self.front.push_back(run);
+            }
+        }
+    }
+
+    /// Removes the messages below `limit` from the front. Returns how many, and the point after the last of them.
+    pub fn pop_below(&mut self, limit: Ordinal) -> Option<(u64, Mark)> {
+        let mut popped = None;
+        while let Some(run) = self.front.front_mut().filter(|run| run.first < limit) {
+            let count = u64::from(run.count_below(limit));
+            *run = run.from(limit);
+            popped = Some((popped.map_or(0, |(earlier, _)| earlier) + count, run.start));
+            self.count = self.count.saturating_sub(count);
+            if run.count == 0 {
+                self.front.pop_front();
+            }
+        }
+        if self.front.capacity() > 4 * self.front.len().max(1) {
+            self.front.shrink_to(self.front.len());
+        }
+        popped
+    }
+
+    /// Removes the messages from `limit` on, which must not be in pieces.
+    pub fn truncate(&mut self, limit: Ordinal) {
+        self.count = self.count_below(limit);
+        let keep = |run: &mut Run| {
+            *run = run.below(limit);
+            run.count > 0
+        };
+        self.front.retain_mut(keep);
+        self.paged.iter_mut().for_each(|paged| paged.tail.retain_mut(keep));
+        let last = self.loaded().next_back();
+        self.end = last.map_or(0, Run::end).max(self.paged_to());
+    }
+
+    /// Notes that the record has a new piece.
+    pub fn add_piece(&mut self, end: Ordinal, runs: usize) {
+        let paged = self.paged.get_or_insert_default();
+        paged.to = end;
+        paged.pieces.push((end, runs));
+    }
+
+    /// Returns the pieces that have no unfinished message left, and forgets them.
+    pub fn take_finished_pieces(&mut self) -> Vec<(Ordinal, usize)> {
+        let first = if self.is_empty() { Ordinal::MAX } else { self.first() };
+        let Some(paged) = &mut self.paged else { return Vec::new() };
+        let finished = paged.pieces.extract_if(.., |(end, _)| *end <= first).collect();
+        self.paged.take_if(|paged| paged.to <= first);
+        finished
+    }
+
+    /// Forgets the pieces of a record that is no longer used. All their messages must be finished.
+    pub fn forget_pieces(&mut self) {
+        self.paged = None;
+    }
+
+    /// Moves up to `room` runs of the gap's next piece to the front, and returns how many.
+    pub fn fill(&mut self, piece: &[Run], room: usize) -> usize {
+        let Some(paged) = self.paged.as_mut().filter(|paged| paged.has_gap()) else { return 0 };
+        let start = paged.gap_start.first;
+        let mut runs = piece.iter().map(|run| run.from(start)).filter(|run| run.count > 0);
+        let before = self.front.len();
+        self.front.extend(runs.by_ref().take(room));
+        if let Some(next) = runs.next() {
+            paged.gap_start = Run { count: 0, ..next };
+        } else if let Some(last) = piece.last() {
+            paged.gap_start = last.from(last.end());
+            paged.pieces.push((last.end(), piece.len()));
+        }
+        let filled = self.front.len() - before;
+        if !paged.has_gap() {
+            self.front.extend(std::mem::take(&mut paged.tail));
+        }
+        filled
+    }
+
+    /// False if the last piece has been loaded, and messages are still missing.
+    pub fn is_consistent(&self) -> bool {
+        self.gap().is_some() || self.loaded().map(|run| u64::from(run.count)).sum::<u64>() == self.count
+    }
+
+    pub fn can_trim(&self, keep: usize) -> bool {
+        let is_paged = |run: Option<&Run>| run.is_some_and(|run| run.first < self.paged_to());
+        is_paged(self.front.get(keep)) || is_paged(self.gap().and_then(|gap| gap.tail.first()))
+    }
+
+    /// Drops the runs that are in pieces, except for those below `needed_to` and the next `keep`.
+    pub fn trim(&mut self, keep: usize, needed_to: Ordinal) {
+        let Some(paged) = &mut self.paged else { return };
+        let keep = keep + self.front.partition_point(|run| run.first < needed_to);
+        if let Some(next) = self.front.get(keep).filter(|run| run.first < paged.to) {
+            paged.gap_start = Run { count: 0, ..*next };
+            paged.tail.splice(..0, self.front.drain(keep..));
+            self.front.shrink_to_fit();
+        } else if !paged.has_gap() {
+            return;
+        }
+        paged.gap_end = paged.to;
+        paged.tail.retain(|run| run.first >= paged.to);
+        paged.tail.shrink_to_fit();
+        paged.pieces.retain(|(end, _)| *end <= paged.gap_start.first);
+    }
+}

@@ -1,0 +1,207 @@
+//! What a lane is waiting for. The numbers of the classes are part of the record's format.
+
+use std::time::Duration;
+
+use hqueue_metadata::Ordering;
+use tokio::time::Instant;
+
+use super::lane::Lane;
+use super::naming::Naming;
+use super::setback::{Cause, History, Wake};
+use crate::subscription::delivery::ids::Ordinal;
+
+/// A lane overtakes those whose rank is higher by this much, which is a backlog about eight times as large. Keys with more similar
+/// backlogs stay in their order, because then they share their reads of the log.
+pub const RANK_GAP: u8 = 3;
+
+/// Lanes of a class are sorted by age or, if they wait for a time, by that time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Class(u8);
+
+/// A set of classes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Classes(u64);
+
+/// Nanoseconds on a clock that continues across restarts and owners.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeline {
+    pub instant: Instant,
+    pub time: u64,
+}
+
+/// Everything outside a lane that decides its class.
+#[derive(Clone, Copy, Debug)]
+pub struct Rules {
+    /// The ordering by which the lanes of this generation were formed.
+    pub ordering: Ordering,
+    pub naming: Naming,
+    /// The time between two messages of a key.
+    pub interval: Option<Duration>,
+    pub now: Instant,
+    pub timeline: Timeline,
+    /// Messages with lower ids were finished before the record was loaded.
+    pub finished_below: Ordinal,
+    pub expired_below: Ordinal,
+}
+
+impl Class {
+    /// Classes 0 to 23 are the ranks of lanes that are ready and have not failed.
+    pub const FIRST: Self = Self(0);
+    /// Ready, after an unsuccessful call that another message has led.
+    pub const SUSPECT: Self = Self(24);
+    /// Ready, after an attempt or a wait that the handler chose.
+    pub const RETRY: Self = Self(25);
+    /// Ready, after a failure that may be the endpoint's.
+    pub const FAILED: Self = Self(26);
+    /// Its first message has to be stored as a dead letter.
+    pub const DEAD: Self = Self(27);
+    pub const BLOCKED: Self = Self(28);
+    /// It was formed under another ordering or filter, and its messages have to be sorted into lanes again.
+    pub const FORMER: Self = Self(29);
+    /// Classes 30 to 37 wait for a backoff or a rate limit, and differ in their [`Wake`].
+    const BACKOFF: Self = Self(30);
+    /// It waits for a time that the handler chose.
+    pub const POSTPONED: Self = Self(38);
+    /// It waits for a time after its message's expiry.
+    pub const OUTLASTING: Self = Self(39);
+    pub const COUNT: usize = 40;
+
+    pub fn from_number(number: u8) -> Option<Self> {
+        (usize::from(number) < Self::COUNT).then_some(Self(number))
+    }
+
+    pub const fn number(self) -> u8 {
+        self.0
+    }
+
+    pub const fn is_ranked(self) -> bool {
+        self.0 < Self::SUSPECT.0
+    }
+
+    /// Whether it is ready, has not failed and has no large backlog.
+    pub const fn is_quiet(self) -> bool {
+        self.0 < RANK_GAP
+    }
+
+    pub const fn is_ready(self) -> bool {
+        self.0 < Self::DEAD.0
+    }
+
+    pub const fn is_timed(self) -> bool {
+        self.0 >= Self::BACKOFF.0
+    }
+
+    /// The rank with which a ready class competes. A retry counts as a backlog, so that no number of retries holds up new messages.
+    pub const fn rank(self) -> u8 {
+        match self {
+            Self::SUSPECT => 0,
+            Self::RETRY | Self::FAILED => RANK_GAP,
+            Self(rank) => rank,
+        }
+    }
+
+    /// The class of a lane, and the time that it waits for.
+    pub(super) fn of(lane: &Lane, rules: &Rules) -> (Self, Option<Instant>) {
+        if lane.generation != rules.naming.generation {
+            return (Self::FORMER, None);
+        }
+        let paced = lane.paced_until(rules);
+        let ranked = Self(lane.rank.min(Self::SUSPECT.0 - 1));
+        let Some(setback) = &lane.setback else { return (paced.map_or(ranked, |_| Self::BACKOFF), paced) };
+        let wait = setback.wait.filter(|wait| wait.until > rules.now);
+        let trouble = setback.trouble.unwrap_or_default();
+        let class = match wait {
+            _ if lane.first() < setback.dead_to => return (Self::DEAD, None),
+            _ if setback.is_blocked => return (Self::BLOCKED, None),
+            Some(wait) if wait.outlasts_message && wait.wake == Wake::default() => Self::OUTLASTING,
+            Some(_) if trouble.is_postponed => Self::POSTPONED,
+            Some(wait) => Self(Self::BACKOFF.0 + wait.wake.bits()),
+            None if paced.is_some() => Self::BACKOFF,
+            None if trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0) => Self::RETRY,
+            None if trouble.is_isolated => Self::FAILED,
+            None if lane.history() != History::Clean => Self::SUSPECT,
+            None => ranked,
+        };
+        (class, wait.map(|wait| wait.until).max(paced))
+    }
+}
+
+impl Classes {
+    pub const ALL: Self = Self((1 << Class::COUNT) - 1);
+    pub const RANKED: Self = Self((1 << Class::SUSPECT.0) - 1);
+    pub const QUIET: Self = Self((1 << RANK_GAP) - 1);
+    pub const TIMED: Self = Self(Self::ALL.0 & !((1 << Class::BACKOFF.0) - 1));
+    /// Ready, but held back while the endpoint seems to be down.
+    pub const THROTTLED: Self = Self::of(Class::SUSPECT).with(Class::FAILED);
+
+    pub const fn of(class: Class) -> Self {
+        Self(1 << class.0)
+    }
+
+    /// The classes whose lanes may stop waiting because of this.
+    pub fn woken_by(cause: Cause) -> Self {
+        match cause {
+            Cause::Resume => Self::TIMED.with(Class::BLOCKED),
+            Cause::NewOptions => Self::TIMED.with(Class::BLOCKED).without(Self::of(Class::POSTPONED)),
+            _ => {
+                let wakes = (0..Wake::COUNT).filter(|bits| Wake::from_bits(*bits).has(cause));
+                wakes.map(|bits| Class(Class::BACKOFF.0 + bits)).collect()
+            }
+        }
+    }
+
+    pub const fn with(self, class: Class) -> Self {
+        self.or(Self::of(class))
+    }
+
+    pub const fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub const fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    pub const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub const fn has(self, class: Class) -> bool {
+        !self.and(Self::of(class)).is_empty()
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Class> + Clone {
+        let mut bits = self.and(Self::ALL).0;
+        std::iter::from_fn(move || {
+            let class = Class::from_number(u8::try_from(bits.trailing_zeros()).ok()?)?;
+            bits &= bits - 1;
+            Some(class)
+        })
+    }
+}
+
+impl FromIterator<Class> for Classes {
+    fn from_iter<I: IntoIterator<Item = Class>>(classes: I) -> Self {
+        classes.into_iter().fold(Self::default(), Self::with)
+    }
+}
+
+impl Timeline {
+    pub fn time_of(self, instant: Instant) -> u64 {
+        let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        match instant.checked_duration_since(self.instant) {
+            Some(later) => self.time.saturating_add(nanos(later)),
+            None => self.time.saturating_sub(nanos(self.instant - instant)),
+        }
+    }
+
+    pub fn instant_of(self, time: u64) -> Instant {
+        let distance = Duration::from_nanos(time.abs_diff(self.time));
+        let instant = if time >= self.time { self.instant.checked_add(distance) } else { self.instant.checked_sub(distance) };
+        instant.unwrap_or(self.instant)
+    }
+}

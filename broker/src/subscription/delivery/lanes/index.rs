@@ -1,0 +1,179 @@
+//! The ways to find a lane other than by its name, and sums over all lanes.
+
+use std::collections::BTreeSet;
+
+use super::class::{Class, Classes};
+use super::lane::Lane;
+use super::naming::LaneId;
+use crate::subscription::delivery::ids::Ordinal;
+
+/// Sums over the lanes in memory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tally {
+    pub messages: u64,
+    pub bytes: usize,
+    /// The memory of the quiet lanes, including those in calls.
+    pub quiet_bytes: usize,
+    /// The messages of the quiet lanes that could be sent now.
+    pub quiet_messages: u64,
+    pub lanes_in_flight: usize,
+    /// Lanes whose first message has failed or waits for a time.
+    pub troubled: usize,
+    /// Lanes whose rows are outdated.
+    pub outdated: usize,
+    /// The memory of the lanes that have to be stored together.
+    pub linked_bytes: usize,
+}
+
+/// What the index holds of one lane.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Entry {
+    /// Set if the lane is free to take its next step once its class allows that.
+    slot: Option<(Class, u64)>,
+    place: Option<Ordinal>,
+    needs_piece: bool,
+    needs_lookup: bool,
+    tally: Tally,
+}
+
+#[derive(Debug)]
+pub struct Index {
+    filed: BTreeSet<(Class, u64, LaneId)>,
+    counts: [u32; Class::COUNT],
+    classes: Classes,
+    places: BTreeSet<(Ordinal, LaneId)>,
+    needing_pieces: BTreeSet<LaneId>,
+    needing_lookups: BTreeSet<LaneId>,
+    tally: Tally,
+}
+
+impl Entry {
+    pub(super) fn of(lane: &Lane) -> Self {
+        let Lane { backlog, class, .. } = lane;
+        let has_messages = !backlog.is_empty();
+        // A lane that is not ready can wait for its pieces until it is.
+        let is_active = !class.is_timed() && *class != Class::BLOCKED;
+        let sent_to = lane.flight.unwrap_or(0);
+        let has_next = backlog.front().back().is_some_and(|run| run.end() > sent_to);
+        let is_free = has_messages && lane.is_resolved && lane.flight.is_none() && !(lane.is_lent && class.is_ready());
+        let is_filed = is_free && (has_next || !is_active || *class == Class::FORMER);
+        let is_quiet = class.is_quiet() && has_messages;
+        let bytes = lane.bytes();
+        Self {
+            slot: is_filed.then_some((*class, lane.order)),
+            place: has_messages.then(|| lane.place()),
+            needs_piece: backlog.gap().is_some_and(|gap| gap.gap_start.first < lane.needed_to || (is_active && !has_next)),
+            needs_lookup: !lane.is_resolved,
+            tally: Tally {
+                messages: backlog.count(),
+                bytes,
+                quiet_bytes: if is_quiet { bytes } else { 0 },
+                quiet_messages: if is_quiet && is_filed { backlog.count() } else { 0 },
+                lanes_in_flight: lane.flight.is_some().into(),
+                troubled: (has_messages && (class.is_timed() || lane.trouble().is_some())).into(),
+                outdated: (lane.is_changed && (lane.stored.is_some() || lane.is_linked)).into(),
+                linked_bytes: if lane.is_linked { bytes } else { 0 },
+            },
+        }
+    }
+}
+
+impl Default for Index {
+    fn default() -> Self {
+        Self {
+            filed: BTreeSet::new(),
+            counts: [0; Class::COUNT],
+            classes: Classes::default(),
+            places: BTreeSet::new(),
+            needing_pieces: BTreeSet::new(),
+            needing_lookups: BTreeSet::new(),
+            tally: Tally::default(),
+        }
+    }
+}
+
+impl Index {
+    pub const fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    /// The classes that have a lane.
+    pub const fn classes(&self) -> Classes {
+        self.classes
+    }
+
+    pub fn count(&self, class: Class) -> usize {
+        self.counts.get(usize::from(class.number())).map_or(0, |count| *count as usize)
+    }
+
+    pub fn count_all(&self, classes: Classes) -> usize {
+        classes.and(self.classes).iter().map(|class| self.count(class)).sum()
+    }
+
+    /// The lanes of a class with their order, starting at `from`.
+    pub fn filed(&self, class: Class, from: u64) -> impl DoubleEndedIterator<Item = (u64, LaneId)> + '_ {
+        self.filed.range((class, from, 0)..=(class, u64::MAX, LaneId::MAX)).map(|(_, order, id)| (*order, *id))
+    }
+
+    /// All lanes that have messages, by age, starting at `from`.
+    pub fn by_place(&self, from: Ordinal) -> impl Iterator<Item = (Ordinal, LaneId)> + '_ {
+        self.places.range((from, 0)..).copied()
+    }
+
+    pub fn oldest(&self) -> Option<(Ordinal, LaneId)> {
+        self.places.first().copied()
+    }
+
+    pub fn needing_pieces(&self) -> impl Iterator<Item = LaneId> + '_ {
+        self.needing_pieces.iter().copied()
+    }
+
+    pub fn needing_lookups(&self) -> impl Iterator<Item = LaneId> + '_ {
+        self.needing_lookups.iter().copied()
+    }
+
+    pub(super) fn replace(&mut self, id: LaneId, old: &Entry, new: &Entry) {
+        if old.slot != new.slot {
+            if let Some((class, order)) = old.slot {
+                self.filed.remove(&(class, order, id));
+                self.recount(class, |count| count - 1);
+            }
+            if let Some((class, order)) = new.slot {
+                self.filed.insert((class, order, id));
+                self.recount(class, |count| count + 1);
+            }
+        }
+        let place = |entry: &Entry| entry.place.map(|place| (place, id));
+        replace_in(&mut self.places, place(old), place(new));
+        replace_in(&mut self.needing_pieces, old.needs_piece.then_some(id), new.needs_piece.then_some(id));
+        replace_in(&mut self.needing_lookups, old.needs_lookup.then_some(id), new.needs_lookup.then_some(id));
+        let sum = &self.tally;
+        let old = &old.tally;
+        let new = &new.tally;
+        self.tally = Tally {
+            messages: sum.messages + new.messages - old.messages,
+            bytes: sum.bytes + new.bytes - old.bytes,
+            quiet_bytes: sum.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
+            quiet_messages: sum.quiet_messages + new.quiet_messages - old.quiet_messages,
+            lanes_in_flight: sum.lanes_in_flight + new.lanes_in_flight - old.lanes_in_flight,
+            troubled: sum.troubled + new.troubled - old.troubled,
+            outdated: sum.outdated + new.outdated - old.outdated,
+            linked_bytes: sum.linked_bytes + new.linked_bytes - old.linked_bytes,
+        };
+    }
+
+    fn recount(&mut self, class: Class, change: impl FnOnce(u32) -> u32) {
+        let Some(count) = self.counts.get_mut(usize::from(class.number())) else { return };
+        *count = change(*count);
+        self.classes = if *count > 0 { self.classes.with(class) } else { self.classes.without(Classes::of(class)) };
+    }
+}
+
+fn replace_in<T: Ord>(set: &mut BTreeSet<T>, old: Option<T>, new: Option<T>) {
+    if old != new {
+        if let Some(old) = old {
+            set.remove(&old);
+        }
+        set.extend(new);
+    }
+}

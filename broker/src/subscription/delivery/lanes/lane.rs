@@ -1,0 +1,177 @@
+//! One queue of messages, and the state of its first message.
+
+use tokio::time::Instant;
+
+use super::backlog::Backlog;
+use super::class::{Class, RANK_GAP, Rules};
+use super::setback::{History, Setback, Trouble};
+use crate::subscription::delivery::ids::{Mark, Ordinal};
+
+/// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
+pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
+/// Longer keys are truncated, since they are kept only for display.
+const MAX_KEY_BYTES: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Key(Box<[u8]>),
+    Partition,
+    /// A single run that no other message is ordered after.
+    Loose,
+}
+
+/// What the record has of a lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub class: Class,
+    pub order: u64,
+    pub place: Ordinal,
+    pub count: u64,
+    /// The size of its rows' value.
+    pub bytes: u32,
+}
+
+#[derive(Clone, Debug)]
+pub struct Lane {
+    pub kind: Kind,
+    pub generation: u32,
+    pub backlog: Backlog,
+    /// The logarithm of its backlog. It rises at once, and falls only when the backlog has become much smaller.
+    pub rank: u8,
+    pub setback: Option<Box<Setback>>,
+    /// When its last message counts as sent, for `--rate-per-key`.
+    pub sent: Option<Instant>,
+    /// The id after its last message in a call.
+    pub flight: Option<Ordinal>,
+    /// Redriven letters of its key go first.
+    pub is_lent: bool,
+    /// The ids below this one have to be loaded from the record.
+    pub needed_to: Ordinal,
+    /// False while the record may have earlier messages of this lane.
+    pub is_resolved: bool,
+    pub class: Class,
+    /// Its position within the class.
+    pub order: u64,
+    pub stored: Option<Stored>,
+    /// It differs from the record in more than messages that were added.
+    pub is_changed: bool,
+    /// Messages have moved between this lane and another, so both have to be stored in the same write.
+    pub is_linked: bool,
+    /// A write that has it is not confirmed yet.
+    pub is_in_write: bool,
+}
+
+impl Kind {
+    pub fn key(key: &[u8]) -> Self {
+        Self::Key(key.get(..MAX_KEY_BYTES).unwrap_or(key).into())
+    }
+}
+
+impl Lane {
+    pub fn new(kind: Kind, generation: u32) -> Self {
+        Self {
+            kind,
+            generation,
+            backlog: Backlog::default(),
+            rank: 0,
+            setback: None,
+            sent: None,
+            flight: None,
+            is_lent: false,
+            needed_to: 0,
+            is_resolved: true,
+            class: Class::FIRST,
+            order: 0,
+            stored: None,
+            is_changed: false,
+            is_linked: false,
+            is_in_write: false,
+        }
+    }
+
+    pub fn key(&self) -> Option<&[u8]> {
+        if let Kind::Key(key) = &self.kind { Some(key) } else { None }
+    }
+
+    pub fn first(&self) -> Ordinal {
+        self.backlog.first()
+    }
+
+    /// Its position among all lanes by age. A loose lane uses its last id, so that a search from any of its ids finds it.
+    pub fn place(&self) -> Ordinal {
+        if self.kind == Kind::Loose { self.backlog.end().saturating_sub(1) } else { self.first() }
+    }
+
+    pub fn setback(&mut self) -> &mut Setback {
+        self.setback.get_or_insert_default()
+    }
+
+    pub fn trouble(&self) -> Option<Trouble> {
+        self.setback.as_ref()?.trouble
+    }
+
+    pub fn is_isolated(&self) -> bool {
+        self.trouble().is_some_and(|trouble| trouble.is_isolated)
+    }
+
+    pub fn history(&self) -> History {
+        match &self.setback {
+            Some(setback) if self.first() < setback.suspect_to => History::Suspect,
+            Some(setback) if self.first() < setback.deferred_to => History::Deferred,
+            _ => History::Clean,
+        }
+    }
+
+    /// Raises the history of the messages below `to`.
+    pub fn mark(&mut self, history: History, to: Ordinal) {
+        let limit = match history {
+            History::Clean => return,
+            History::Deferred => &mut self.setback().deferred_to,
+            History::Suspect => &mut self.setback().suspect_to,
+        };
+        *limit = to.max(*limit);
+    }
+
+    /// When the rate limit allows its next message.
+    pub fn paced_until(&self, rules: &Rules) -> Option<Instant> {
+        Some(self.sent? + rules.interval?).filter(|until| *until > rules.now)
+    }
+
+    /// Finishes the messages below `limit`, as far as they are loaded. Returns how many, and the point after the last of them.
+    pub fn finish_below(&mut self, limit: Ordinal) -> Option<(u64, Mark)> {
+        let finished = self.backlog.pop_below(limit)?;
+        self.setback.iter_mut().for_each(|setback| setback.pass());
+        self.is_changed = true;
+        Some(finished)
+    }
+
+    /// Whether the record has all of it.
+    pub fn is_stored(&self) -> bool {
+        !self.is_changed
+            && !self.is_in_write
+            && self.stored.is_some_and(|stored| stored.count == self.backlog.count() && stored.class == self.class)
+    }
+
+    /// Whether nothing needs it to stay in memory.
+    pub(super) const fn is_vacant(&self) -> bool {
+        self.backlog.is_empty() && self.stored.is_none() && self.is_resolved && !self.is_in_write && !self.is_lent
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let setback = self.setback.as_ref().map_or(0, |setback| size_of::<Setback>() + setback.error.len());
+        LANE_BYTES + self.backlog.bytes() + self.key().map_or(0, <[u8]>::len) + setback
+    }
+
+    /// Derives the rank, class and order from the rest.
+    pub(super) fn classify(&mut self, rules: &Rules) {
+        let first = if self.backlog.is_empty() { Ordinal::MAX } else { self.first() };
+        self.setback.take_if(|setback| first == Ordinal::MAX || setback.is_over(first));
+        let size = if self.key().is_some() { self.backlog.count().checked_ilog2() } else { None };
+        self.rank = size.and_then(|size| u8::try_from(size).ok()).map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
+        let (class, due) = Class::of(self, rules);
+        self.is_changed |= class != self.class && !(class.is_ranked() && self.class.is_ranked());
+        self.class = class;
+        self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
+        self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);
+    }
+}

@@ -1,0 +1,205 @@
+//! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
+
+use tokio::time::Instant;
+
+use super::class::{Class, Classes, Rules};
+use super::index::{Entry, Index};
+use super::lane::{Kind, Lane};
+use super::naming::{LaneId, LaneMap};
+use crate::subscription::delivery::ids::{Mark, Ordinal};
+
+/// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
+const MIN_CAPACITY: usize = 3;
+
+#[derive(Debug)]
+pub struct Lanes {
+    map: LaneMap<Box<Lane>>,
+    index: Index,
+    pub rules: Rules,
+    /// No later message is finished, has failed or waits for a time. So the record can end here without losing anything.
+    pub touched: Mark,
+    /// Messages that have expired, and are not reported yet.
+    pub expired: u64,
+    /// Rises with every change.
+    revision: u64,
+}
+
+impl Lanes {
+    pub fn new(rules: Rules, start: Mark) -> Self {
+        Self { map: LaneMap::default(), index: Index::default(), rules, touched: start, expired: 0, revision: 0 }
+    }
+
+    pub const fn index(&self) -> &Index {
+        &self.index
+    }
+
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub fn len(&self) -> usize {
+        self.map.len()
+    }
+
+    pub fn get(&self, id: LaneId) -> Option<&Lane> {
+        self.map.get(&id).map(|lane| &**lane)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (LaneId, &Lane)> {
+        self.map.iter().map(|(id, lane)| (*id, &**lane))
+    }
+
+    /// The lanes of a class in their order, starting at `from`.
+    pub fn filed(&self, class: Class, from: u64) -> impl Iterator<Item = (LaneId, &Lane)> {
+        self.index.filed(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
+    /// The lanes that have messages, oldest first, starting at `from`.
+    pub fn by_place(&self, from: Ordinal) -> impl Iterator<Item = (LaneId, &Lane)> {
+        self.index.by_place(from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
+    pub fn oldest(&self) -> Option<&Lane> {
+        self.get(self.index.oldest()?.1)
+    }
+
+    /// The lane that begins with this message, or the loose lane that has it.
+    pub fn at(&self, message: Ordinal) -> Option<(LaneId, &Lane)> {
+        // A lane whose first run is not loaded can have the same place as another.
+        let mut candidates = self.by_place(message).take_while(|(_, lane)| lane.first() <= message);
+        candidates.find(|(_, lane)| !lane.backlog.front().is_empty() || lane.trouble().is_some())
+    }
+
+    pub fn insert(&mut self, id: LaneId, lane: Lane) {
+        self.map.insert(id, Box::new(lane));
+        self.refile(id, Some(Entry::default()), |_| ());
+    }
+
+    pub fn remove(&mut self, id: LaneId) -> Option<Box<Lane>> {
+        let lane = self.map.remove(&id)?;
+        self.index.replace(id, &Entry::of(&lane), &Entry::default());
+        self.shrink();
+        Some(lane)
+    }
+
+    /// Changes a lane in a way that the record has to follow.
+    pub fn update<T>(&mut self, id: LaneId, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
+        self.adjust(id, |lane| {
+            lane.is_changed = true;
+            change(lane)
+        })
+    }
+
+    /// Adds messages to a lane, or changes what only memory has of it.
+    pub fn adjust<T>(&mut self, id: LaneId, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
+        self.refile(id, None, change)
+    }
+
+    /// Adjusts every lane that `is_concerned`.
+    pub fn adjust_where(&mut self, is_concerned: impl Fn(&Lane) -> bool, mut change: impl FnMut(&mut Lane)) {
+        let ids: Vec<LaneId> = self.iter().filter(|(_, lane)| is_concerned(lane)).map(|(id, _)| id).collect();
+        for id in ids {
+            self.adjust(id, &mut change);
+        }
+    }
+
+    /// Finishes a lane's messages below `limit`, as far as they are loaded, and then calls `after` with their number.
+    pub fn finish(&mut self, id: LaneId, limit: Ordinal, after: impl FnOnce(&mut Lane, u64)) -> u64 {
+        let finished = self.update(id, |lane| {
+            let (count, end) = lane.finish_below(limit).unwrap_or_default();
+            after(lane, count);
+            (count, end)
+        });
+        let (count, end) = finished.unwrap_or_default();
+        self.touched = self.touched.max(end);
+        count
+    }
+
+    /// Moves the messages of a loose lane from `at` on into a lane of their own, which is returned.
+    pub fn split(&mut self, id: LaneId, at: Ordinal) -> Option<LaneId> {
+        let front = self.get(id).filter(|lane| lane.kind == Kind::Loose && lane.first() < at && at < lane.backlog.end())?;
+        let mut rest = Lane::new(Kind::Loose, front.generation);
+        rest.backlog.push(front.backlog.head().from(at));
+        rest.flight = front.flight.filter(|to| *to > at);
+        rest.setback = front.setback.clone();
+        rest.setback.iter_mut().for_each(|setback| setback.trouble = None);
+        rest.is_changed = true;
+        rest.is_linked = true;
+        self.update(id, |front| {
+            front.backlog.truncate(at);
+            front.flight = front.flight.map(|to| to.min(at));
+            front.is_linked = true;
+        });
+        let id = self.rules.naming.next_serial();
+        self.insert(id, rest);
+        Some(id)
+    }
+
+    /// Moves the time forward, which makes the lanes that were waiting for it ready.
+    pub fn advance(&mut self, now: Instant) {
+        self.rules.now = self.rules.now.max(now);
+        for class in self.index.classes().and(Classes::TIMED).iter() {
+            let time = self.rules.timeline.time_of(self.rules.now);
+            let due: Vec<_> = self.index.filed(class, 0).take_while(|(due, _)| *due <= time).collect();
+            for (_, id) in due {
+                self.adjust(id, |_| ());
+            }
+        }
+    }
+
+    /// When the next lane stops waiting.
+    pub fn next_due(&self) -> Option<Instant> {
+        let firsts = self.index.classes().and(Classes::TIMED).iter().filter_map(|class| self.index.filed(class, 0).next());
+        firsts.min().map(|(time, _)| self.rules.timeline.instant_of(time))
+    }
+
+    /// Finishes the messages that have expired. Those in a call, or not in memory, follow when the call ends or they are loaded.
+    pub fn expire(&mut self, below: Ordinal) {
+        self.rules.expired_below = self.rules.expired_below.max(below);
+        let expired: Vec<LaneId> = self.by_place(0).take_while(|(_, lane)| lane.first() < below).map(|(id, _)| id).collect();
+        for id in expired {
+            self.adjust(id, |_| ());
+        }
+    }
+
+    /// Frees the indexes of an idle subscriber.
+    pub fn release_if_empty(&mut self) {
+        if self.map.is_empty() {
+            self.map = LaneMap::default();
+            self.index = Index::default();
+        }
+    }
+
+    fn refile<T>(&mut self, id: LaneId, old: Option<Entry>, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
+        let lane = self.map.get_mut(&id)?;
+        let old = old.unwrap_or_else(|| Entry::of(lane));
+        let result = change(lane);
+        let Rules { finished_below, expired_below, .. } = self.rules;
+        if lane.flight.is_none() && lane.first() < finished_below.max(expired_below) {
+            lane.finish_below(finished_below);
+            let (expired, end) = lane.finish_below(expired_below).unwrap_or_default();
+            lane.needed_to = lane.needed_to.max(finished_below).max(expired_below);
+            self.expired += expired;
+            self.touched = self.touched.max(end);
+        }
+        lane.classify(&self.rules);
+        if let Some(head) = lane.backlog.front().front().filter(|_| lane.class.is_timed() || lane.trouble().is_some()) {
+            self.touched = self.touched.max(head.from(head.first + 1).start);
+        }
+        self.revision += 1;
+        if lane.is_vacant() {
+            self.index.replace(id, &old, &Entry::default());
+            self.map.remove(&id);
+            self.shrink();
+        } else {
+            self.index.replace(id, &old, &Entry::of(lane));
+        }
+        Some(result)
+    }
+
+    fn shrink(&mut self) {
+        if self.map.capacity() > 8 * self.map.len().max(MIN_CAPACITY) {
+            self.map.shrink_to(2 * self.map.len().max(MIN_CAPACITY));
+        }
+    }
+}

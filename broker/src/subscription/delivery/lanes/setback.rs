@@ -1,0 +1,164 @@
+//! What unsuccessful calls have left on a lane.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::subscription::delivery::event::Suspicion;
+use crate::subscription::delivery::ids::Ordinal;
+
+/// Enough for a status line and the start of a response, and small enough to store for every failing message.
+const MAX_ERROR_BYTES: usize = 1024;
+
+#[derive(Clone, Debug, Default)]
+pub struct Setback {
+    /// Set if the first message has led an unsuccessful call.
+    pub trouble: Option<Trouble>,
+    pub wait: Option<Wait>,
+    /// The first message is poison, and waits for an operator.
+    pub is_blocked: bool,
+    /// Lower ids were in a call that the consumer was too busy for.
+    pub deferred_to: Ordinal,
+    /// Lower ids were in a call that failed, possibly because of them.
+    pub suspect_to: Ordinal,
+    /// Lower ids become dead letters, unless a call in flight consumes them.
+    pub dead_to: Ordinal,
+    /// Why the first message is blocked, or becomes a dead letter.
+    pub error: Box<str>,
+}
+
+/// The record of a message that has led an unsuccessful call.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Trouble {
+    /// Failures that count toward `--max-attempts`.
+    pub attempts: u32,
+    pub suspicion: Suspicion,
+    /// Failures since the last attempt.
+    pub uncounted: u32,
+    /// Consecutive busy replies.
+    pub deferrals: u32,
+    /// The handler chose the latest wait.
+    pub is_postponed: bool,
+    /// It is sent alone.
+    pub is_isolated: bool,
+    /// What has already ended one of its waits, and does not do so again.
+    pub woken: Wake,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wait {
+    pub until: Instant,
+    pub wake: Wake,
+    /// The message was going to expire before then, when the wait began.
+    pub outlasts_message: bool,
+}
+
+/// The causes that end a wait early. There are none after an attempt, or if the handler chose the time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wake(u8);
+
+/// An event that concerns every waiting lane, including those that are only in the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// An endpoint was added or removed.
+    NewEndpoint,
+    /// The partition has moved to a healthier endpoint.
+    Reroute,
+    /// Another message was consumed.
+    Recovery,
+    NewOptions,
+    Resume,
+}
+
+/// The worst result of the calls that have carried a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum History {
+    Clean,
+    Deferred,
+    Suspect,
+}
+
+impl Cause {
+    pub const ALL: [Self; 5] = [Self::NewEndpoint, Self::Reroute, Self::Recovery, Self::NewOptions, Self::Resume];
+}
+
+impl Wake {
+    /// The number of different values. Only the first three causes can be part of one.
+    pub const COUNT: u8 = 8;
+
+    pub const fn from_bits(bits: u8) -> Self {
+        Self(bits % Self::COUNT)
+    }
+
+    pub const fn bits(self) -> u8 {
+        self.0
+    }
+
+    pub const fn with(self, cause: Cause, is_included: bool) -> Self {
+        Self::from_bits(self.0 | (is_included as u8) << cause as u8)
+    }
+
+    pub const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    pub const fn has(self, cause: Cause) -> bool {
+        self.0 >> cause as u8 & 1 != 0
+    }
+}
+
+impl Wait {
+    pub const fn new(until: Instant, wake: Wake) -> Self {
+        Self { until, wake, outlasts_message: false }
+    }
+}
+
+impl Setback {
+    /// Whether it says nothing about a lane that begins with this message.
+    pub fn is_over(&self, first: Ordinal) -> bool {
+        self.trouble.is_none() && self.wait.is_none() && self.deferred_to.max(self.suspect_to).max(self.dead_to) <= first
+    }
+
+    /// Forgets what concerned the first message, which is finished.
+    pub const fn pass(&mut self) {
+        self.trouble = None;
+        self.wait = None;
+        self.is_blocked = false;
+    }
+
+    pub fn is_postponed(&self) -> bool {
+        self.trouble.is_some_and(|trouble| trouble.is_postponed)
+    }
+
+    pub fn set_error(&mut self, error: &str) {
+        let end = (0..=MAX_ERROR_BYTES.min(error.len())).rev().find(|at| error.is_char_boundary(*at)).unwrap_or(0);
+        self.error = error.get(..end).unwrap_or_default().into();
+    }
+
+    /// Ends the wait if it depends on this cause.
+    pub fn wake(&mut self, cause: Cause) {
+        if self.wait.take_if(|wait| wait.wake.has(cause)).is_some()
+            && let Some(trouble) = &mut self.trouble
+        {
+            trouble.woken = trouble.woken.with(cause, cause != Cause::NewEndpoint);
+        }
+    }
+
+    /// Starts again from the first attempt. Dead letters stay dead.
+    pub const fn resume(&mut self, first: Ordinal) {
+        if first >= self.dead_to {
+            self.pass();
+            self.deferred_to = 0;
+            self.suspect_to = 0;
+        }
+    }
+
+    /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
+    pub fn reconfigure(&mut self, backoff: impl FnOnce(u32) -> Duration, blocks: bool, now: Instant) {
+        self.is_blocked &= blocks;
+        let Trouble { suspicion, deferrals, is_postponed, .. } = self.trouble.unwrap_or_default();
+        if let Some(wait) = self.wait.as_mut().filter(|_| !is_postponed) {
+            wait.until = wait.until.min(now + backoff(suspicion.failures.max(deferrals)));
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! What is known about the lanes that are only in the record: how many there are, and where in each index the first may be.
+
+use std::collections::BTreeMap;
+
+use super::head::Head;
+use super::keys::Cursor;
+use crate::subscription::delivery::lanes::{Class, Classes, LaneId, Stored};
+
+pub const START: Cursor = (0, 0);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Part {
+    pub count: u64,
+    /// Every earlier lane of the class is in memory.
+    pub cursor: Cursor,
+    /// The lanes from here on may have missed an event, and are loaded whether or not they are due.
+    pub sweep: Option<Cursor>,
+}
+
+#[derive(Debug, Default)]
+pub struct Absent {
+    pub messages: u64,
+    pub lanes: u64,
+    pub parts: BTreeMap<Class, Part>,
+    /// Every older lane is in memory. It is `None` exactly if no lane is absent.
+    pub oldest: Option<Cursor>,
+}
+
+impl Absent {
+    /// All lanes of a record that has just been opened.
+    pub fn all_of(head: &Head) -> Option<Self> {
+        let part = |(number, count): (&u8, &u64)| {
+            let class = Class::from_number(*number).filter(|_| *count > 0)?;
+            Some((class, Part { count: *count, cursor: START, sweep: head.sweeps.has(class).then_some(START) }))
+        };
+        let lanes = head.lanes.values().try_fold(0, |sum: u64, count| sum.checked_add(*count))?;
+        let parts = head.lanes.iter().map(part).collect::<Option<_>>()?;
+        Some(Self { messages: head.messages, lanes, parts, oldest: (lanes > 0).then_some(START) })
+    }
+
+    pub fn count(&self, class: Class) -> u64 {
+        self.parts.get(&class).map_or(0, |part| part.count)
+    }
+
+    pub fn classes(&self) -> Classes {
+        self.parts.keys().copied().collect()
+    }
+
+    pub fn sweeps(&self) -> Classes {
+        self.parts.iter().filter(|(_, part)| part.sweep.is_some()).map(|(class, _)| *class).collect()
+    }
+
+    pub fn begin_sweep(&mut self, classes: Classes) {
+        self.parts.iter_mut().filter(|(class, _)| classes.has(**class)).for_each(|(_, part)| part.sweep = Some(START));
+    }
+
+    pub fn add(&mut self, id: LaneId, stored: Stored) {
+        let cursor = (stored.order, id);
+        let part = self.parts.entry(stored.class).or_insert(Part { count: 0, cursor, sweep: None });
+        part.count += 1;
+        part.cursor = part.cursor.min(cursor);
+        self.oldest = Some(self.oldest.unwrap_or((stored.place, id)).min((stored.place, id)));
+        self.lanes += 1;
+        self.messages += stored.count;
+    }
+
+    /// Returns `None` if no such lane should be absent.
+    pub fn remove(&mut self, stored: Stored) -> Option<()> {
+        let part = self.parts.get_mut(&stored.class)?;
+        self.messages = self.messages.checked_sub(stored.count)?;
+        part.count -= 1;
+        if part.count == 0 {
+            self.parts.remove(&stored.class);
+        }
+        self.lanes -= 1;
+        self.oldest = self.oldest.filter(|_| self.lanes > 0);
+        Some(())
+    }
+}

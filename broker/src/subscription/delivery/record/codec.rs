@@ -1,0 +1,214 @@
+//! The values of lanes and pieces. Every number is a LEB128 varint, and times are on the record's `Timeline`, plus 1, or 0 for none.
+//!
+//! ```text
+//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback
+//! kind     0 = loose | 1 = partition | 2 = key, length, bytes
+//! runs     their number, then for each: ids since the previous run, ids since its start, messages since the previous run, count
+//! setback  0 | 1, flags, deferred_to, suspect_to, dead_to, until, wake, attempts, failures, since, uncounted, deferrals, woken,
+//!             length, error
+//! piece    runs
+//! ```
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::subscription::delivery::event::Suspicion;
+use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
+use crate::subscription::delivery::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
+
+const HAS_TROUBLE: u64 = 1;
+const IS_POSTPONED: u64 = 2;
+const IS_ISOLATED: u64 = 4;
+const IS_BLOCKED: u64 = 8;
+const OUTLASTS_MESSAGE: u64 = 16;
+
+#[derive(Default)]
+struct Writer(Vec<u8>);
+
+struct Reader<'a>(&'a [u8]);
+
+pub fn encode_piece(runs: &[Run]) -> Bytes {
+    let mut writer = Writer::default();
+    writer.runs(Run::default(), runs);
+    writer.0.into()
+}
+
+pub fn decode_piece(value: &[u8]) -> Option<Vec<Run>> {
+    Reader(value).runs(Run::default()).filter(|runs| !runs.is_empty())
+}
+
+/// `runs` are the lane's messages that the record covers, and that are not in pieces.
+pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeline: Timeline) -> Bytes {
+    let time = |instant: Option<Instant>| instant.map_or(0, |instant| timeline.time_of(instant).saturating_add(1));
+    let mut writer = Writer::default();
+    writer.numbers([stored.class.number().into(), stored.order, stored.place, stored.count, epoch]);
+    writer.numbers([lane.generation.into(), lane.rank.into(), time(lane.sent)]);
+    match &lane.kind {
+        Kind::Loose => writer.number(0),
+        Kind::Partition => writer.number(1),
+        Kind::Key(key) => {
+            writer.number(2);
+            writer.bytes(key);
+        }
+    }
+    let head = Run { count: 0, ..lane.backlog.head() };
+    writer.number(lane.backlog.paged_to());
+    writer.run(Run::default(), head);
+    writer.runs(head, runs);
+    writer.number(lane.setback.is_some().into());
+    if let Some(setback) = &lane.setback {
+        let trouble = setback.trouble.unwrap_or_default();
+        let flags = [
+            (HAS_TROUBLE, setback.trouble.is_some()),
+            (IS_POSTPONED, trouble.is_postponed),
+            (IS_ISOLATED, trouble.is_isolated),
+            (IS_BLOCKED, setback.is_blocked),
+            (OUTLASTS_MESSAGE, setback.wait.is_some_and(|wait| wait.outlasts_message)),
+        ];
+        writer.number(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum());
+        writer.numbers([setback.deferred_to, setback.suspect_to, setback.dead_to].map(|to| to.saturating_sub(head.first)));
+        writer.numbers([time(setback.wait.map(|wait| wait.until)), setback.wait.map_or(0, |wait| wait.wake.bits().into())]);
+        writer.numbers([trouble.attempts.into(), trouble.suspicion.failures.into(), time(trouble.suspicion.since)]);
+        writer.numbers([trouble.uncounted.into(), trouble.deferrals.into(), trouble.woken.bits().into()]);
+        writer.bytes(setback.error.as_bytes());
+    }
+    writer.0.into()
+}
+
+/// Returns the lane, and the epoch in which it was written.
+pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
+    let mut reader = Reader(value);
+    let stored = Stored {
+        class: Class::from_number(reader.small()?)?,
+        order: reader.number()?,
+        place: reader.number()?,
+        count: reader.number()?,
+        bytes: value.len().try_into().ok()?,
+    };
+    let epoch = reader.number()?;
+    let mut lane = Lane::new(Kind::Loose, reader.small()?);
+    lane.rank = reader.small()?;
+    lane.sent = reader.time(timeline)?;
+    lane.kind = match reader.number()? {
+        0 => Kind::Loose,
+        1 => Kind::Partition,
+        2 => Kind::key(reader.bytes()?),
+        _ => return None,
+    };
+    let paged_to = reader.number()?;
+    let head = reader.run(Run::default())?;
+    let runs = reader.runs(head)?;
+    let inline: u64 = runs.iter().map(|run| u64::from(run.count)).sum();
+    let is_whole = if paged_to > head.first { inline < stored.count } else { inline == stored.count && inline > 0 };
+    lane.backlog = Backlog::stored(head, paged_to, runs, stored.count);
+    if reader.number()? != 0 {
+        lane.setback = Some(Box::new(reader.setback(head.first, timeline)?));
+    }
+    lane.class = stored.class;
+    lane.stored = Some(stored);
+    is_whole.then_some((lane, epoch))
+}
+
+impl Writer {
+    fn number(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.0.push(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        self.0.push(number.to_le_bytes()[0]);
+    }
+
+    fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
+        numbers.into_iter().for_each(|number| self.number(number));
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.number(bytes.len() as u64);
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn run(&mut self, previous: Run, run: Run) {
+        let skipped = run.start.offset.wrapping_sub(previous.start.offset + u64::from(previous.count));
+        self.numbers([run.first - previous.end(), run.first - run.start.after, skipped, run.count.into()]);
+    }
+
+    fn runs(&mut self, mut previous: Run, runs: &[Run]) {
+        self.number(runs.len() as u64);
+        for run in runs {
+            self.run(std::mem::replace(&mut previous, *run), *run);
+        }
+    }
+}
+
+impl<'a> Reader<'a> {
+    fn number(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = *self.0.split_off_first()?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(number);
+            }
+        }
+        None
+    }
+
+    fn small<T: TryFrom<u64>>(&mut self) -> Option<T> {
+        self.number()?.try_into().ok()
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length: usize = self.small()?;
+        self.0.split_off(..length)
+    }
+
+    fn time(&mut self, timeline: Timeline) -> Option<Option<Instant>> {
+        Some(self.number()?.checked_sub(1).map(|time| timeline.instant_of(time)))
+    }
+
+    fn run(&mut self, previous: Run) -> Option<Run> {
+        let first = previous.end().checked_add(self.number()?)?;
+        let after = first.checked_sub(self.number()?)?;
+        let offset = previous.start.offset.wrapping_add(previous.count.into()).wrapping_add(self.number()?);
+        let count = self.small()?;
+        // The limits keep later sums from overflowing.
+        (first.max(offset) < u64::MAX / 2).then_some(Run { start: Mark { after, offset }, first, count })
+    }
+
+    fn runs(&mut self, mut previous: Run) -> Option<Vec<Run>> {
+        let count: usize = self.small()?;
+        let mut runs = Vec::with_capacity(count.min(self.0.len()));
+        for _ in 0..count {
+            previous = self.run(previous).filter(|run| run.count > 0)?;
+            runs.push(previous);
+        }
+        Some(runs)
+    }
+
+    fn setback(&mut self, first: Ordinal, timeline: Timeline) -> Option<Setback> {
+        let flags = self.number()?;
+        let deferred_to = first.checked_add(self.number()?)?;
+        let suspect_to = first.checked_add(self.number()?)?;
+        let dead_to = first.checked_add(self.number()?)?;
+        let until = self.time(timeline)?;
+        let wake = Wake::from_bits(self.small()?);
+        let trouble = Trouble {
+            attempts: self.small()?,
+            suspicion: Suspicion { failures: self.small()?, since: self.time(timeline)? },
+            uncounted: self.small()?,
+            deferrals: self.small()?,
+            woken: Wake::from_bits(self.small()?),
+            is_postponed: flags & IS_POSTPONED != 0,
+            is_isolated: flags & IS_ISOLATED != 0,
+        };
+        Some(Setback {
+            trouble: (flags & HAS_TROUBLE != 0).then_some(trouble),
+            wait: until.map(|until| Wait { until, wake, outlasts_message: flags & OUTLASTS_MESSAGE != 0 }),
+            is_blocked: flags & IS_BLOCKED != 0,
+            deferred_to,
+            suspect_to,
+            dead_to,
+            error: str::from_utf8(self.bytes()?).ok()?.into(),
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! The row that says how far a record is complete.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::subscription::delivery::ids::Ordinal;
+use crate::subscription::delivery::lanes::{Cause, Classes, Naming};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Head {
+    /// A record of another format is ignored.
+    pub format: u32,
+    pub subscriber: String,
+    /// Every message up to this id is finished, unless a lane has it.
+    pub end: Ordinal,
+    /// The running number of the next message, if it is known.
+    pub number: Option<u64>,
+    /// How many messages had been read at the end, at the checkpoint, and when the filter last changed.
+    pub end_offset: u64,
+    pub checkpoint_offset: u64,
+    pub filter_offset: u64,
+    /// The fingerprint of the filter, and the name of the ordering.
+    pub filter: u64,
+    pub ordering: String,
+    pub naming: Naming,
+    /// The record's time at this write, and the wall clock's in milliseconds since 1970.
+    pub time: u64,
+    pub wall_ms: i64,
+    /// Makes each head differ from the previous one.
+    pub writes: u64,
+    pub messages: u64,
+    /// The number of lanes in each class.
+    pub lanes: BTreeMap<u8, u64>,
+    /// The epoch in which each cause last occurred. A lane from an earlier epoch has missed it.
+    pub causes: [u64; Cause::ALL.len()],
+    /// The classes that may have such lanes.
+    pub sweeps: Classes,
+    /// Those classes may also have lanes of an earlier generation.
+    pub is_finding_former: bool,
+}
+
+impl Head {
+    pub const FORMAT: u32 = 1;
+
+    pub fn decode(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok().filter(|head: &Self| head.format == Self::FORMAT)
+    }
+}
+
+/// The subscriber that a head belongs to, whatever its format.
+pub fn subscriber_of(value: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Owner {
+        subscriber: String,
+    }
+    serde_json::from_slice(value).ok().map(|owner: Owner| owner.subscriber)
+}

@@ -1,0 +1,230 @@
+//! Decides which rows to read, and brings them into memory.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::delayed::Row;
+
+use super::absent::Part;
+use super::codec::{decode_lane, decode_piece};
+use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
+use super::snapshot::PIECE_RUNS;
+use super::state::{Damaged, Record};
+use crate::subscription::delivery::ids::ordinal;
+use crate::subscription::delivery::lanes::{Cause, Class, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
+
+/// Only the keys of these rows are used, so they are read in larger pages than lanes are.
+const KEY_PAGE: usize = 2048;
+/// More runs than this add nothing to a call, or to the reload before it.
+const MAX_RUNS_PER_LANE: usize = 4096;
+
+/// A scan of the table.
+#[derive(Clone, Debug)]
+pub struct Query {
+    pub token: Token,
+    pub keys: Range<Bytes>,
+    pub limit: usize,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Head,
+    /// The next lanes of an index, from its cursor.
+    Next(Index),
+    Sweep(Class, Cursor),
+    Lookup(LaneId),
+    Pieces(LaneId),
+    Keys,
+    /// The lanes at one message.
+    Inspect,
+}
+
+/// How many lanes are read at once, and how few of a class may be left before that happens.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    page: usize,
+    pub(super) low: usize,
+}
+
+impl Sizes {
+    pub(super) fn of(allowance: usize) -> Self {
+        // Pages of several classes arrive together, and must fit in what an eviction frees. A larger page gains little speed.
+        let page = (allowance / LANE_BYTES / 32).clamp(2, 512);
+        // Checking for `low` lanes takes a step for each.
+        Self { page, low: (page / 2).min(64) }
+    }
+}
+
+/// The backlogs share a quarter of the memory.
+pub(super) fn runs_per_lane(lanes: &Lanes, allowance: usize) -> usize {
+    (allowance / 4 / RUN_BYTES / lanes.len().max(1)).clamp(4, MAX_RUNS_PER_LANE)
+}
+
+impl Query {
+    pub fn head(token: Token) -> Self {
+        Self { token, keys: only(head_key(token)), limit: 1, purpose: Purpose::Head }
+    }
+
+    pub fn is_head(&self) -> bool {
+        self.purpose == Purpose::Head
+    }
+
+    /// Whether a new message may be waiting for it.
+    pub const fn is_lookup(&self) -> bool {
+        matches!(self.purpose, Purpose::Lookup(_))
+    }
+
+    fn scan(token: Token, index: Index, from: Cursor, limit: usize, purpose: Purpose) -> Self {
+        Self { token, keys: index.keys_from(token, from), limit, purpose }
+    }
+
+    fn lookup(token: Token, id: LaneId) -> Self {
+        Self { token, keys: only(Index::Key.key(token, (0, id))), limit: 1, purpose: Purpose::Lookup(id) }
+    }
+}
+
+/// The scans that are needed now. Without `has_room`, those are only the ones that let lanes in memory make progress.
+pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_room: bool) -> impl Iterator<Item = Query> + 'a {
+    let Record { token, absent, .. } = record;
+    let index = lanes.index();
+    let sizes = Sizes::of(allowance);
+    let lookups = index.needing_lookups().take(sizes.page).map(|id| Query::lookup(*token, id));
+    let pieces = index.needing_pieces().take(sizes.page).filter_map(move |id| {
+        let gap = lanes.get(id)?.backlog.gap()?;
+        let keys = piece_key(*token, id, gap.gap_start.first + 1)..piece_key(*token, id, gap.gap_end + 1);
+        let limit = (2 * runs_per_lane(lanes, allowance)).div_ceil(PIECE_RUNS);
+        Some(Query { token: *token, keys, limit, purpose: Purpose::Pieces(id) })
+    });
+    // A small record is loaded whole, so that `status` can name every key.
+    let needs_oldest = !record.knows_oldest(lanes) || index.tally().bytes < allowance / 4;
+    let oldest = absent.oldest.filter(|_| needs_oldest && has_room).into_iter();
+    let oldest = oldest.map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
+    let classes = absent.parts.iter().filter(move |_| has_room).filter_map(move |(class, part)| {
+        let index = Index::Class(*class);
+        let (from, purpose) = match part.sweep {
+            _ if is_running_low(*class, part, lanes, sizes) => (part.cursor, Purpose::Next(index)),
+            sweep => (sweep?, Purpose::Sweep(*class, sweep?)),
+        };
+        Some(Query::scan(*token, index, from, sizes.page, purpose))
+    });
+    let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
+    lookups.chain(pieces).chain(oldest).chain(classes).chain(keys)
+}
+
+fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> bool {
+    let index = lanes.index();
+    if !class.is_timed() {
+        index.filed(class, 0).nth(sizes.low - 1).is_none_or(|last| last > part.cursor)
+    } else if part.cursor.0 <= lanes.rules.timeline.time_of(lanes.rules.now) {
+        index.count(Class::RETRY) < sizes.page
+    } else {
+        index.count(class) == 0
+    }
+}
+
+/// The scans after which memory has this lane, and those that begin with these messages.
+pub fn queries_for(record: &Record, lanes: &Lanes, messages: &[MessageId], lane: Option<LaneId>) -> Vec<Query> {
+    let is_absent = |id: &LaneId| lanes.get(*id).map_or(record.may_have(*id), |lane| !lane.is_resolved);
+    let by_key = lane.filter(is_absent).map(|id| Query::lookup(record.token, id));
+    let places = messages.iter().copied().map(ordinal).filter(|id| record.absent.lanes > 0 && lanes.at(*id).is_none());
+    // The first row may be that of a lane whose place is only a lower bound.
+    let by_place = places.map(|place| Query::scan(record.token, Index::Age, (place, 0), 2, Purpose::Inspect));
+    by_key.into_iter().chain(by_place).collect()
+}
+
+/// Applies the result of a scan.
+pub struct Loader<'a, F> {
+    pub record: &'a mut Record,
+    pub lanes: &'a mut Lanes,
+    pub allowance: usize,
+    /// Applies an event that a lane has missed.
+    pub catch_up: F,
+}
+
+impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
+    pub fn apply(mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
+        let index = match query.purpose {
+            Purpose::Head => return Ok(()),
+            Purpose::Pieces(id) => return self.fill(id, rows),
+            Purpose::Next(index) => index,
+            Purpose::Sweep(class, _) => Index::Class(class),
+            Purpose::Lookup(_) | Purpose::Keys => Index::Key,
+            Purpose::Inspect => Index::Age,
+        };
+        let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
+        let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
+        let next = cursors.last().filter(|_| rows.len() >= query.limit).map(|(order, id)| (*order, id.saturating_add(1)));
+        if query.purpose == Purpose::Keys {
+            self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
+            return Ok(());
+        }
+        for ((_, id), (_, value)) in cursors.iter().zip(rows) {
+            self.admit(*id, value)?;
+        }
+        let absent = &mut self.record.absent;
+        let cursor = match query.purpose {
+            Purpose::Next(Index::Class(class)) => absent.parts.get_mut(&class).map(|part| &mut part.cursor),
+            Purpose::Next(_) => absent.oldest.as_mut(),
+            Purpose::Sweep(class, from) => {
+                // Another event may have restarted the sweep.
+                absent
+                    .parts
+                    .get_mut(&class)
+                    .filter(|part| part.sweep == Some(from))
+                    .into_iter()
+                    .for_each(|part| part.sweep = next);
+                None
+            }
+            Purpose::Lookup(id) => {
+                self.lanes.adjust(id, |lane| lane.is_resolved = true);
+                None
+            }
+            _ => None,
+        };
+        if let Some(cursor) = cursor {
+            *cursor = next.ok_or(Damaged("some of its lanes are missing"))?;
+        }
+        self.record.is_finding_former &= !self.record.absent.sweeps().is_empty();
+        self.record.review_keys(self.lanes, self.allowance);
+        Ok(())
+    }
+
+    fn admit(&mut self, id: LaneId, value: &[u8]) -> Result<(), Damaged> {
+        // What memory has is newer than any row.
+        if self.lanes.get(id).is_some_and(|lane| lane.is_resolved) {
+            return Ok(());
+        }
+        let (mut lane, epoch) = decode_lane(value, self.lanes.rules.timeline).ok_or(Damaged("a lane cannot be decoded"))?;
+        lane.stored.and_then(|stored| self.record.absent.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
+        for (cause, _) in Cause::ALL.into_iter().zip(self.record.causes).filter(|(_, last)| *last > epoch) {
+            (self.catch_up)(&mut lane, cause);
+            lane.is_changed = true;
+        }
+        if let Some(later) = self.lanes.remove(id) {
+            later.backlog.loaded().for_each(|run| lane.backlog.push(run));
+            lane.is_lent = later.is_lent;
+            lane.is_linked = later.is_linked;
+            lane.is_changed |= later.is_linked;
+        }
+        self.lanes.insert(id, lane);
+        Ok(())
+    }
+
+    fn fill(&mut self, id: LaneId, rows: &[Row]) -> Result<(), Damaged> {
+        let pieces: Option<Vec<_>> = rows.iter().map(|(_, value)| decode_piece(value)).collect();
+        let pieces = pieces.ok_or(Damaged("a piece cannot be decoded"))?;
+        let mut room = runs_per_lane(self.lanes, self.allowance);
+        let is_whole = self.lanes.update(id, |lane| {
+            for piece in &pieces {
+                room -= lane.backlog.fill(piece, room);
+                if room == 0 {
+                    break;
+                }
+            }
+            !pieces.is_empty() && lane.backlog.is_consistent()
+        });
+        if is_whole == Some(false) { Err(Damaged("a piece is missing")) } else { Ok(()) }
+    }
+}

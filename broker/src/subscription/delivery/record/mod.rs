@@ -1,0 +1,32 @@
+//! The durable record of a subscriber's unfinished messages in one partition.
+//!
+//! Its head says up to where it is complete. Every message up to there is finished, unless a lane's row names it. So a stale or partial
+//! record would skip messages, which these rules prevent:
+//!
+//! 1. Rows are keyed by a random token, and count only while the checkpoint node names that token at its current version.
+//! 2. Rows and head change in one write. The head's end advances only as far as the rows of that write cover.
+//! 3. The head of an unused record is deleted before its other rows.
+//!
+//! A subscriber with nothing waiting has no record. One begins when a message fails or stays unfinished for a whole interval, and
+//! ends when the stored checkpoint has passed it.
+
+mod absent;
+mod codec;
+mod eviction;
+mod head;
+#[cfg(test)]
+mod inspect;
+mod key_filter;
+mod keys;
+mod loading;
+mod snapshot;
+mod state;
+
+pub use eviction::evict;
+pub use head::{Head, subscriber_of};
+#[cfg(test)]
+pub use inspect::finished_ids;
+pub use keys::{Token, head_key, rows_of, token_of};
+pub use loading::{Loader, Query, queries, queries_for};
+pub use snapshot::snapshot;
+pub use state::{Damaged, Record, RecordWrite};

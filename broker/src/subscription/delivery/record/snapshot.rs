@@ -1,0 +1,165 @@
+//! Turns what has changed in memory into one write.
+
+use std::collections::BTreeMap;
+
+use hqueue_storage::delayed::Change;
+
+use super::codec::{encode_lane, encode_piece};
+use super::keys::{Index, Token, piece_key};
+use super::state::Record;
+use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
+use crate::subscription::delivery::lanes::{Class, Classes, Kind, Lane, LaneId, Lanes, Stored, Timeline};
+
+/// A table takes 7 MiB in one write. The rest is the margin of the estimate.
+const MAX_WRITE_BYTES: usize = 5 << 20;
+/// A lane's own row has up to this many runs. So a short backlog is loaded with its lane, and no piece is smaller than that.
+const INLINE_RUNS: usize = 16;
+/// A piece is read whole even if only a few of its runs fit in memory, so it is kept to a few kilobytes.
+pub(super) const PIECE_RUNS: usize = 512;
+/// Estimates of the encoded sizes: of a row without its runs, key and error, and of a run.
+const ROW_BYTES: usize = 160;
+const ENCODED_RUN_BYTES: usize = 12;
+
+/// The changes of a write, apart from the head, and the totals for the head.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub changes: Vec<Change>,
+    pub messages: u64,
+    pub lanes: BTreeMap<u8, u64>,
+    /// The classes with rows that have missed an event, including those of the lanes that did not fit in this write.
+    pub sweeps: Classes,
+    pub is_finding_former: bool,
+}
+
+/// A lane whose rows are outdated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Due {
+    /// The record cannot advance beyond this point without it. `None` if it cannot advance at all.
+    from: Option<Mark>,
+    is_independent: bool,
+    bytes: usize,
+    id: LaneId,
+}
+
+/// Advances the record toward `target`, as far as one write reaches. Returns `None` if a lookup has to come first.
+pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<Snapshot> {
+    let (due, end) = plan(record.end, lanes, target)?;
+    record.end = end;
+    let mut writer = Writer { token: record.token, epoch: record.epoch(), timeline: lanes.rules.timeline, changes: Vec::new() };
+    for id in due {
+        lanes.adjust(id, |lane| writer.store(id, lane, end.next()));
+    }
+    // A lane that lies beyond the end is written whole once the end reaches it.
+    let is_beyond = |lane: &Lane| lane.is_linked && lane.stored.is_none() && lane.first() >= end.next();
+    lanes.adjust_where(is_beyond, |lane| lane.is_linked = false);
+    let mut totals: BTreeMap<u8, u64> = record.absent.parts.iter().map(|(class, part)| (class.number(), part.count)).collect();
+    let mut messages = record.absent.messages;
+    let mut sweeps = record.absent.sweeps();
+    let mut is_finding_former = record.is_finding_former;
+    for (lane, stored) in lanes.iter().filter_map(|(_, lane)| Some((lane, lane.stored?))) {
+        *totals.entry(stored.class.number()).or_default() += 1;
+        messages += stored.count;
+        if lane.is_changed && stored.class != Class::FORMER {
+            sweeps = sweeps.with(stored.class);
+            is_finding_former |= lane.generation != lanes.rules.naming.generation;
+        }
+    }
+    Some(Snapshot { changes: writer.changes, messages, lanes: totals, sweeps, is_finding_former })
+}
+
+/// Chooses the lanes of the next write, and its end.
+fn plan(old: Mark, lanes: &Lanes, target: Mark) -> Option<(Vec<LaneId>, Mark)> {
+    let mut end = target.max(old);
+    let mut due = Vec::new();
+    for (id, lane) in lanes.iter() {
+        let added = lane.backlog.newest_from(old.next()).last().map(|run| run.start.max(old));
+        let is_covered = lane.stored.is_some() || (!lane.backlog.is_empty() && lane.first() < old.next());
+        let is_outdated = is_covered && lane.is_changed;
+        if !lane.is_resolved && is_covered {
+            return None;
+        } else if !lane.is_resolved {
+            end = end.min(added.unwrap_or(end));
+        } else if is_outdated || added.is_some() {
+            due.push(Due { from: added.filter(|_| !is_outdated), is_independent: !lane.is_linked, bytes: estimate(lane), id });
+        }
+    }
+    due.retain(|lane| lane.from.is_none_or(|from| from.offset < end.offset));
+    due.sort_unstable();
+    let mut bytes = 0;
+    let excess = due.iter().position(|lane| {
+        let must_join = bytes == 0 || (lane.from.is_none() && !lane.is_independent);
+        bytes += lane.bytes;
+        bytes > MAX_WRITE_BYTES && !must_join
+    });
+    if let Some(first_left_out) = excess.and_then(|index| due.drain(index..).next()) {
+        end = first_left_out.from.unwrap_or(old);
+    }
+    Some((due.into_iter().map(|lane| lane.id).collect(), end))
+}
+
+fn estimate(lane: &Lane) -> usize {
+    let runs = lane.backlog.newest_from(lane.backlog.paged_to()).count();
+    let text = lane.key().map_or(0, <[u8]>::len) + lane.setback.as_ref().map_or(0, |setback| setback.error.len());
+    3 * (ROW_BYTES + text + runs.min(INLINE_RUNS) * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
+}
+
+struct Writer {
+    token: Token,
+    epoch: u64,
+    timeline: Timeline,
+    changes: Vec<Change>,
+}
+
+impl Writer {
+    /// Stores a lane's messages below `limit`.
+    fn store(&mut self, id: LaneId, lane: &mut Lane, limit: Ordinal) {
+        for (end, runs) in lane.backlog.take_finished_pieces() {
+            self.changes.push(Change::delete(piece_key(self.token, id, end), runs * ENCODED_RUN_BYTES));
+        }
+        let runs = self.page_out(id, lane, limit);
+        let count = lane.backlog.count_below(limit);
+        // Only the covered part of a loose lane counts for its place.
+        let place = if lane.kind == Kind::Loose { lane.place().min(limit - 1) } else { lane.place() };
+        let order = if lane.class.is_timed() { lane.order } else { place };
+        let mut new = (count > 0).then_some(Stored { class: lane.class, order, place, count, bytes: 0 });
+        let keys = |stored: Option<Stored>| {
+            [
+                stored.map(|stored| (Index::Class(stored.class), stored.order)),
+                stored.map(|stored| (Index::Age, stored.place)),
+                stored.filter(|_| lane.kind != Kind::Loose).map(|_| (Index::Key, 0)),
+            ]
+        };
+        for (old, new) in keys(lane.stored).into_iter().zip(keys(new)) {
+            if let Some((index, order)) = old.filter(|_| old != new) {
+                let bytes = lane.stored.map_or(0, |stored| stored.bytes as usize);
+                self.changes.push(Change::delete(index.key(self.token, (order, id)), bytes));
+            }
+        }
+        if let Some(stored) = &mut new {
+            let value = encode_lane(lane, *stored, &runs, self.epoch, self.timeline);
+            stored.bytes = u32::try_from(value.len()).unwrap_or(u32::MAX);
+            for (index, order) in keys(Some(*stored)).into_iter().flatten() {
+                self.changes.push(Change::put(index.key(self.token, (order, id)), value.clone()));
+            }
+        }
+        lane.stored = new;
+        lane.is_changed = false;
+        lane.is_linked = false;
+        lane.is_in_write = true;
+    }
+
+    /// Moves the lane's new runs into pieces if they are many. Returns those that stay in its own row.
+    fn page_out(&mut self, id: LaneId, lane: &mut Lane, limit: Ordinal) -> Vec<Run> {
+        let mut runs: Vec<Run> = lane.backlog.newest_from(lane.backlog.paged_to()).filter(|run| run.first < limit).collect();
+        runs.reverse();
+        let whole = runs.partition_point(|run| run.end() <= limit);
+        if whole > INLINE_RUNS {
+            for piece in runs.drain(..whole).as_slice().chunks(PIECE_RUNS) {
+                let end = piece.last().map_or(0, |run| run.end());
+                self.changes.push(Change::put(piece_key(self.token, id, end), encode_piece(piece)));
+                lane.backlog.add_piece(end, piece.len());
+            }
+        }
+        runs.into_iter().map(|run| run.below(limit)).collect()
+    }
+}

@@ -1,0 +1,137 @@
+//! What memory holds of a record that is in use.
+
+use hqueue_storage::delayed::Change;
+
+use super::absent::Absent;
+use super::head::Head;
+use super::key_filter::KeyFilter;
+use super::keys::Token;
+use crate::subscription::delivery::ids::{Mark, Ordinal};
+use crate::subscription::delivery::lanes::{Cause, Class, Classes, LaneId, Lanes};
+
+/// The rows contradict each other, or cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Damaged(pub &'static str);
+
+/// One atomic write, whose first change is the head. After a failure it is repeated unchanged.
+#[derive(Clone, Debug)]
+pub struct RecordWrite {
+    pub token: Token,
+    pub changes: Vec<Change>,
+}
+
+#[derive(Debug)]
+pub struct Record {
+    pub token: Token,
+    /// How far it is complete, once the write in progress is confirmed.
+    pub end: Mark,
+    pub absent: Absent,
+    pub(super) keys: KeyFilter,
+    pub causes: [u64; Cause::ALL.len()],
+    pub writes: u64,
+    /// The record's time and the wall clock's at the last write.
+    pub written_at: (u64, i64),
+    pub is_head_outdated: bool,
+    /// The sweeps may find lanes of an earlier generation.
+    pub is_finding_former: bool,
+    pub unconfirmed: Option<RecordWrite>,
+    /// The revision of the lanes at which nothing more could be stored or evicted.
+    pub tidy_at: Option<u64>,
+}
+
+impl Record {
+    pub fn new(token: Token, end: Mark) -> Self {
+        Self {
+            token,
+            end,
+            absent: Absent::default(),
+            keys: KeyFilter::empty(),
+            causes: Default::default(),
+            writes: 0,
+            written_at: (0, 0),
+            is_head_outdated: false,
+            is_finding_former: false,
+            unconfirmed: None,
+            tidy_at: None,
+        }
+    }
+
+    pub fn open(token: Token, head: &Head) -> Option<Self> {
+        Some(Self {
+            absent: Absent::all_of(head)?,
+            keys: KeyFilter::default(),
+            causes: head.causes,
+            is_finding_former: head.is_finding_former,
+            writes: head.writes,
+            written_at: (head.time, head.wall_ms),
+            ..Self::new(token, Mark { after: head.end, offset: head.end_offset })
+        })
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.keys.bytes()
+    }
+
+    /// Whether the record may have this lane, given that it is not in memory.
+    pub fn may_have(&self, id: LaneId) -> bool {
+        self.absent.lanes > 0 && self.keys.may_have(id)
+    }
+
+    /// Whether a lane that is not in memory may have this message, or an older one.
+    pub fn may_reach(&self, place: Ordinal) -> bool {
+        self.absent.oldest.is_some_and(|(oldest, _)| oldest <= place)
+    }
+
+    pub fn knows_oldest(&self, lanes: &Lanes) -> bool {
+        !self.may_reach(lanes.index().oldest().map_or(Ordinal::MAX, |(place, _)| place))
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.causes.into_iter().max().unwrap_or(0)
+    }
+
+    /// Makes the absent lanes follow an event when they are loaded.
+    pub fn note(&mut self, cause: Cause) {
+        let classes = Classes::woken_by(cause);
+        if self.absent.lanes > 0 && (cause == Cause::Resume || !self.absent.classes().and(classes).is_empty()) {
+            let epoch = self.epoch() + 1;
+            self.causes.get_mut(cause as usize).into_iter().for_each(|last| *last = epoch);
+            self.sweep(classes);
+        }
+    }
+
+    /// Brings every absent lane into the class of former ones.
+    pub fn find_former(&mut self) {
+        self.sweep(Classes::ALL.without(Classes::of(Class::FORMER)));
+        self.is_finding_former = !self.absent.sweeps().is_empty();
+    }
+
+    /// Loads the absent lanes of these classes, whether or not they are due.
+    fn sweep(&mut self, classes: Classes) {
+        self.absent.begin_sweep(classes);
+        self.is_head_outdated = true;
+    }
+
+    /// No absent lane of an earlier generation is older than this. A sweep may still find one of any age.
+    pub fn former_from(&self) -> Ordinal {
+        let filed = self.absent.parts.get(&Class::FORMER).map_or(Ordinal::MAX, |part| part.cursor.0);
+        if self.is_finding_former { 0 } else { filed }
+    }
+
+    /// The time at which the next absent lane may be due.
+    pub fn next_due(&self, now: u64) -> Option<u64> {
+        let timed = self.absent.parts.iter().filter(|(class, _)| class.is_timed());
+        timed.map(|(_, part)| part.cursor.0).filter(|due| *due > now).min()
+    }
+
+    /// Keeps the filter of keys useful as lanes come and go.
+    pub(super) fn review_keys(&mut self, lanes: &Lanes, allowance: usize) {
+        if self.absent.lanes == 0 {
+            self.keys = KeyFilter::empty();
+        } else if lanes.rules.ordering != hqueue_metadata::Ordering::None {
+            // Two filters exist while one is built, and together they get at most a quarter of the memory.
+            self.keys.review(usize::try_from(self.absent.lanes).unwrap_or(usize::MAX / 8) + lanes.len(), allowance / 8);
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Waiting costs disk and not progress, and a restart forgets nothing.
+
+use super::fairness::{DEFERRED, QUIET, SHAPES, scale};
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const SMALL: usize = 100_000;
+
+/// A model in which every message of `keys` keys, with `each` messages, is deferred for an hour.
+fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
+    fastrand::seed(1);
+    let mut model = Model::with(ordering, 8);
+    model.memory = SMALL;
+    model.declines = Box::new(move |key| (key < keys).then_some(Reply::Deferred(HOUR)));
+    model.put((0..keys * each).map(|n| n % keys));
+    model.run(60_000);
+    assert_eq!(model.delivery.view().unfinished(), u64::from(keys * each));
+    model
+}
+
+#[test]
+fn new_messages_pass_more_waiting_ones_than_memory_holds_also_after_a_crash() {
+    for (ordering, each) in [(Ordering::None, 1), (Ordering::Key, 4)] {
+        let mut model = deferred(ordering, 2000, each);
+        for key in QUIET.take(4) {
+            model.put([key]);
+            model.run(3000);
+            model.crash();
+        }
+        assert!(model.longest_wait(QUIET) <= 1 && model.most_memory < SMALL * 5 / 4, "{ordering:?}: {}", model.most_memory);
+        model.declines = Box::new(|_| None);
+        model.drain();
+        assert!(model.longest_wait(0..=1999) < 3_700_000, "{ordering:?}");
+    }
+}
+
+#[test]
+fn resume_ends_the_waits_that_are_only_in_the_record() {
+    for ordering in [Ordering::None, Ordering::Key] {
+        let mut model = deferred(ordering, 1000, 1);
+        model.declines = Box::new(|_| None);
+        model.resume();
+        model.crash();
+        model.drain();
+        assert!(model.longest_wait(0..=999) < 70_000, "{ordering:?}");
+    }
+}
+
+#[test]
+fn a_narrower_filter_keeps_the_pace_of_waiting_keys() {
+    let mut model = Model::new(8);
+    model.memory = SMALL;
+    model.interval = Some(HOUR);
+    model.put((0..3000).map(|n| n % 1000));
+    model.run(10_000);
+    model.set_narrow(true);
+    model.run(10_000);
+    // Without its pace, each of the 1,000 keys would get a second message.
+    let consumed = model.log.iter().filter(|message| !message.consumed.is_empty()).count();
+    assert!((1000..1020).contains(&consumed), "{consumed}");
+}
+
+#[test]
+fn expiry_counts_the_messages_that_are_only_in_the_record() {
+    for (ordering, each) in [(Ordering::None, 1), (Ordering::Key, 40)] {
+        let mut model = deferred(ordering, 300, each);
+        model.expire(usize::MAX / 2);
+        model.run(10);
+        model.drain();
+        assert_eq!(model.lost + model.delivery.take_expired(), u64::from(300 * each), "{ordering:?}");
+    }
+}
+
+#[test]
+fn a_skipped_backlog_is_dead_lettered_in_order_across_a_restart() {
+    let mut fixture =
+        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
+    fixture.drain(|_| Reply::Deferred(HOUR));
+    fixture.delivery.skip_key(b"0");
+    fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
+    fixture.restart();
+    let mut letters = Vec::new();
+    while let Some(letter) = fixture.delivery.letters(64).pop() {
+        fixture.delivery.handle(Event::DeadLettered(letter.id), fixture.now);
+        fixture.disk.keep(&mut fixture.delivery, fixture.now);
+        letters.push(letter.id);
+    }
+    assert_eq!((letters, fixture.checkpoint()), ((2..=50).map(id).collect(), id(50)));
+}
+
+#[test]
+fn a_record_that_is_drained_deletes_its_rows() {
+    let mut model = deferred(Ordering::Key, 100, 60);
+    model.declines = Box::new(|key| (key == 0).then_some(Reply::Deferred(HOUR)));
+    model.run(3_700_000);
+    // The head, and the three rows and the pieces of the key that is left.
+    assert!(model.disk.rows.len() < 10, "{} rows", model.disk.rows.len());
+}
+
+#[test]
+fn changes_that_do_not_fit_in_one_write_are_stored_in_several() {
+    let mut fixture =
+        Fixture::with(SubscriptionOptions { ordering: Ordering::None, max_span: 1_000_000, ..Default::default() }, 0, 1);
+    for last in 1..=20_000 {
+        fixture.stored = 1..=last;
+        let (call, _) = fixture.next_call().unwrap();
+        fixture.complete(call, Reply::Deferred(HOUR));
+    }
+    fixture.restart();
+    assert!(fixture.disk.writes > 1);
+    assert_eq!((fixture.delivery.view().unfinished(), fixture.next_call()), (20_000, None));
+}
+
+#[test]
+fn a_record_that_has_lost_a_row_is_found_damaged() {
+    let mut model = deferred(Ordering::None, 1000, 1);
+    model.restart();
+    let last_by_age = model.disk.rows.keys().next_back().unwrap().clone();
+    model.disk.rows.remove(&last_by_age);
+    model.memory = usize::MAX;
+    model.delivery.limit_memory(usize::MAX);
+    let error = std::iter::from_fn(|| {
+        let query = model.delivery.upkeep().queries().next()?;
+        let rows: Vec<_> =
+            model.disk.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
+        Some(model.delivery.upkeep().load(&query, &rows, 0))
+    })
+    .find_map(Result::err);
+    assert_eq!(error, Some(Damaged("some of its lanes are missing")));
+}
+
+#[test]
+fn the_progress_of_an_earlier_release_is_skipped_and_kept_until_it_is_passed() {
+    for ordering in ORDERINGS {
+        let mut fixture = Fixture::new(ordering, 10, 10);
+        let finished = r#""finished":{"after":"0:0","topics":"0","count":6,"ranges":"2:0-4:0 7:0-9:0","dead":"5:0"}"#;
+        fixture.disk.node = format!(r#"{{"timestamp":0,"sequence":0,"attempts":3,{finished}}}"#).into_bytes();
+        fixture.delivery = fixture.disk.start(&fixture.options, 0, fixture.now);
+        fixture.restart();
+        assert_eq!(fixture.delivery.view().finished(), 6);
+        let mut sent = Vec::new();
+        let letters = fixture.drain(|ids| {
+            sent.extend_from_slice(ids);
+            if ids == [id(1)] { Reply::Rejected } else { Reply::All }
+        });
+        sent.sort_unstable();
+        assert_eq!((sent, letters.len()), (vec![id(1), id(6), id(10)], 2), "{ordering:?}");
+        assert!(letters.contains(&(id(1), 4)) && fixture.checkpoint() == id(10), "{ordering:?}: {letters:?}");
+    }
+}
+
+/// The model fails if a message is skipped, overtakes its key, comes early, loses attempts, or is repeated long after it was finished.
+#[test]
+fn nothing_is_forgotten_through_crashes_seeks_expiry_and_new_options() {
+    let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse().unwrap());
+    for seed in one.map_or(0..6 * scale(), |seed| seed..seed + 1) {
+        println!("HQUEUE_SEED={seed}");
+        fastrand::seed(seed.into());
+        let mut model = Model::with(ORDERINGS[1 + seed as usize % 2], fastrand::u32(1..8));
+        model.optional_every = fastrand::usize(2..20);
+        model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][seed as usize % 3];
+        for _ in 0..50 {
+            match fastrand::u8(..18) {
+                0 | 1 => model.crash(),
+                2 => model.restart(),
+                3 => model.replay(fastrand::usize(..model.log.len())),
+                4 => model.expire(fastrand::usize(..500)),
+                5 => model.handle(Event::Evict),
+                6 => model.set_narrow(fastrand::bool()),
+                7 => model.set_ordering(ORDERINGS[fastrand::usize(..3)]),
+                8 => model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][fastrand::usize(..3)],
+                9 => model.interval = fastrand::bool().then(|| Duration::from_millis(fastrand::u64(1..300))),
+                10 | 11 => {
+                    let failing = fastrand::u32(2..50);
+                    let deferred = fastrand::u32(1..10);
+                    let declines =
+                        move |key| (key % failing == 1).then_some(FAILED).or((key % deferred == 0).then_some(DEFERRED));
+                    model.declines = Box::new(declines);
+                }
+                12 => model.resume(),
+                13 => model.run_unwritable(fastrand::u32(..3000)),
+                14 => model.put((0..50).map(|_| fastrand::u32(QUIET))),
+                _ => model.put((0..fastrand::u32(..600)).map(fastrand::choice(SHAPES).unwrap().1)),
+            }
+            model.run(fastrand::u32(..[100, 3000][fastrand::usize(..2)]));
+        }
+        model.interval = None;
+        model.declines = Box::new(|_| None);
+        model.drain();
+    }
+}

@@ -1,0 +1,85 @@
+//! Redriven messages follow the same rules as others, and are tried once.
+
+use super::*;
+use crate::subscription::outcome::Unaccepted;
+
+/// A subscriber that has finished 8 messages, which are offered again.
+fn redriving(ordering: Ordering, keys: i64) -> Fixture {
+    let mut fixture = Fixture::new(ordering, 8, keys);
+    fixture.drain(|_| Reply::All);
+    fixture.offer();
+    fixture
+}
+
+impl Fixture {
+    fn offer(&mut self) {
+        let slice = self.chunk(id(1), 8).slices.remove(0);
+        self.delivery.redrive(slice, None, self.now);
+    }
+
+    fn calls(&mut self) -> Vec<(CallId, Vec<i64>)> {
+        std::iter::from_fn(|| self.next_call()).map(|(call, ids)| (call, ids.iter().map(|id| id.timestamp).collect())).collect()
+    }
+
+    fn results(&self) -> Vec<Option<bool>> {
+        (1..=8).map(|n| self.delivery.view().redriven_result(id(n)).map(|result| result.is_ok())).collect()
+    }
+}
+
+#[test]
+fn they_use_every_connection_that_the_ordering_allows() {
+    let calls = |ordering| redriving(ordering, 2).calls().into_iter().map(|(_, numbers)| numbers).collect::<Vec<_>>();
+    assert_eq!(calls(Ordering::Partition), [Vec::from_iter(1..=8)]);
+    assert_eq!(calls(Ordering::Key), [[1, 3, 5, 7], [2, 4, 6, 8]]);
+    assert_eq!(calls(Ordering::None).len(), 4);
+}
+
+#[test]
+fn they_wait_for_the_rate_and_for_deferrals_and_hold_back_only_their_key() {
+    let mut fixture = redriving(Ordering::Key, 2);
+    fixture.delivery.limit_keys(Some(Duration::from_secs(1)));
+    fixture.stored = 1..=9;
+    let mut sent = Vec::new();
+    for second in 0..8 {
+        fixture.offer();
+        for (call, numbers) in fixture.calls() {
+            let is_deferred = second == 0 && numbers == [1];
+            fixture.complete(call, if is_deferred { Reply::Deferred(Duration::from_secs(3)) } else { Reply::All });
+            sent.extend(numbers.into_iter().map(|number| (second, number)));
+        }
+        fixture.now += Duration::from_secs(1);
+    }
+    assert_eq!(sent, [(0, 1), (0, 2), (1, 4), (2, 6), (3, 1), (3, 8), (4, 3), (5, 5), (6, 7), (7, 9)]);
+    assert_eq!(fixture.results(), [Some(true); 8]);
+}
+
+#[test]
+fn a_failure_is_the_result_of_its_message_alone() {
+    for ordering in ORDERINGS {
+        let mut fixture = redriving(ordering, 2);
+        let mut alone = 0;
+        fixture.drain(|ids| {
+            alone += usize::from(ids == [id(3)]);
+            if ids.contains(&id(3)) { FAILED } else { Reply::All }
+        });
+        assert_eq!(fixture.results(), (1..=8).map(|n| Some(n != 3)).collect::<Vec<_>>(), "{ordering:?}");
+        assert_eq!((alone, fixture.checkpoint(), fixture.delivery.view().token()), (1, id(8), None));
+    }
+}
+
+#[test]
+fn the_messages_of_an_interrupted_command_are_withdrawn() {
+    let mut fixture = redriving(Ordering::Partition, 1);
+    fixture.stored = 1..=9;
+    fixture.drain(|_| Reply::Deferred(Duration::from_secs(3600)));
+    fixture.now = fixture.delivery.view().next_deadline().unwrap();
+    assert_eq!(fixture.calls().pop().unwrap().1, [9]);
+}
+
+#[test]
+fn a_subscriber_that_cannot_be_called_leaves_them_untried() {
+    let mut fixture = redriving(Ordering::None, 1);
+    fixture.delivery.give_up_redriven("paused");
+    assert_eq!(fixture.delivery.take_redriven(id(1)), Some(Err(Unaccepted::Untried("paused".to_owned()))));
+    assert_eq!(fixture.next_call(), None);
+}

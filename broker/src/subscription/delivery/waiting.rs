@@ -1,0 +1,219 @@
+//! What waits, and why, for `status` and `explain`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::ids::{id_of, ordinal};
+use super::lanes::{Class, Classes, History, Kind, Lane, RANK_GAP};
+use super::machine::Delivery;
+
+/// The delivery state of an unfinished message.
+///
+/// ```text
+///            +------------------ Backoff <--+ failed, busy
+///            v                              |
+/// read --> Ready --> InFlight --------------+--> consumed
+///            ^                              |
+///            +--- resume ------- Blocked <--+--> DeadLettering --> stored
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageState {
+    Ready,
+    InFlight,
+    Backoff,
+    DeadLettering,
+    Blocked,
+}
+
+/// A message that has failed or was deferred, and delays those that are ordered after it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    pub id: MessageId,
+    pub state: MessageState,
+    pub attempts: u32,
+    /// Failures since the last attempt that did not count as one.
+    pub uncounted: u32,
+    /// It has not failed; the consumer was busy.
+    pub is_deferred: bool,
+    /// The remaining backoff.
+    pub wait: Option<Duration>,
+    /// Its key, under key ordering.
+    pub key: Option<Box<[u8]>>,
+}
+
+/// A key that has a large backlog or is held back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyStanding {
+    pub key: Bytes,
+    /// Its unfinished messages.
+    pub backlog: u64,
+    /// Otherwise `backlog` is a lower bound.
+    pub is_exact: bool,
+    pub held: Option<Held>,
+    /// The time until its next message may be sent.
+    pub wait: Option<Duration>,
+}
+
+/// Why a key's next message is not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Held {
+    Failing,
+    Deferred,
+    Rate,
+}
+
+/// The oldest blocked message of a partition.
+#[derive(Debug)]
+pub struct Blockage {
+    pub id: MessageId,
+    pub attempts: u32,
+    pub cause: String,
+    /// The number of blocked messages, including this one.
+    pub messages: u64,
+}
+
+/// Of a large record, it sees the lanes that are in memory, which include the first ones of each class.
+#[derive(Clone, Copy, Debug)]
+pub struct Waiting<'a>(pub(super) &'a Delivery);
+
+impl<'a> Waiting<'a> {
+    /// The oldest obstacle, followed by those that have failed, oldest first.
+    pub fn obstacles(self, now: Instant) -> impl Iterator<Item = Obstacle> + 'a {
+        let lanes = &self.0.lanes;
+        let oldest = lanes.by_place(0).find_map(|(id, lane)| Some((id, self.as_obstacle(lane, now)?)));
+        let has_failed = |lane: &Lane| lane.trouble().is_some_and(|trouble| trouble.attempts + trouble.uncounted > 0);
+        let others = lanes.iter().filter(|(id, lane)| has_failed(lane) && oldest.as_ref().is_none_or(|(oldest, _)| oldest != id));
+        let mut failed: Vec<&Lane> = others.map(|(_, lane)| lane).collect();
+        failed.sort_unstable_by_key(|lane| lane.first());
+        oldest
+            .map(|(_, obstacle)| obstacle)
+            .into_iter()
+            .chain(failed.into_iter().filter_map(move |lane| self.as_obstacle(lane, now)))
+    }
+
+    /// The obstacle that delays a message, which may be the message itself.
+    pub fn obstacle_for(self, id: MessageId, key: Option<&[u8]>, now: Instant) -> Option<Obstacle> {
+        self.as_obstacle(self.0.view().lane_of(id, key)?, now)
+    }
+
+    /// Whether a message has failed, or was deferred without holding back only its own key.
+    pub fn has_failures(self, now: Instant) -> bool {
+        let is_excused =
+            |lane: &Lane| lane.key().is_some() && lane.setback.as_ref().is_some_and(|setback| setback.is_postponed());
+        self.0
+            .lanes
+            .iter()
+            .any(|(_, lane)| lane.setback.is_some() && !is_excused(lane) && self.keyless_obstacle(lane, now).is_some())
+    }
+
+    /// The obstacle whose wait ends longest after its message has expired, if any does.
+    pub fn outlasting(self, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Option<Obstacle> {
+        let lanes = &self.0.lanes;
+        let timed = lanes.index().classes().and(Classes::TIMED);
+        // The last lane of a class waits longest, and the oldest lane expires first.
+        let ends =
+            timed.iter().flat_map(|class| lanes.index().filed(class, 0).take(1).chain(lanes.index().filed(class, 0).next_back()));
+        let candidates = ends.filter_map(|(_, id)| lanes.get(id)).chain(lanes.oldest());
+        let excess = |obstacle: &Obstacle| obstacle.wait.and_then(|wait| wait.checked_sub(time_left(obstacle.id)));
+        candidates.filter_map(|lane| self.as_obstacle(lane, now)).filter(|obstacle| excess(obstacle).is_some()).max_by_key(excess)
+    }
+
+    pub fn blockage(self) -> Option<Blockage> {
+        let (_, lane) = self.0.lanes.filed(Class::BLOCKED, 0).next()?;
+        let absent = self.0.record.as_ref().map_or(0, |record| record.absent.count(Class::BLOCKED));
+        Some(Blockage {
+            id: id_of(lane.first()),
+            attempts: lane.trouble()?.attempts,
+            cause: lane.setback.as_ref()?.error.to_string(),
+            messages: self.0.lanes.index().count(Class::BLOCKED) as u64 + absent,
+        })
+    }
+
+    /// The message that `skip` applies to: the oldest one that has led an unsuccessful call. The `expected` message takes precedence
+    /// if it is blocked.
+    pub fn skippable(self, expected: Option<MessageId>) -> Option<MessageId> {
+        let lanes = &self.0.lanes;
+        let blocked = expected.and_then(|id| lanes.at(ordinal(id))).filter(|(_, lane)| lane.class == Class::BLOCKED);
+        let is_aside = |lane: &Lane| lane.class == Class::DEAD && lane.kind == Kind::Loose;
+        let oldest = || lanes.by_place(0).find(|(_, lane)| lane.trouble().is_some() && !is_aside(lane));
+        blocked.or_else(oldest).map(|(_, lane)| id_of(lane.first()))
+    }
+
+    /// Until when the rate limit holds a key back.
+    pub fn paced_until(self, key: &[u8], now: Instant) -> Option<Instant> {
+        let id = self.0.view().lane_id(Some(key))?;
+        let pacer = self.0.selector.pacer.as_ref()?;
+        let sent = self.0.lanes.get(id).and_then(|lane| lane.sent).or_else(|| pacer.sent(id))?;
+        Some(sent + pacer.interval).filter(|until| *until > now)
+    }
+
+    /// The keys with the largest backlogs: up to `limit` for each reason to be held back, and as many that are not. `has_unread`
+    /// makes the backlogs lower bounds.
+    pub fn keys(self, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
+        let mut largest: BTreeMap<Option<Held>, BinaryHeap<_>> = BTreeMap::new();
+        for (id, lane) in self.0.lanes.iter().filter(|(_, lane)| lane.key().is_some() && !lane.backlog.is_empty()) {
+            let paced = lane
+                .sent
+                .zip(self.0.lanes.rules.interval)
+                .and_then(|(sent, interval)| (sent + interval).checked_duration_since(now));
+            let (held, wait) =
+                match self.keyless_obstacle(lane, now).filter(|obstacle| obstacle.state != MessageState::DeadLettering) {
+                    Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
+                    Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
+                    None if paced.is_none() && lane.backlog.count() < 1 << RANK_GAP => continue,
+                    None => (paced.map(|_| Held::Rate), paced),
+                };
+            let keys = largest.entry(held).or_default();
+            keys.push((Reverse(lane.backlog.count()), lane.first(), id, wait));
+            if keys.len() > limit {
+                keys.pop();
+            }
+        }
+        let standing = |held, (Reverse(backlog), _, id, wait)| {
+            let lane = self.0.lanes.get(id)?;
+            Some(KeyStanding {
+                key: Bytes::copy_from_slice(lane.key()?),
+                backlog,
+                is_exact: !has_unread && lane.is_resolved,
+                held,
+                wait,
+            })
+        };
+        largest.into_iter().flat_map(|(held, keys)| keys.into_iter().filter_map(move |key| standing(held, key))).collect()
+    }
+
+    fn as_obstacle(self, lane: &Lane, now: Instant) -> Option<Obstacle> {
+        self.keyless_obstacle(lane, now).map(|obstacle| Obstacle { key: lane.key().map(Box::from), ..obstacle })
+    }
+
+    /// Leaves out the key, which would take an allocation for each of thousands of lanes.
+    fn keyless_obstacle(self, lane: &Lane, now: Instant) -> Option<Obstacle> {
+        let setback = lane.setback.as_ref()?;
+        let own = setback.wait.map(|wait| wait.until);
+        let until = own.max(self.0.selector.retry.throttled_until(lane.class)).filter(|until| *until > now);
+        let trouble = setback.trouble.unwrap_or_default();
+        let is_busy = trouble.deferrals > 0 && trouble.suspicion.failures == 0;
+        let is_deferred = lane.history() == History::Deferred || trouble.is_postponed || is_busy;
+        let state = match lane.class {
+            _ if lane.flight.is_some() => MessageState::InFlight,
+            Class::DEAD => MessageState::DeadLettering,
+            _ if setback.is_blocked => MessageState::Blocked,
+            _ if own.is_some() => MessageState::Backoff,
+            _ => MessageState::Ready,
+        };
+        (setback.trouble.is_some() || is_deferred || until.is_some() || state == MessageState::DeadLettering).then(|| Obstacle {
+            id: id_of(lane.first()),
+            state,
+            attempts: trouble.attempts,
+            uncounted: trouble.uncounted,
+            is_deferred,
+            wait: until.map(|until| until - now),
+            key: None,
+        })
+    }
+}

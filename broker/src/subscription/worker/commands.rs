@@ -1,0 +1,234 @@
+//! An operator's commands about single messages and keys of one partition.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::ahead::{self, Unread};
+use super::keeper::Keeper;
+use super::state::Update;
+use super::subscription_worker::SubscriptionWorker;
+use crate::subscription::delivery::key_of;
+use crate::subscription::health::State;
+use crate::subscription::outcome::{Redelivered, Unaccepted};
+use crate::subscription::report::Standing;
+
+/// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
+pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);
+pub const NO_ANSWER: &str = "the subscriber does not answer";
+/// How long a redrive waits before it is told to ask again about letters that are running or waiting.
+const REDELIVERY_POLL: Duration = Duration::from_secs(1);
+const SKIP_WAIT: Duration = Duration::from_secs(8);
+/// Together with the wait for the letters, this stays below a client's timeout of 30 s.
+const READ_WAIT: Duration = Duration::from_secs(15);
+
+/// Why a message was not dead-lettered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unskippable {
+    NothingBlocks,
+    /// This message blocks the partition, and not the expected one.
+    Other(MessageId),
+    /// The subscriber reads a dead-letter queue.
+    NoDeadLetterQueue,
+    NotStored(String),
+}
+
+/// Why a key's messages were not dead-lettered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyUnskippable {
+    /// The subscriber does not have key ordering.
+    NotKeyed,
+    NoDeadLetterQueue,
+    /// `--max-span` keeps some messages from being read.
+    SpanIsFull,
+    /// The partition is still being read, or its record is unavailable. Asking again continues the work.
+    NotYet,
+}
+
+/// The messages of a key that [`Commands::skip_key`] applies to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SkippedKey {
+    pub messages: u64,
+    /// How many of them are not stored as dead letters yet. The broker goes on with those, also after a restart.
+    pub remaining: u64,
+}
+
+/// What has become of the messages of an [offer](Commands::offer).
+#[derive(Debug)]
+pub struct Offered {
+    /// The messages that have a result. Each is reported once.
+    pub results: Vec<(MessageId, Result<(), Unaccepted>)>,
+    /// The others are in a call, or wait for a time or for their turn at a working endpoint.
+    pub is_moving: bool,
+}
+
+#[derive(Debug)]
+pub struct Commands<'a>(pub(super) &'a Arc<SubscriptionWorker>);
+
+impl Commands<'_> {
+    /// The delivery status of a message, for which its lane is loaded.
+    pub async fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
+        let mut keeper = Keeper::new(self.0).await;
+        let key = message.map(key_of);
+        let is_loaded = Box::pin(keeper.load(&[id], key)).await.is_some();
+        self.0.state.lock().standing(id, key, is_loaded, Instant::now())
+    }
+
+    /// Dead-letters the oldest message that has failed or was deferred. An `expected` message must be that one, or be blocked.
+    pub async fn skip(&self, expected: Option<MessageId>) -> Result<MessageId, Unskippable> {
+        let worker = self.0;
+        let (requester, reply) = oneshot::channel();
+        let mut keeper = Keeper::new(worker).await;
+        keeper.load(expected.as_slice(), None).await;
+        let id = worker.update(|state| {
+            let id =
+                state.delivery.waiting().skippable(expected).filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
+            if !worker.context.can_dead_letter() {
+                return Err(Unskippable::NoDeadLetterQueue);
+            } else if expected.is_some_and(|expected| expected != id) {
+                return Err(Unskippable::Other(id));
+            }
+            state.delivery.skip(id);
+            state.letters.skip = Some(Box::new((id, requester)));
+            Ok(id)
+        })?;
+        drop(keeper);
+        let reason = match timeout(SKIP_WAIT, reply).await {
+            Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
+            Ok(Err(_)) if self.standing(id, None).await.is_finished => return Err(Unskippable::NothingBlocks),
+            Ok(Err(_)) => "another command or a handover came in between",
+            Err(_) if worker.in_flight() > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
+            Err(_) => "the dead-letter queue is slow; the broker keeps trying",
+        };
+        Err(Unskippable::NotStored(reason.to_owned()))
+    }
+
+    /// Dead-letters every unfinished message that a key has now, except for those that a call in flight consumes.
+    pub async fn skip_key(&self, key: &[u8], is_dry_run: bool) -> Result<SkippedKey, KeyUnskippable> {
+        let worker = self.0;
+        let context = &self.0.context;
+        if context.options().ordering != hqueue_metadata::Ordering::Key {
+            return Err(KeyUnskippable::NotKeyed);
+        } else if !context.can_dead_letter() {
+            return Err(KeyUnskippable::NoDeadLetterQueue);
+        }
+        let last = context.store.committed(worker.partition()).map_err(|_| KeyUnskippable::NotYet)?.last;
+        ahead::read_to(worker, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await.map_err(|why| match why {
+            Unread::SpanIsFull => KeyUnskippable::SpanIsFull,
+            Unread::TimedOut => KeyUnskippable::NotYet,
+        })?;
+        let mut keeper = Keeper::new(worker).await;
+        keeper.load(&[], Some(key)).await.ok_or(KeyUnskippable::NotYet)?;
+        let messages = worker.update(|state| {
+            let view = state.delivery.view();
+            let (messages, _) = Some(view.backlog_of(key)).filter(|_| !state.is_closed && !view.is_changing())?;
+            if !is_dry_run {
+                state.delivery.skip_key(key);
+            }
+            Some(messages)
+        });
+        drop(keeper);
+        let messages = messages.ok_or(KeyUnskippable::NotYet)?;
+        if is_dry_run {
+            return Ok(SkippedKey { messages, remaining: messages });
+        }
+        let remaining = || worker.state.lock().delivery.view().backlog_of(key).1;
+        self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
+        Ok(SkippedKey { messages, remaining: remaining() })
+    }
+
+    /// The id up to which a new filter would not apply, because those messages are finished, excluded or being delivered.
+    pub fn passed(&self) -> MessageId {
+        let state = self.0.state.lock();
+        let calls = state.calls.iter().filter(|(_, call)| !call.is_redelivery);
+        calls.map(|(_, call)| call.last).fold(state.delivery.view().passed(), MessageId::max)
+    }
+
+    /// Has these messages sent once more, and waits up to `wait` for all results. Those without one have to be offered again within a
+    /// few seconds. `withdraws` gives up those that are not in a call.
+    pub async fn offer(&self, slice: StoredSlice, wait: Duration, withdraws: bool) -> Offered {
+        let ids = ids_of(&slice);
+        self.submit(slice, withdraws);
+        // The last one usually ends last, so most checks stop at once.
+        self.wait_until(Instant::now() + wait, || ids.iter().rev().all(|id| self.has_result(*id))).await;
+        let results = self.0.update(|state| {
+            let results: Vec<_> = ids.iter().filter_map(|id| Some((*id, state.delivery.take_redriven(*id)?))).collect();
+            if results.iter().any(|(_, result)| matches!(result, Err(Unaccepted::Untried(_)))) {
+                state.delivery.forget_untried();
+            }
+            results
+        });
+        Offered { is_moving: results.len() < ids.len() && self.is_moving(), results }
+    }
+
+    /// Sends these messages once more. Returns how many were accepted, counted from the first, or why the first was not.
+    ///
+    /// Returns 0 while the first is running or waiting. The caller then has to repeat the request within a few seconds.
+    pub async fn redeliver(&self, slice: StoredSlice) -> Redelivered {
+        let ids = ids_of(&slice);
+        let deadline = Instant::now() + REDELIVERY_PATIENCE;
+        loop {
+            self.submit(slice.clone(), Instant::now() >= deadline);
+            self.wait_until(Instant::now() + REDELIVERY_POLL, || self.has_result(slice.first)).await;
+            if self.has_result(slice.first) || self.is_moving() {
+                break;
+            }
+        }
+        self.0.update(|state| {
+            let mut accepted = 0;
+            for id in &ids {
+                match state.delivery.view().redriven_result(*id) {
+                    Some(Ok(())) => accepted += 1,
+                    // After a failed batch, the caller asks about each message alone.
+                    Some(Err(why @ Unaccepted::Failed(_))) if accepted == 0 && ids.len() > 1 => return Err(why),
+                    Some(Err(_)) if accepted == 0 => {
+                        let result = state.delivery.take_redriven(*id);
+                        state.delivery.forget_untried();
+                        return result.map_or(Ok(0), |result| result.map(|()| 1));
+                    }
+                    _ => break,
+                }
+                state.delivery.take_redriven(*id);
+            }
+            Ok(accepted)
+        })
+    }
+
+    fn submit(&self, slice: StoredSlice, withdraws: bool) {
+        let obstacle = self.0.context.why_no_calls(self.0.partition());
+        self.0.update(|state| {
+            let obstacle = obstacle.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
+            let obstacle = obstacle.or(withdraws.then_some(NO_ANSWER));
+            state.delivery.redrive(slice, obstacle, Instant::now());
+        });
+    }
+
+    fn has_result(&self, id: MessageId) -> bool {
+        self.0.state.lock().delivery.view().redriven_result(id).is_some()
+    }
+
+    fn is_moving(&self) -> bool {
+        let endpoint = self.0.context.group().route(self.0.partition());
+        endpoint.is_some_and(|endpoint| endpoint.state() == State::Healthy && !endpoint.is_unreachable())
+            || self.0.state.lock().delivery.view().is_redrive_moving()
+    }
+
+    async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
+        loop {
+            let mut progress = pin!(self.0.has_results.notified());
+            progress.as_mut().enable();
+            if is_done() || timeout_at(deadline, progress).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn ids_of(slice: &StoredSlice) -> Vec<MessageId> {
+    slice.messages().flatten().map(|message| message.id).collect()
+}
