@@ -65,7 +65,7 @@ struct RunOptions {
     /// How long `soak` runs, in seconds
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
-    /// Run only the `headline`, `handlers`, `jobs` or `floods` cases whose name starts with this; for `spread`, any of
+    /// Run only the `headline`, `handlers`, `jobs`, `floods` or `waiting` cases whose name starts with this; for `spread`, any of
     /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them
     #[arg(long, default_value = "")]
     case: String,

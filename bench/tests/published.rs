@@ -1,4 +1,4 @@
-//! The `headline`, `soak`, `jobs`, `floods` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
+//! The `headline`, `soak`, `jobs`, `floods`, `waiting` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -85,17 +85,34 @@ fn floods_measures_quiet_keys_on_both_builds() {
     succeed(run.arg("--hqueue").arg(broker()).arg("--other").arg(broker()));
 
     let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
-    assert_eq!(report.scenarios.len(), 4);
+    assert_eq!(report.scenarios.len(), 7);
     for scenario in &report.scenarios {
         assert_eq!(scenario.failures, [""; 0]);
         assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
         for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
             assert_eq!(figures.get("messages"), Some(600.0), "{side} in {}", scenario.name);
+            assert!(figures.get("file reads/msg").is_some(), "{side} in {}", scenario.name);
             assert!(figures.get("p99 slowdown") > Some(0.0), "{side} in {}", scenario.name);
         }
         let goals: Vec<_> = scenario.ratios.iter().map(|ratio| ratio.goal.as_str()).collect();
         assert_eq!(goals, ["at most 2", "at least 0.9"]);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn waiting_delivers_every_deferred_message_after_a_kill() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut run = bench(directory.path());
+    run.args(["run", "waiting", "--case", "waiting, large, keys", "--rounds", "1", "--puts", "600", "--json", "run.json"]);
+    succeed(run.args(["--seconds", "1", "--hqueue"]).arg(broker()));
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    let [scenario] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    assert_eq!(scenario.failures, [""; 0]);
+    assert_eq!(scenario.rounds[0].get("hqueue-sdk", "messages"), Some(600.0));
+    succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
+    assert!(std::fs::read_to_string(directory.path().join("page.md")).unwrap().contains("## Deferred jobs and keys"));
 }
 
 #[test]

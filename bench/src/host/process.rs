@@ -21,6 +21,7 @@ const LOOK: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct Process {
     name: String,
+    command: Command,
     child: Child,
     /// Holds what it prints.
     output: PathBuf,
@@ -45,7 +46,7 @@ impl Process {
         let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
         let child = child.doing(|| format!("starting {}", program.display()))?;
         let name = program.file_name().unwrap_or(program.as_os_str()).to_string_lossy().into_owned();
-        Ok(Self { name, child, output, started })
+        Ok(Self { name, command, child, output, started })
     }
 
     #[must_use]
@@ -66,6 +67,19 @@ impl Process {
         }
         self.child.kill().doing(|| format!("ending {}", self.name))?;
         self.child.wait().doing(|| format!("waiting for {}", self.name)).map(drop)
+    }
+
+    /// Ends it as a crash would, and starts the same command again.
+    pub(crate) fn kill_and_restart(&mut self) -> Outcome<()> {
+        self.kill()?;
+        self.started = Instant::now();
+        self.child = self.command.spawn().doing(|| format!("starting {}", self.name))?;
+        Ok(())
+    }
+
+    /// The value that its command line has for a flag.
+    pub(crate) fn option(&self, flag: &str) -> Option<&str> {
+        self.command.get_args().skip_while(|arg| *arg != flag).nth(1)?.to_str()
     }
 
     /// Asks it to stop and waits until it has.

@@ -98,6 +98,25 @@ pub(super) const SECTIONS: &[Section] = &[
         ],
     },
     Section {
+        title: "Deferred jobs and keys",
+        introduction: "In one partition, with `--memory-limit 256MiB`, a handler defers every job, or the first of each key's ten messages. \
+            New messages then arrive at 1,000 per second, and the broker is killed (`waiting`).",
+        workloads: &[
+            ("waiting, small, jobs", "100,000 jobs"),
+            ("waiting, large, jobs", "1,000,000 jobs"),
+            ("waiting, small, keys", "10,000 keys"),
+            ("waiting, large, keys", "100,000 keys"),
+        ],
+        figures: &[
+            ("p99 empty ms", ": p99 of new messages in the empty queue"),
+            ("p99 waiting ms", ": p99 of new messages while they wait"),
+            ("repeated s", ": seconds of work that the kill repeats"),
+            ("resumed ms", ": from the restart to the next delivery"),
+            ("peak RSS MiB", ": peak memory in MiB"),
+            ("drained/s", ": messages per second once they are due"),
+        ],
+    },
+    Section {
         title: "Throughput on PostgreSQL",
         introduction: "Messages per second with a server that shares the machine and has no standby (`postgres`). The plain inserts write \
             one row per batch, which is never read. The `SKIP LOCKED` table has one row per message, and consumers.",

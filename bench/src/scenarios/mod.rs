@@ -21,6 +21,7 @@ mod soak;
 mod spread;
 mod syncs;
 mod throughput;
+mod waiting;
 
 use std::fmt;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub enum Scenario {
     Handlers,
     /// 12 worker processes share one partition with jobs of 10 ms to 10 s
     Jobs,
-    /// The delay of quiet keys while 1, 10 or 200 other keys are flooded
+    /// The delay of quiet keys while 1 to 5,000 other keys are flooded
     Floods,
     /// The published comparison: the SDK against warm, tuned peers
     Headline,
@@ -76,6 +77,8 @@ pub enum Scenario {
     /// Messages in the HBase of `--hbase`, beside rows that are only written; not without that option
     #[value(name = "hbase")]
     HBase,
+    /// New messages, a kill and memory while a million jobs, or 100,000 keys, are deferred
+    Waiting,
 }
 
 impl fmt::Display for Scenario {
@@ -133,5 +136,6 @@ pub async fn run(scenario: Scenario, bench: &Bench, progress: Progress<'_>) -> O
         Scenario::PostgresFar => postgres_far::run(bench, bench.postgres.as_deref()).await,
         Scenario::Outbox => outbox::run(bench, bench.postgres.as_deref()).await,
         Scenario::HBase => hbase::run(bench).await,
+        Scenario::Waiting => waiting::run(bench, &bench.case).await,
     }
 }

@@ -55,6 +55,18 @@ pub(super) async fn start_with(places: &Places, program: &Path, setup: &Setup) -
     Ok(running)
 }
 
+/// The same with further flags.
+pub(crate) async fn broker_with_flags(places: &Places, setup: &Setup, flags: &[OsString]) -> Outcome<Running> {
+    let data = places.data.join("hqueue");
+    std::fs::create_dir_all(&data).doing(|| format!("making {}", data.display()))?;
+    let address = free_port()?;
+    let mut flags = flags.to_vec();
+    flags.extend(["--durability", setup.durability.name()].map(OsString::from));
+    let running = serving(spawn_with(places, &places.hqueue, &data, address, &flags)?, address, data).await?;
+    set_up(running.address, setup).await?;
+    Ok(running)
+}
+
 /// The same with messages in HBase.
 pub(super) async fn start_in_hbase(places: &Places, setup: &Setup) -> Outcome<Running> {
     let Some(hbase) = &places.hbase else {

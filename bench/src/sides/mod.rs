@@ -10,6 +10,7 @@ mod side;
 mod syncs;
 
 pub use self::hqueue::bare_broker;
+pub(crate) use self::hqueue::broker_with_flags;
 pub use self::live::Live;
 pub use self::places::Places;
 pub use self::setup::Setup;

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::case::{Case, FLOOD_MESSAGES, FLOOD_RATE, QUIET_KEYS, QUIET_RATE, SECOND_NS};
+use super::case::{Case, FLOOD_RATE, QUIET_KEYS, QUIET_RATE, SECOND_NS};
 use super::handler::{Handler, Starts};
 use super::traffic::{Schedule, Sender, Senders, Traffic};
+use crate::driver::Metrics;
 use crate::failure::{Failure, Outcome};
 use crate::host::Running;
 use crate::report::Figures;
@@ -39,10 +40,11 @@ pub(super) async fn measure(
     handler: &Handler,
     senders: Senders<impl Sender>,
 ) -> Outcome<Figures> {
-    let (clock, messages) = (handler.clock, bench.puts.unwrap_or(FLOOD_MESSAGES));
+    let clock = handler.clock;
+    let messages = bench.puts.unwrap_or(case.flood_messages);
     let (warm_up, baseline) = if bench.puts.is_some() { (GAP, GAP) } else { (GAP + bench.warm_up, BASELINE) };
-    let mut quiet = Traffic::new(senders.quiet, 0..QUIET_KEYS, case.partitions);
-    let mut flood = Traffic::new(senders.flood, QUIET_KEYS..QUIET_KEYS + case.flooded_keys, case.partitions);
+    let mut quiet = Traffic::new(senders.quiet, 0..QUIET_KEYS, case);
+    let mut flood = Traffic::new(senders.flood, QUIET_KEYS..QUIET_KEYS + case.flooded_keys, case);
 
     // One message for each quiet key shows that every partition is being consumed.
     quiet.put(clock, Schedule { start_ns: clock.now_ns(), per_second: FLOOD_RATE, messages: QUIET_KEYS.into() }).await?;
@@ -70,6 +72,7 @@ pub(super) async fn measure(
     let used = Busy::now(running)?.since(busy);
     sleep(GRACE).await;
     let figures = delivery_figures(handler, schedule, &before, &during);
+    let figures = figures.maybe("file reads/msg", reads_per_message(running, handler).await?);
     drop(stop);
     background.await.map_err(|error| Failure::Side(error.to_string()))??;
 
@@ -102,6 +105,17 @@ fn delivery_figures(handler: &Handler, quiet: Schedule, before: &Range<u64>, dur
         .maybe(P50_BEFORE, p50_before)
         .with("quiet messages", flooded.len() as f64)
         .with(WAITING, waiting.into())
+}
+
+/// The bytes that a broker has read from its files, over the stored size of the messages that it has delivered.
+async fn reads_per_message(running: &Running, handler: &Handler) -> Outcome<Option<f64>> {
+    let Some(address) = running.process.option("--http") else { return Ok(None) };
+    let metrics = Metrics::scrape(address).await?;
+    let starts = handler.starts.lock();
+    let delivered = (starts.flood.len() + starts.quiet.len()) as f64;
+    let stored = metrics.get("hqueue_appended_bytes_total").zip(metrics.get("hqueue_appended_messages_total"));
+    let delivered_bytes = stored.map(|(bytes, messages)| bytes / messages * delivered);
+    Ok(metrics.get("hqueue_disk_read_bytes_total").zip(delivered_bytes).map(|(read, delivered)| read / delivered))
 }
 
 fn seconds(period: &Range<u64>) -> f64 {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use self::case::{CASES, Case, FLOOD_MESSAGES, FLOOD_RATE, HANDLERS, QUIET_KEYS, QUIET_RATE, SHAPE};
+use self::case::{CASES, Case, FLOOD_RATE, HANDLERS, QUIET_KEYS, QUIET_RATE};
 use self::handler::Handler;
 use self::measure::{COMPARED, SLOWDOWN, THROUGHPUT, measure};
 use super::Bench;
@@ -41,8 +41,8 @@ pub(super) async fn run(bench: &Bench, prefix: &str) -> Outcome<Vec<ScenarioRepo
             }
         }
         let settings = json!({
-            "partitions": case.partitions, "handlers": HANDLERS, "handler_ns": case.handler_ns(), "value_bytes": SHAPE.value_bytes,
-            "flooded_keys": case.flooded_keys, "flood_messages": bench.puts.unwrap_or(FLOOD_MESSAGES), "flood_rate": FLOOD_RATE,
+            "partitions": case.partitions, "handlers": HANDLERS, "handler_ns": case.handler_ns(), "value_bytes": case.value_bytes,
+            "flooded_keys": case.flooded_keys, "flood_messages": bench.puts.unwrap_or(case.flood_messages), "flood_rate": FLOOD_RATE,
             "quiet_keys": QUIET_KEYS, "quiet_rate": QUIET_RATE,
         });
         reports.push(ScenarioReport::new(case.name, settings, rounds.rounds, rounds.failures, &goals(bench)));
@@ -67,7 +67,7 @@ fn goals(bench: &Bench) -> Vec<Goal> {
 }
 
 async fn run_side(bench: &Bench, case: Case, side: Side) -> Outcome<Figures> {
-    let load = Load { queues: 1, partitions: case.partitions, producers: 0, in_flight: 0, shape: SHAPE };
+    let load = Load { queues: 1, partitions: case.partitions, producers: 0, in_flight: 0, shape: case.shape() };
     let plan = Plan { durability: Durability::Sync, load, subscribers: 0, endpoints: 0, ages: Ages::Every };
     let mut live = Live::start(side, &bench.places, &plan).await?;
     let (address, handler) = (live.running.address, Arc::new(Handler::new(case)));

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use hqueue::partition_of_key;
 
-use super::case::{SECOND_NS, SHAPE};
+use super::case::{Case, SECOND_NS};
 use crate::driver::{Clock, Ticker};
 use crate::failure::{Doing, Outcome};
-use crate::messages::{BareValues, Stamp};
+use crate::messages::{BareValues, PutShape, Stamp};
 
 /// A faster schedule is sent in bursts. Their period does not divide that of the quiet keys, so the two are not in step.
 const SHORTEST_TICK: Duration = Duration::from_millis(3);
@@ -60,12 +60,13 @@ impl Schedule {
 pub(super) struct Traffic<S> {
     pub(super) sender: S,
     keys: Vec<Key>,
+    shape: PutShape,
     sent: usize,
 }
 
 impl<S: Sender> Traffic<S> {
-    pub(super) fn new(sender: S, keys: Range<u16>, partitions: u16) -> Self {
-        Self { sender, keys: keys.filter_map(|number| Key::new(number, partitions)).collect(), sent: 0 }
+    pub(super) fn new(sender: S, keys: Range<u16>, case: Case) -> Self {
+        Self { sender, keys: keys.filter_map(|number| Key::new(number, case.partitions)).collect(), shape: case.shape(), sent: 0 }
     }
 
     /// Returns when all messages are acknowledged. A stamp has the scheduled time, and the key's number in place of a partition.
@@ -73,7 +74,7 @@ impl<S: Sender> Traffic<S> {
         let period = Duration::from_nanos(SECOND_NS / schedule.per_second).max(SHORTEST_TICK);
         let first = Duration::from_nanos(schedule.start_ns.saturating_sub(clock.now_ns()));
         let ticker = Ticker::every(first, period).doing(|| "creating a timer".to_owned())?;
-        let mut values = BareValues::new(SHAPE);
+        let mut values = BareValues::new(self.shape);
         for (sent_ns, key) in schedule.times().zip(self.keys.iter().cycle().skip(self.sent)) {
             while clock.now_ns() < sent_ns {
                 ticker.tick().await.doing(|| "waiting for a timer".to_owned())?;

@@ -1,0 +1,62 @@
+//! What a large number of deferred jobs or keys costs new messages, a restart and the broker's memory.
+
+mod measure;
+mod producer;
+mod tally;
+
+use hqueue::DeliveryOrder;
+use serde_json::json;
+
+use self::measure::{EARLY, MEMORY_LIMIT_MIB, PEAK_RSS, REPEATED, RESUMED, SLOWDOWN, measure};
+use self::producer::{NEW_RATE, SHAPE};
+use super::Bench;
+use super::rounds::Rounds;
+use crate::failure::{Failure, Outcome};
+use crate::report::{Bound, Goal, ScenarioReport};
+use crate::sides::Side;
+
+const SDK: &str = Side::Sdk.name();
+const MESSAGES: u64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    name: &'static str,
+    ordering: DeliveryOrder,
+    /// A lane is a key or, without ordering, a single job.
+    messages_per_lane: u64,
+    /// The case has this many times fewer messages than the large ones.
+    divisor: u64,
+}
+
+const CASES: [Case; 4] = [
+    Case { name: "waiting, small, jobs", ordering: DeliveryOrder::None, messages_per_lane: 1, divisor: 10 },
+    Case { name: "waiting, small, keys", ordering: DeliveryOrder::Key, messages_per_lane: 10, divisor: 10 },
+    Case { name: "waiting, large, jobs", ordering: DeliveryOrder::None, messages_per_lane: 1, divisor: 1 },
+    Case { name: "waiting, large, keys", ordering: DeliveryOrder::Key, messages_per_lane: 10, divisor: 1 },
+];
+
+/// Runs the cases whose name starts with `prefix`. `--puts` replaces the million messages of the large cases.
+pub(super) async fn run(bench: &Bench, prefix: &str) -> Outcome<Vec<ScenarioReport>> {
+    let goals = [(SLOWDOWN, 2.0), (REPEATED, 2.0), (RESUMED, 5000.0), (PEAK_RSS, MEMORY_LIMIT_MIB.into()), (EARLY, 0.0)]
+        .map(|(figure, most)| Goal { side: SDK, figure, over: None, bound: Bound::AtMost(most) });
+    let mut reports = Vec::new();
+    for case in CASES.into_iter().filter(|case| case.name.starts_with(prefix)) {
+        let lanes = (bench.puts.unwrap_or(MESSAGES) / case.divisor / case.messages_per_lane).max(1);
+        let lanes = u32::try_from(lanes).map_err(|_| Failure::Usage("--puts is too large for waiting".to_owned()))?;
+        let mut rounds = Rounds::of(case.name);
+        for _ in 0..bench.rounds {
+            rounds.begin();
+            rounds.add(SDK, measure(bench, case, lanes).await)?;
+        }
+        let settings = json!({
+            "deferred": lanes, "messages_each": case.messages_per_lane, "value_bytes": SHAPE.value_bytes,
+            "memory_limit_mib": MEMORY_LIMIT_MIB, "new_rate": NEW_RATE,
+        });
+        reports.push(ScenarioReport::new(case.name, settings, rounds.rounds, rounds.failures, &goals));
+    }
+    if reports.is_empty() { Err(Failure::Usage(format!("no waiting case starts with {prefix:?}"))) } else { Ok(reports) }
+}
+
+fn failed(error: hqueue::Error) -> Failure {
+    Failure::Side(error.to_string())
+}
