@@ -89,7 +89,8 @@ impl Candidate {
                 self.remembered = Some(Fingerprint::of_cluster(id));
                 (*id != self.cluster).then(|| format!("it belongs to cluster {}", hqueue_protocol::text::sanitized(id, 64)))
             }
-            Owner::Nobody | Owner::Unsupported => self
+            // The database records no owner.
+            _ => self
                 .remembered
                 .filter(|cluster| *cluster != self.fingerprint())
                 .map(|_| "another cluster has relayed it since this broker started".to_owned()),
