@@ -374,7 +374,7 @@ impl Connection {
             Phase::Serving if self.upgrade.is_some() => Err(End::Upgraded),
             Phase::Serving => Ok(()),
             Phase::Finishing { refused } => {
-                if !refused && self.socket.poll_read_ready(cx)?.is_pending() {
+                if !refused && !self.socket.has_unread(cx) {
                     return Err(End::Stopped);
                 }
                 // Pending only if the peer does not read, and then the linger deadline closes the socket.

@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -133,6 +134,20 @@ impl Stream {
                 Pin::new(stream).poll_fill_buf(cx).map_ok(|data| !data.is_empty()).map(|read| self.finish_read(read))
             }
         }
+    }
+
+    /// Whether closing the socket now could reset the connection.
+    ///
+    /// Tokio's readiness can lag behind the kernel's, so this peeks at a duplicate of the descriptor.
+    pub(crate) fn has_unread(&mut self, cx: &mut Context<'_>) -> bool {
+        let socket = match &self.inner {
+            Inner::Plain(socket, _) => socket,
+            Inner::Tls(stream) => stream.get_ref().0.socket(),
+            Inner::Memory(..) => return self.poll_peek(cx).is_ready(),
+        };
+        let peeked =
+            socket.as_fd().try_clone_to_owned().and_then(|duplicate| std::net::TcpStream::from(duplicate).peek(&mut [0]));
+        !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
     /// Whether the peer has neither sent data nor closed. If false, a byte may have been consumed.
