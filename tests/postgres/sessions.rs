@@ -177,3 +177,15 @@ async fn a_missing_tree_is_not_an_empty_one() {
         assert_eq!(error.kind(), ErrorKind::Missing, "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_ends_the_session_even_if_the_dump_has_its_last_renewal() {
+    let server = Postgres::start();
+    let coordinator = connect(&server.url(), SHORT).await;
+    let first = session(&coordinator, None).await;
+    server.sql(
+        "LOCK hqueue.sessions; CREATE TEMPORARY TABLE dump AS TABLE hqueue.sessions;
+         DELETE FROM hqueue.sessions; INSERT INTO hqueue.sessions TABLE dump",
+    );
+    assert_ne!(session(&coordinator, Some(first)).await, first);
+}
