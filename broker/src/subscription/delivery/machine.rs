@@ -224,7 +224,7 @@ impl Delivery {
             return None;
         }
         self.call_bytes = capacity.bytes;
-        let head = self.selector.next_head(&self.lanes);
+        let head = self.selector.next_head(&self.lanes, self.view().is_flood());
         let wanted = if can_read { self.wanted(head, capacity) } else { 0 };
         let id = self.calls.next_id();
         if let Some(redriven) =

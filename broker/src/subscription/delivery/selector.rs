@@ -3,6 +3,8 @@
 //! The oldest message goes first, unless a lane with a much smaller backlog is ready. Then the same rule applies among those lanes.
 //! The oldest message still gets a fixed share of the calls, so no lane starves. Lanes of a similar size thus advance through the log
 //! together, and one read serves them all.
+//!
+//! During a flood, a key with a single message overtakes every backlog. A flood on many keys takes long to build up large ones.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -78,7 +80,7 @@ impl Selector {
         self.retry.open_classes(lanes.rules.now).and(lanes.index().classes())
     }
 
-    pub fn next_head<'a>(&self, lanes: &'a Lanes) -> Option<Head<'a>> {
+    pub fn next_head<'a>(&self, lanes: &'a Lanes, is_flood: bool) -> Option<Head<'a>> {
         let ready = self.ready(lanes);
         let index = lanes.index();
         let oldest_up_to = |rank: u8| {
@@ -88,13 +90,13 @@ impl Selector {
         let oldest = oldest_up_to(u8::MAX)?;
         let mut class = oldest;
         while let Some(smaller) =
-            class.rank().checked_sub(RANK_GAP).filter(|_| self.overtakes < MAX_OVERTAKES).and_then(oldest_up_to)
+            overtaking_rank(class, is_flood).filter(|_| self.overtakes < MAX_OVERTAKES).and_then(oldest_up_to)
         {
             class = smaller;
         }
         let (_, id) = index.filed(class, 0).nth(self.retry.choose(class, index.count(class)))?;
         // A backlog must not join the call of a much smaller one, which would wait for all of it.
-        let company = ready.iter().filter(|other| other.rank() < class.rank() + RANK_GAP).collect();
+        let company = ready.iter().filter(|other| overtaking_rank(*other, is_flood) < Some(class.rank())).collect();
         Some(Head { id, lane: lanes.get(id)?, overtakes: class != oldest, company })
     }
 
@@ -194,6 +196,12 @@ impl Selector {
         };
         capacity.messages.min(self.retry.batch_limit(head.lane)).min(spread).min(brief).max(1)
     }
+}
+
+/// The highest rank that overtakes the lanes of a class.
+fn overtaking_rank(class: Class, is_flood: bool) -> Option<u8> {
+    let rank = class.rank();
+    rank.checked_sub(RANK_GAP).or((is_flood && rank > 0).then_some(0))
 }
 
 /// Marks the lanes of a call as in flight.

@@ -43,10 +43,11 @@ fn floods_do_not_delay_quiet_keys_and_are_read_only_a_few_times() {
         let all = model.longest_wait(0..=BURST);
         println!("{name}, {connections}: quiet {quiet} ms, burst {burst} ms, all {all} ms, reads {reads}%, {memory} bytes");
         let (max_quiet, max_burst, max_reads) = match name {
-            // A key overtakes only backlogs that are eight times as large, which take seconds to build up on this many keys.
-            "1,500 keys" => (3500, 2500, 800),
-            // A known weakness: backlogs of many sizes miss the goal below. These limits keep that from getting worse.
-            "skewed keys" => (300, 1400, 1200),
+            // Hundreds of these keys also have a single message, and the burst is no smaller than the other backlogs. With an equal
+            // share of one connection, it would take 15 s.
+            "1,500 keys" => (1000, 15_000, 800),
+            // Each of the large backlogs has a connection of its own, so they move through the log at different speeds.
+            "skewed keys" if connections > 1 => (200, 1000, 1200),
             _ => (200, 1000, 800),
         };
         if quiet >= max_quiet || burst >= max_burst || reads >= max_reads || memory >= 1_500_000 {
