@@ -104,7 +104,7 @@ impl Redriven {
 
     /// Whether a message is in a call, or waits for a time.
     pub fn is_moving(&self, lanes: &Lanes) -> bool {
-        self.messages.iter().any(|message| !is_due(message, lanes.rules.now) || paced_until(message, lanes).is_some())
+        self.messages.iter().any(|message| !is_due(message, lanes.rules.now) || held_until(message, lanes).is_some())
     }
 
     /// Withdraws the messages and the failures of commands that have stopped asking.
@@ -129,7 +129,7 @@ impl Redriven {
 
     pub fn deadline(&self, lanes: &Lanes) -> Option<Instant> {
         let waiting = self.messages.iter().filter(|message| message.call.is_none());
-        let times = waiting.flat_map(|message| [Some(message.offered + LEASE), message.not_before, paced_until(message, lanes)]);
+        let times = waiting.flat_map(|message| [Some(message.offered + LEASE), message.not_before, held_until(message, lanes)]);
         times.flatten().filter(|at| *at > lanes.rules.now).min()
     }
 
@@ -139,7 +139,7 @@ impl Redriven {
         let firsts = self.messages.iter().enumerate().filter(move |(_, message)| message.lane.is_none_or(|id| seen.insert(id)));
         let is_free = |id| lanes.get(id).is_none_or(|lane| lane.flight.is_none() && lane.is_resolved);
         let is_sendable = move |message: &Message| {
-            is_due(message, lanes.rules.now) && message.lane.is_none_or(is_free) && paced_until(message, lanes).is_none()
+            is_due(message, lanes.rules.now) && message.lane.is_none_or(is_free) && held_until(message, lanes).is_none()
         };
         firsts.filter(move |(_, message)| is_sendable(message)).map(|(index, _)| index)
     }
@@ -274,6 +274,9 @@ fn is_due(message: &Message, now: Instant) -> bool {
     message.call.is_none() && message.not_before.is_none_or(|at| at <= now)
 }
 
-fn paced_until(message: &Message, lanes: &Lanes) -> Option<Instant> {
-    lanes.get(message.lane?)?.paced_until(&lanes.rules)
+/// Until when the rate limit or a deferral holds the message's key back. The backoff of a failing message does not.
+fn held_until(message: &Message, lanes: &Lanes) -> Option<Instant> {
+    let lane = lanes.get(message.lane?)?;
+    let deferral = lane.setback.as_ref().filter(|setback| setback.is_postponed()).and_then(|setback| setback.wait);
+    deferral.map(|wait| wait.until).filter(|until| *until > lanes.rules.now).max(lane.paced_until(&lanes.rules))
 }

@@ -54,6 +54,22 @@ fn they_wait_for_the_rate_and_for_deferrals_and_hold_back_only_their_key() {
 }
 
 #[test]
+fn they_wait_for_a_deferral_of_their_key_but_not_for_its_backoff() {
+    for (reply, waits) in [(Reply::Deferred(Duration::from_secs(5)), true), (FAILED, false)] {
+        let mut fixture = Fixture::new(Ordering::Key, 8, 2);
+        fixture.drain(|_| Reply::All);
+        fixture.stored = 1..=9;
+        fixture.drain(|_| reply);
+        fixture.offer();
+        fixture.drain(|_| Reply::All);
+        assert_eq!(fixture.results(), (1..=8).map(|n| (!waits || n % 2 == 0).then_some(true)).collect::<Vec<_>>());
+        assert_eq!(fixture.delivery.view().is_redrive_moving(), waits);
+        fixture.now += Duration::from_secs(5);
+        assert_eq!(fixture.calls().pop().unwrap().1, if waits { vec![1, 3, 5, 7] } else { vec![9] });
+    }
+}
+
+#[test]
 fn a_failure_is_the_result_of_its_message_alone() {
     for ordering in ORDERINGS {
         let mut fixture = redriving(ordering, 2);
