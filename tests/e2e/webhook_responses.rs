@@ -147,3 +147,14 @@ fn every_ordering_acknowledges_each_message_once_despite_failures() {
         assert_eq!(accepted, sent, "{ordering}");
     }
 }
+
+#[test]
+fn a_failed_request_counts_only_against_its_own_message() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.put("q", 0, &["a", "bad", "b", "c"]);
+    let receiver = Receiver::start(|_, request| status(if request.body == "bad" { "500" } else { "200" }));
+    broker.subscribe("q", "s", &receiver.url(), &[("max-attempts", "1")]);
+    broker.wait_for_no_lag("q", "s");
+    assert_eq!(receiver.bodies(), ["a", "bad", "b", "c"]);
+}

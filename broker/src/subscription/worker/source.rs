@@ -102,7 +102,12 @@ impl Source for SubscriptionWorker {
             Reply::Failed(failure) => failure.is_attempt || is_redelivery,
             Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive => false,
         };
+        // Each message has a request of its own, so those after the one that is to blame have not been tried.
+        let is_rest_untried = exchange.single_began.is_some() && is_attempt && matches!(reply, Reply::Failed(_)) && ids.len() > 1;
         let effect = self.update(|state| {
+            if is_rest_untried {
+                state.handle(Event::Kept { call, count: 1 });
+            }
             if matches!(outcome, Outcome::Moved) {
                 state.hold.expect_jobs();
             }
