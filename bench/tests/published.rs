@@ -91,6 +91,7 @@ fn floods_measures_quiet_keys_on_both_builds() {
         assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
         for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
             assert_eq!(figures.get("messages"), Some(600.0), "{side} in {}", scenario.name);
+            assert!(figures.get("reads/msg") >= Some(1.0), "{side} in {}", scenario.name);
             assert!(figures.get("file reads/msg").is_some(), "{side} in {}", scenario.name);
             assert!(figures.get("p99 slowdown") > Some(0.0), "{side} in {}", scenario.name);
         }

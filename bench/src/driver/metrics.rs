@@ -26,4 +26,10 @@ impl Metrics {
     pub(crate) fn get(&self, name: &str) -> Option<f64> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
+
+    /// The sum of the series of a metric with labels, if it has any.
+    pub(crate) fn sum(&self, name: &str) -> Option<f64> {
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix('{')?.rsplit(' ').next()?.parse::<f64>().ok();
+        self.0.lines().filter_map(value).reduce(|sum, value| sum + value)
+    }
 }

@@ -72,7 +72,7 @@ pub(super) async fn measure(
     let used = Busy::now(running)?.since(busy);
     sleep(GRACE).await;
     let figures = delivery_figures(handler, schedule, &before, &during);
-    let figures = figures.maybe("file reads/msg", reads_per_message(running, handler).await?);
+    let figures = with_reads(figures, running, handler).await?;
     drop(stop);
     background.await.map_err(|error| Failure::Side(error.to_string()))??;
 
@@ -107,15 +107,17 @@ fn delivery_figures(handler: &Handler, quiet: Schedule, before: &Range<u64>, dur
         .with(WAITING, waiting.into())
 }
 
-/// The bytes that a broker has read from its files, over the stored size of the messages that it has delivered.
-async fn reads_per_message(running: &Running, handler: &Handler) -> Outcome<Option<f64>> {
-    let Some(address) = running.process.option("--http") else { return Ok(None) };
+/// Adds how many messages a broker has read for each that it has delivered, from anywhere and from its files.
+async fn with_reads(figures: Figures, running: &Running, handler: &Handler) -> Outcome<Figures> {
+    let Some(address) = running.process.option("--http") else { return Ok(figures) };
     let metrics = Metrics::scrape(address).await?;
     let starts = handler.starts.lock();
     let delivered = (starts.flood.len() + starts.quiet.len()) as f64;
     let stored = metrics.get("hqueue_appended_bytes_total").zip(metrics.get("hqueue_appended_messages_total"));
     let delivered_bytes = stored.map(|(bytes, messages)| bytes / messages * delivered);
-    Ok(metrics.get("hqueue_disk_read_bytes_total").zip(delivered_bytes).map(|(read, delivered)| read / delivered))
+    let file_reads = metrics.get("hqueue_disk_read_bytes_total").zip(delivered_bytes).map(|(read, delivered)| read / delivered);
+    let reads = metrics.sum("hqueue_reread_messages_total").map(|again| 1.0 + again / delivered);
+    Ok(figures.maybe("reads/msg", reads).maybe("file reads/msg", file_reads))
 }
 
 fn seconds(period: &Range<u64>) -> f64 {

@@ -33,6 +33,7 @@ pub(super) struct SubscriptionMetrics {
     lag_seconds: Seconds<SubscriptionLabels>,
     in_flight: Level<SubscriptionLabels>,
     delivered: Count<SubscriptionLabels>,
+    reread: Count<SubscriptionLabels>,
     expired: Count<SubscriptionLabels>,
     damaged: Count<SubscriptionLabels>,
     dead_lettered: Count<SubscriptionLabels>,
@@ -50,6 +51,7 @@ impl SubscriptionMetrics {
         registry.register_with_unit("lag", "Age of the oldest unconsumed message", Unit::Seconds, metrics.lag_seconds.clone());
         registry.register("in_flight_messages", "Messages in calls in flight", metrics.in_flight.clone());
         registry.register("delivered_messages", "Messages that the subscriber consumed", metrics.delivered.clone());
+        registry.register("reread_messages", "Messages that were read from the log again", metrics.reread.clone());
         registry.register("expired_unread_messages", "Messages that expired before they were consumed", metrics.expired.clone());
         let help = "Messages that could not be delivered since their bytes are damaged";
         registry.register("damaged_unread_messages", help, metrics.damaged.clone());
@@ -77,6 +79,7 @@ impl SubscriptionMetrics {
                 self.holdups.record(holdups::of_subscription(queue, &subscription, status.lag_messages > Some(0)));
             }
             self.delivered.get_or_create(&labels).inc_by(counters.delivered.load(Ordering::Relaxed));
+            self.reread.get_or_create(&labels).inc_by(counters.reread.load(Ordering::Relaxed));
             self.expired.get_or_create(&labels).inc_by(counters.expired.load(Ordering::Relaxed));
             self.damaged.get_or_create(&labels).inc_by(counters.damaged.load(Ordering::Relaxed));
             self.dead_lettered.get_or_create(&labels).inc_by(counters.dead_lettered.load(Ordering::Relaxed));

@@ -18,6 +18,8 @@ pub struct Counters {
     pub call_micros: AtomicU64,
     /// A moving average of those durations, or 0 before the first reply.
     pub recent_call_micros: AtomicU64,
+    /// Messages that were read from the log after their first read.
+    pub reread: AtomicU64,
     pub expired: AtomicU64,
     pub damaged: AtomicU64,
     pub dead_lettered: AtomicU64,

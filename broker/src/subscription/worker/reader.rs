@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
@@ -193,6 +194,7 @@ impl<'a> BatchReader<'a> {
         // A single message needs no read-ahead.
         scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
         let mut scan = Scan::run(&mut scanner, u32::MAX, bytes).await?;
+        self.worker.context.reporter.counters.reread.fetch_add(scan.chunk.messages().into(), Relaxed);
         scan.chunk.end.id = if scan.chunk.at_end { to } else { scan.chunk.end.id.min(to) };
         Ok(scan)
     }
