@@ -9,3 +9,4 @@ mod opened;
 mod second_release;
 mod stored_data;
 mod third_release;
+mod waiting_record;
