@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hqueue_tests::explained::{explain, explained, state, text, wait_until};
 use hqueue_tests::letters::{QUICK, failing_at, failing_whole};
+use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Answer, Broker, Consumer, Id, Message, PATIENCE, wait};
 
 const PATIENT: [(&str, &str); 3] = [("retry-min", "10m"), ("retry-max", "1h"), ("max-attempts", "1000000")];
@@ -260,4 +261,33 @@ fn explain_under_load() {
     for id in &ids[..3] {
         wait_until(&broker, "q", 0, *id, "s", "delivered");
     }
+}
+
+#[test]
+fn explain_a_deferred_key_among_others() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    let deferral = "429 Too Many Requests\r\nRetry-After: 600\r\nwebhook-delivery: defer-message";
+    let receiver = Receiver::start(move |_, request| status(if request.body == "fine" { "200" } else { deferral }));
+    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key")]);
+    let put = |key: &str, value: &str| {
+        broker.run(&["put", "q", "--topic", "t", "--key", key, value]).text();
+        broker.scan("q", 0).last().unwrap().id
+    };
+    let ids = [("a", "1"), ("a", "2"), ("b", "1"), ("c", "fine"), ("b", "2")].map(|(key, value)| put(key, value));
+
+    let first = wait_until(&broker, "q", 0, ids[2], "s", "waiting busy");
+    assert!(text(&first).starts_with("waits: the subscriber has deferred it") && first["ahead"] == 0, "{first}");
+    wait("the broker has read the last message", PATIENCE, || explained(&broker, "q", 0, ids[4], "s")["ahead"] == 1);
+    assert_eq!(explained(&broker, "q", 0, ids[4], "s")["behind"], ids[2].to_string());
+
+    wait_until(&broker, "q", 0, ids[3], "s", "delivered");
+    broker.run(&["resend", "q", "s", "0", &ids[3].to_string()]).text();
+    let resent = explained(&broker, "q", 0, ids[3], "s");
+    assert!(state(&resent) == "delivered" && text(&resent).starts_with("delivered, then resent"), "{resent}");
+
+    broker.stop();
+    broker.restart();
+    let finished = wait_until(&broker, "q", 0, ids[3], "s", "below_checkpoint");
+    assert!(text(&finished).starts_with("finished before an earlier message"), "{finished}");
 }

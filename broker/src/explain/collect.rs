@@ -110,7 +110,10 @@ impl<'a> Explainer<'a> {
             facts.letters_away.clone_from(&letters_away);
             let mut verdict = explanation(&facts);
             if let (Verdict::Waiting(_), Some(worker)) = (&verdict, subscription.worker(partition)) {
-                (facts.first, facts.ahead) = before(queue, &worker, facts.id).await?;
+                (facts.first, facts.ahead) = match facts.standing.as_ref().and_then(|standing| standing.place_in_lane) {
+                    Some((first, ahead)) => (Some(first), ahead),
+                    None => before(queue, &worker, facts.id).await?,
+                };
                 verdict = explanation(&facts);
             }
             standings.push(words::standing(name, &facts, &verdict));

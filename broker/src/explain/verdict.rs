@@ -84,6 +84,8 @@ pub(super) enum Reason {
     Failing,
     Retrying,
     Busy,
+    /// The handler has asked for the message again at a later time.
+    Postponed,
     Rate,
     /// Others may come, to be sent with it.
     Linger,
@@ -169,7 +171,18 @@ fn ended(facts: &Facts, past: &Past) -> Option<Verdict> {
         return Some(if is_away { Verdict::LetterAway { at } } else { Verdict::LetterGone { at } });
     }
     let call = call_that_consumed(facts.id, past).filter(|_| past.carried)?.clone();
-    Some(if call.is_redelivery { Verdict::Redriven { at, call } } else { Verdict::Delivered { at, call } })
+    let is_redrive = call.is_redelivery && !was_resent(facts);
+    Some(if is_redrive { Verdict::Redriven { at, call } } else { Verdict::Delivered { at, call } })
+}
+
+/// Whether the message had been delivered, and not dead-lettered, when it was sent again.
+fn was_resent(facts: &Facts) -> bool {
+    let is_delivery = |past: &Past| past.carried && call_that_consumed(facts.id, past).is_some_and(|call| !call.is_redelivery);
+    !was_buried(facts) && facts.past.iter().any(is_delivery)
+}
+
+pub(super) fn was_buried(facts: &Facts) -> bool {
+    facts.past.iter().any(|past| matches!(past.event.what, What::Buried { .. }))
 }
 
 /// The subscription went past it.
@@ -236,6 +249,9 @@ fn by_endpoint(facts: &Facts, standing: &Standing) -> Option<Wait> {
 
 fn by_failure(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Option<Wait> {
     match &standing.obstacle {
+        Some(obstacle) if obstacle.is_postponed && obstacle.wait.is_some() => {
+            Some(Wait::because_of(obstacle, Reason::Postponed, facts.id))
+        }
         Some(obstacle) if facts.is_failing => Some(Wait::because_of(obstacle, Reason::Failing, facts.id)),
         Some(obstacle) if obstacle.is_deferred => obstacle.wait.map(|_| Wait::because_of(obstacle, Reason::Busy, facts.id)),
         Some(obstacle) => Some(Wait::because_of(obstacle, Reason::Retrying, facts.id)),

@@ -20,6 +20,8 @@ fn id(ms: i64) -> MessageId {
 fn standing(checkpoint: i64) -> Standing {
     Standing {
         is_finished: checkpoint >= 10,
+        is_after_checkpoint: checkpoint < 10,
+        place_in_lane: None,
         began: None,
         obstacle: None,
         span_is_full: false,
@@ -38,6 +40,7 @@ fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
         attempts,
         uncounted: 0,
         is_deferred: attempts == 0,
+        is_postponed: false,
         wait: Some(Duration::from_secs(9)),
         key: None,
     })

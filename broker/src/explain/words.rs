@@ -9,7 +9,7 @@ use hqueue_storage::store::MissingReason;
 
 use super::facts::Facts;
 use super::lookup::Found;
-use super::verdict::{Reason, Verdict, Wait};
+use super::verdict::{Reason, Verdict, Wait, was_buried};
 use crate::subscription::{Call, CallResult, Mover, What};
 
 /// Of the calls that carried a message the last so many are told.
@@ -91,7 +91,7 @@ impl Reason {
             Self::EndpointAway => "endpoint_away",
             Self::Failing => "failing",
             Self::Retrying => "retrying",
-            Self::Busy => "busy",
+            Self::Busy | Self::Postponed => "busy",
             Self::Rate => "rate_limit",
             Self::Linger => "linger",
             Self::Call => "call",
@@ -200,11 +200,15 @@ fn result(id: MessageId, call: &Call) -> String {
 
 fn text(facts: &Facts, verdict: &Verdict) -> String {
     match verdict {
+        Verdict::Delivered { at, call } if call.is_redelivery => format!("delivered, then resent to {} at {at}", call.endpoint),
         Verdict::Delivered { at, call } => format!("delivered to {} at {at}, attempt {}", call.endpoint, call.attempt),
         Verdict::Committed { at } => format!("committed by a pull consumer at {at}"),
-        Verdict::Redriven { at, call } => format!("dead-lettered, then redriven: accepted by {} at {at}", call.endpoint),
+        Verdict::Redriven { at, call } => {
+            let how = if was_buried(facts) { "dead-lettered, then redriven" } else { "redriven or resent" };
+            format!("{how}: accepted by {} at {at}", call.endpoint)
+        }
         Verdict::InFlight(call) if call.is_redelivery => {
-            format!("being redriven: in a call to {} since {}", call.endpoint, call.began)
+            format!("being redriven or resent: in a call to {} since {}", call.endpoint, call.began)
         }
         Verdict::InFlight(call) => {
             format!("in a call to {} since {}, attempt {}", call.endpoint, call.began, call.attempts.saturating_add(1))
@@ -225,16 +229,23 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
         Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
         Verdict::PassedOver { at, by: Mover::Hand } => format!("skipped at {at}: the checkpoint was moved by hand"),
         Verdict::PassedOver { at, .. } => format!("skipped by a seek at {at}"),
-        Verdict::BelowCheckpoint if facts.was_unwanted => {
-            "below the checkpoint; its call is no longer in memory, or an earlier topic filter excluded it".to_owned()
-        }
-        Verdict::BelowCheckpoint if facts.gone.is_some() => {
-            "below the checkpoint; its call is no longer in memory, or it was removed before delivery".to_owned()
-        }
-        Verdict::BelowCheckpoint => "below the checkpoint; its call is no longer in memory".to_owned(),
+        Verdict::BelowCheckpoint => finished_without_details(facts),
         Verdict::BeforeStart => "before the start: it was put before the subscription began".to_owned(),
         Verdict::NotRead => "the subscriber does not read this partition".to_owned(),
     }
+}
+
+fn finished_without_details(facts: &Facts) -> String {
+    let is_after_checkpoint = facts.standing.as_ref().is_some_and(|standing| standing.is_after_checkpoint);
+    let place = if is_after_checkpoint { "finished before an earlier message" } else { "below the checkpoint" };
+    let otherwise = if facts.was_unwanted {
+        ", or an earlier topic filter excluded it"
+    } else if facts.gone.is_some() {
+        ", or it was removed before delivery"
+    } else {
+        ""
+    };
+    format!("{place}; its call is no longer in memory{otherwise}")
 }
 
 /// A letter might be the end of the story.
@@ -291,6 +302,8 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
         (Reason::Retrying, None) => format!("its batch has failed: {tries} so far, {again}"),
         (Reason::Retrying, Some(id)) => format!("waits behind {id}, whose batch has failed: {tries} so far, {again}"),
         (Reason::Busy, _) => format!("waits: the subscriber is busy (-2), {}", soon(wait.wait, "retrying")),
+        (Reason::Postponed, None) => format!("waits: the subscriber has deferred it, {again}"),
+        (Reason::Postponed, Some(id)) => format!("waits behind {id}, which the subscriber has deferred, {again}"),
         (Reason::Rate, _) => format!("waits: the rate limit allows the next call {}", soon(wait.wait, "out")),
         (Reason::Linger, _) => "waits for more messages to fill the batch (linger)".to_owned(),
         (Reason::Call, _) => {

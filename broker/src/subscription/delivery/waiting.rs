@@ -40,6 +40,8 @@ pub struct Obstacle {
     pub uncounted: u32,
     /// It has not failed; the consumer was busy.
     pub is_deferred: bool,
+    /// The handler chose the time of its next call.
+    pub is_postponed: bool,
     /// The remaining backoff.
     pub wait: Option<Duration>,
     /// Its key, under key ordering.
@@ -99,6 +101,24 @@ impl<'a> Waiting<'a> {
     /// The obstacle that delays a message, which may be the message itself.
     pub fn obstacle_for(self, id: MessageId, key: Option<&[u8]>, now: Instant) -> Option<Obstacle> {
         self.as_obstacle(self.0.view().lane_of(id, key)?, now)
+    }
+
+    /// For a message whose lane is held back: the first message of that lane, and how many precede it there, at most.
+    pub fn place_in_lane(self, id: MessageId, key: Option<&[u8]>) -> Option<(MessageId, u64)> {
+        let at = ordinal(id);
+        let lane = self.0.view().lane_of(id, key).filter(|lane| !lane.class.is_ready() && lane.backlog.may_hold(at))?;
+        if lane.kind == Kind::Loose {
+            return Some((id, 0));
+        }
+        let backlog = &lane.backlog;
+        let ahead = match backlog.gap() {
+            Some(gap) if at >= gap.gap_start.first => {
+                backlog.count_below(at.max(gap.gap_end)).saturating_sub((at < gap.gap_end).into())
+            }
+            _ => backlog.front().iter().map(|run| u64::from(run.count_below(at))).sum(),
+        };
+        let first = id_of(lane.first());
+        Some((first, if first == id { 0 } else { ahead }))
     }
 
     /// Whether a message has failed, or was deferred without holding back only its own key.
@@ -212,6 +232,7 @@ impl<'a> Waiting<'a> {
             attempts: trouble.attempts,
             uncounted: trouble.uncounted,
             is_deferred,
+            is_postponed: trouble.is_postponed,
             wait: until.map(|until| until - now),
             key: None,
         })

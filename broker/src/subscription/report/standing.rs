@@ -35,9 +35,13 @@ impl InFlightCall {
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub is_finished: bool,
+    /// An earlier message is unfinished, or the message itself is.
+    pub is_after_checkpoint: bool,
     /// The subscription started after this id, if known.
     pub began: Option<MessageId>,
     pub obstacle: Option<Obstacle>,
+    /// Set if it waits only for the messages that it is ordered after: the first of those, and their number.
+    pub place_in_lane: Option<(MessageId, u64)>,
     /// The message cannot be read until an earlier one is finished.
     pub span_is_full: bool,
     /// The ordering policy allows no further call.

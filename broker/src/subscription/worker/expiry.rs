@@ -56,10 +56,12 @@ pub(super) async fn drop_expired(context: &WorkerContext, partition: i16, worker
     }
     worker.update(|state| {
         let unfinished = state.delivery.view().unfinished();
+        // If some of these messages were finished out of order, only the first is known to be lost.
+        let lost_to = if state.delivery.view().finished() == 0 { to } else { from.successor() };
         state.handle(Event::Expired(to));
         if state.delivery.view().unfinished() < unfinished {
             state.handle(Event::Evict);
-            context.note(partition, What::Missed { from, to });
+            context.note(partition, What::Missed { from, to: lost_to });
         }
     });
 }

@@ -170,7 +170,9 @@ impl WorkerState {
         let paced_until = self.timers.rate_limited_until.max(key.and_then(|key| self.delivery.waiting().paced_until(key, now)));
         Standing {
             is_finished: view.is_finished(id, key, is_loaded),
+            is_after_checkpoint: id > view.checkpoint().id,
             began: self.checkpoint.current().began,
+            place_in_lane: self.delivery.waiting().place_in_lane(id, key),
             obstacle: self.delivery.waiting().obstacle_for(id, key, now),
             span_is_full: view.is_span_full() && id > view.read_position().id,
             calls_are_full: !view.can_call(),
