@@ -23,6 +23,8 @@ DEADLINE = float(os.environ.get("HQUEUE_TEST_DEADLINE", "170")) * scale()
 LONG_TESTS = (
     # It runs every command of the manual.
     "docs commands::every_command_",
+    # They compute several simulated clusters each, which takes minutes if other work shares two cores with them.
+    "hqueue_broker simulation::scenarios::",
     # It has a deadline of its own.
     "hbase conformance::hbase::limits::a_thousand_partitions",
     # They start an HBase of their own, or take brokers through many failovers.
