@@ -31,6 +31,8 @@ pub struct Cursor {
     /// The last position at which everything was finished. With a filter, no other earlier position has a known running number.
     anchor: Position,
     is_filtered: bool,
+    /// The last read did not reach the end of the partition.
+    has_unread: bool,
     pub messages_per_run: u32,
     pub restored: Option<Box<Restored>>,
     pub flood_watch: Option<Box<FloodWatch>>,
@@ -53,6 +55,7 @@ impl Cursor {
             offset,
             anchor: end,
             is_filtered: true,
+            has_unread: false,
             messages_per_run: 1,
             restored,
             flood_watch: None,
@@ -95,9 +98,9 @@ impl Cursor {
             let number = if chunk.is_filtered { chunk.expired_to.or(self.end.number) } else { counted };
             self.anchor = Position { id: self.end.id, number };
         }
-        if !is_keyed || !FloodWatch::is_needed(unfinished, !chunk.at_end) {
-            self.flood_watch = None;
-        } else if self.flood_watch.is_none() {
+        let had_unread = std::mem::replace(&mut self.has_unread, !chunk.at_end);
+        self.flood_watch.take_if(|_| !is_keyed || !FloodWatch::is_needed(intake.lanes, had_unread));
+        if is_keyed && self.flood_watch.is_none() && FloodWatch::is_needed(intake.lanes, self.has_unread) {
             let finished = self.offset.saturating_sub(unfinished);
             self.flood_watch = Some(Box::new(FloodWatch::new(self.offset, finished, intake.lanes.rules.now)));
         }

@@ -15,7 +15,7 @@ use super::selector::Head;
 
 /// Reading may exceed the memory by this many messages if nothing can be evicted, so that delivery never stops for lack of it.
 const MIN_READ: usize = 8;
-/// With fewer unfinished messages, and none unread, there is no flood.
+/// With fewer messages that are ready, and none unread, there is no flood.
 const MIN_FLOOD: u64 = 64;
 /// The number of keys that are watched. A quarter of them have to come back, so that a few busy keys prove nothing.
 const SAMPLE: usize = 32;
@@ -55,8 +55,9 @@ pub struct Room {
 }
 
 impl FloodWatch {
-    pub fn is_needed(unfinished: u64, has_unread: bool) -> bool {
-        has_unread || unfinished >= MIN_FLOOD
+    /// Messages that wait for a time are no flood, and must not keep an old sample in use when one begins.
+    pub fn is_needed(lanes: &Lanes, has_unread: bool) -> bool {
+        has_unread || lanes.index().tally().ready_messages >= MIN_FLOOD
     }
 
     pub const fn new(offset: u64, finished: u64, now: Instant) -> Self {

@@ -11,6 +11,8 @@ use crate::subscription::delivery::ids::Ordinal;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     pub messages: u64,
+    /// The messages of the lanes that wait for nothing but a connection, or are in a call.
+    pub ready_messages: u64,
     pub bytes: usize,
     /// The memory of the quiet lanes, including those in calls.
     pub quiet_bytes: usize,
@@ -66,6 +68,7 @@ impl Entry {
             needs_lookup: !lane.is_resolved,
             tally: Tally {
                 messages: backlog.count(),
+                ready_messages: if class.is_ready() { backlog.count() } else { 0 },
                 bytes,
                 quiet_bytes: if is_quiet { bytes } else { 0 },
                 quiet_messages: if is_quiet && is_filed { backlog.count() } else { 0 },
@@ -152,6 +155,7 @@ impl Index {
         let new = &new.tally;
         self.tally = Tally {
             messages: sum.messages + new.messages - old.messages,
+            ready_messages: sum.ready_messages + new.ready_messages - old.ready_messages,
             bytes: sum.bytes + new.bytes - old.bytes,
             quiet_bytes: sum.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
             quiet_messages: sum.quiet_messages + new.quiet_messages - old.quiet_messages,

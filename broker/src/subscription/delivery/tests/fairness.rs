@@ -164,6 +164,21 @@ fn a_flood_with_more_keys_than_memory_holds_is_recognised_and_passed() {
 }
 
 #[test]
+fn a_wide_flood_is_recognised_after_many_other_keys_were_deferred() {
+    let mut model = Model::new(8);
+    model.declines = Box::new(|key| (10_000..23_000).contains(&key).then_some(Reply::Deferred(Duration::from_secs(3600))));
+    model.put(10_000..23_000);
+    while model.delivery.view().unfinished() < 13_000 || model.delivery.has_work(false, model.now) {
+        model.run(1000);
+    }
+    model.put((0..12_000).map(|n| n % 3000));
+    model.run(200);
+    model.put([*QUIET.start()]);
+    model.run(600);
+    assert!(model.longest_wait(QUIET) < 200, "{} ms", model.longest_wait(QUIET));
+}
+
+#[test]
 fn a_backlog_in_which_nothing_waits_is_read_once_and_needs_no_record() {
     for ordering in ORDERINGS {
         let mut model = Model::with(ordering, 8);
