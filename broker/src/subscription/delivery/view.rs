@@ -20,6 +20,7 @@ use crate::subscription::outcome::Unaccepted;
 pub struct Split {
     /// No later message has been read.
     pub end: MessageId,
+    /// Includes the messages that are not in memory, so that a seek's preview is never too low.
     pub before: u64,
     pub after: u64,
     pub is_exact: bool,
@@ -100,11 +101,9 @@ impl<'a> View<'a> {
         } else if position <= self.checkpoint().id {
             (0, true)
         } else {
-            // The messages that are not in memory are assumed to be spread like those that are.
             let known: u64 = loaded().map(|run| u64::from(run.count)).sum();
-            let before: u64 = loaded().map(|run| u64::from(run.count_below(limit))).sum();
-            let scaled = (u128::from(before) * u128::from(unfinished)).checked_div(known.into()).unwrap_or(0);
-            (u64::try_from(scaled).unwrap_or(unfinished), known == unfinished)
+            let after: u64 = loaded().map(|run| u64::from(run.from(limit).count)).sum();
+            (unfinished - after, known == unfinished)
         };
         Split { end, before, after: unfinished - before, is_exact: is_exact && self.0.cursor.restored.is_none() }
     }
