@@ -291,3 +291,25 @@ fn explain_a_deferred_key_among_others() {
     let finished = wait_until(&broker, "q", 0, ids[3], "s", "below_checkpoint");
     assert!(text(&finished).starts_with("finished before an earlier message"), "{finished}");
 }
+
+#[test]
+fn explain_gives_each_failing_key_its_own_error() {
+    let blocking = [("ordering", "key"), ("max-attempts", "1"), ("on-poison", "block")];
+    let retrying = [("ordering", "key"), PATIENT[0], PATIENT[1]];
+    for (options, expected) in [(blocking, "waiting blocked"), (retrying, "waiting retrying")] {
+        let broker = Broker::start();
+        broker.create("q", 1);
+        let receiver = Receiver::start(|_, request| status(&request.body));
+        broker.subscribe("q", "s", &receiver.url(), &options);
+        let failed = ["500", "400"].map(|code| {
+            broker.run(&["put", "q", "--topic", "t", "--key", code, code]).text();
+            let id = broker.scan("q", 0).last().unwrap().id;
+            wait_until(&broker, "q", 0, id, "s", expected);
+            (id, code)
+        });
+        for (id, code) in failed {
+            let told = explained(&broker, "q", 0, id, "s");
+            assert!(told["last_error"].as_str().unwrap().contains(&format!("answered {code}")), "{told}");
+        }
+    }
+}

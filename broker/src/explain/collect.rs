@@ -16,7 +16,9 @@ use crate::catalog::Queue;
 use crate::dead_letters::DeadLetters;
 use crate::partition::{MessageScanner, TopicFilter, count_between};
 use crate::refusal::Refusal;
-use crate::subscription::{Event, Standing, Subscription, SubscriptionState, SubscriptionWorker, What};
+use crate::subscription::{
+    Call, CallResult, Event, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What,
+};
 
 /// With a topic filter at most so many messages are looked at to count those before the message.
 const LOOK_AT_MOST: u64 = 100_000;
@@ -157,8 +159,10 @@ fn facts_with(
     let (past, was_unwanted) = carried(reporter.calls.of(partition, id), &filter, is_selected);
     let (endpoint, endpoint_is_away) =
         subscription.route(partition).map(|endpoint| (Arc::clone(&endpoint.address), endpoint.is_unreachable())).unzip();
+    let obstacle = standing.as_ref().and_then(|standing| standing.obstacle.as_ref());
     Facts {
         id,
+        obstacle_error: obstacle.and_then(|obstacle| error_of(obstacle, reporter.calls.of(partition, obstacle.id))),
         gone: None,
         wanted: message.map(|message| filter.wants(message)),
         was_unwanted,
@@ -175,6 +179,15 @@ fn facts_with(
         ahead: 0,
         last_error: reporter.last_error().map(|error| error.text),
     }
+}
+
+/// `events` are those of the obstacle's message.
+fn error_of(obstacle: &Obstacle, events: Vec<Event>) -> Option<String> {
+    let failure = |event: Event| match event.what {
+        What::Call(Call { result: CallResult::Failed(error) | CallResult::NoAnswer(error), .. }) => Some(error),
+        _ => None,
+    };
+    obstacle.cause.clone().or_else(|| events.into_iter().rev().find_map(failure)).map(String::from)
 }
 
 /// The state alone of a message that is stored and wanted, for simulations. `letter`: there is one.
@@ -239,7 +252,6 @@ async fn before(queue: &Queue, worker: &SubscriptionWorker, id: MessageId) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscription::{Call, CallResult};
     use crate::time::Moment;
 
     #[test]

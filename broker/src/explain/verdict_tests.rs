@@ -43,6 +43,7 @@ fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
         is_postponed: false,
         wait: Some(Duration::from_secs(9)),
         key: None,
+        cause: None,
     })
 }
 

@@ -164,11 +164,11 @@ fn count(n: u32) -> i32 {
 
 /// An error has to do with some waits only.
 fn error_of(facts: &Facts, wait: &Wait) -> Option<String> {
-    let has_one = matches!(
-        wait.reason,
-        Reason::Broken | Reason::DeadLetterQueue | Reason::Blocked | Reason::EndpointAway | Reason::Failing | Reason::Retrying
-    );
-    facts.last_error.clone().filter(|_| has_one)
+    match wait.reason {
+        Reason::Blocked | Reason::Retrying => facts.obstacle_error.clone(),
+        Reason::Broken | Reason::DeadLetterQueue | Reason::EndpointAway | Reason::Failing => facts.last_error.clone(),
+        _ => None,
+    }
 }
 
 fn calls(facts: &Facts) -> Vec<TCallDetails> {

@@ -98,6 +98,8 @@ pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
     let (lag, attempts) = (s.lag_messages, s.attempts);
     let backlog = if lag == 1 { "1 message waits".to_owned() } else { format!("{lag} messages wait") };
     let state = match s.state.as_str() {
+        // The attempts are those of the oldest message, which may be another one.
+        "blocked" if attempts == 0 => format!("blocked by a message, {backlog}; use resume to retry"),
         "blocked" => format!("blocked by a message after {attempts} attempts, {backlog}; use resume to retry"),
         "failing" => format!("failing on every message, attempt {attempts}, {backlog}"),
         "retrying" if attempts > 0 => format!("retrying, attempt {attempts}, {backlog}"),

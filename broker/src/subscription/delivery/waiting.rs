@@ -46,6 +46,8 @@ pub struct Obstacle {
     pub wait: Option<Duration>,
     /// Its key, under key ordering.
     pub key: Option<Box<[u8]>>,
+    /// The error after which it was blocked.
+    pub cause: Option<Box<str>>,
 }
 
 /// A key that has a large backlog or is held back.
@@ -183,6 +185,7 @@ impl<'a> Waiting<'a> {
                 .and_then(|(sent, interval)| (sent + interval).checked_duration_since(now));
             let (held, wait) =
                 match self.keyless_obstacle(lane, now).filter(|obstacle| obstacle.state != MessageState::DeadLettering) {
+                    Some(Obstacle { state: MessageState::Blocked, .. }) => (Some(Held::Failing), None),
                     Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
                     Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
                     None if paced.is_none() && lane.backlog.count() < 1 << RANK_GAP => continue,
@@ -208,10 +211,12 @@ impl<'a> Waiting<'a> {
     }
 
     fn as_obstacle(self, lane: &Lane, now: Instant) -> Option<Obstacle> {
-        self.keyless_obstacle(lane, now).map(|obstacle| Obstacle { key: lane.key().map(Box::from), ..obstacle })
+        let obstacle = self.keyless_obstacle(lane, now)?;
+        let cause = lane.setback.as_ref().filter(|setback| setback.is_blocked).map(|setback| setback.error.clone());
+        Some(Obstacle { key: lane.key().map(Box::from), cause, ..obstacle })
     }
 
-    /// Leaves out the key, which would take an allocation for each of thousands of lanes.
+    /// Leaves out the key and the cause, which would take an allocation for each of thousands of lanes.
     fn keyless_obstacle(self, lane: &Lane, now: Instant) -> Option<Obstacle> {
         let setback = lane.setback.as_ref()?;
         let own = setback.wait.map(|wait| wait.until);
@@ -235,6 +240,7 @@ impl<'a> Waiting<'a> {
             is_postponed: trouble.is_postponed,
             wait: until.map(|until| until - now),
             key: None,
+            cause: None,
         })
     }
 }
