@@ -31,6 +31,9 @@ pub struct SubscriberRecord {
     pub former_topics: Option<FormerTopics>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passed: Option<PassedMessages>,
+    /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_resume: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -55,3 +55,21 @@ fn truncated_jobs_beyond_memory_do_not_count_as_expired() {
     broker.wait_for_no_lag("q", "s");
     assert_eq!(broker.subscription("q", "s").0.expired_messages.unwrap_or(0), 0);
 }
+
+#[test]
+fn the_waits_of_truncated_messages_do_not_survive_a_kill() {
+    let mut broker = Broker::start();
+    let receiver = Receiver::start(|number, _| status(if number == 0 { DEFER } else { "200" }));
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key")]);
+    broker.put("q", 0, &["deferred"]);
+    wait("the key is deferred", PATIENCE, || broker.subscription("q", "s").0.keys.is_some_and(|keys| !keys.is_empty()));
+    broker.stop();
+    broker.restart();
+    broker.run(&["truncate_queue", "q", "--yes"]).text();
+    broker.kill();
+    broker.restart();
+    broker.put("q", 0, &["new"]);
+    // The watchdog would find the stale wait after 30 s, and `status` at once.
+    wait("the new message is delivered", 2 * PATIENCE / 3, || receiver.bodies() == ["deferred", "new"]);
+}

@@ -86,6 +86,18 @@ async fn the_rows_of_a_dropped_queue_are_deleted_also_after_an_older_broker_drop
 }
 
 #[test]
+fn a_resume_reaches_a_partition_that_has_no_owner() {
+    let url = Postgres::shared_url();
+    let mut brokers = start([&url, &url], SHORT);
+    brokers[0].create("q", 1);
+    wait_until_even(&brokers, "q");
+    let waits = Waits::begin(&brokers[0]);
+    let victim = usize::from(owners(&brokers[0], "q").unwrap() == [name(&brokers[1])]);
+    brokers[victim].kill();
+    waits.finish(&brokers[1 - victim]);
+}
+
+#[test]
 fn waits_survive_a_failover() {
     let url = Postgres::shared_url();
     let mut brokers = start([&url, &url], SHORT);

@@ -19,7 +19,7 @@ use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
 use crate::partition::TopicFilter;
 use crate::refusal::Refusal;
-use crate::subscription::{EndpointSpec, QueueParts, Retention, Subscription, Takes};
+use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, Subscription, Takes};
 use crate::time::Moment;
 use crate::webhook::{Secrets, WebhookTarget};
 
@@ -111,6 +111,7 @@ impl<'a> Subscriber<'a> {
         let notice = stored.as_ref().and_then(SubscriberRecord::warning).map(|(text, until)| (text.to_owned(), Moment(until)));
         let passed = stored.as_ref().and_then(|stored| stored.passed.as_ref());
         let passed = passed.map(|passed| (passed_warning(&self.queue, &self.name, passed), Moment(passed.until)));
+        let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
         let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
         let fixed = match &record {
@@ -146,6 +147,7 @@ impl<'a> Subscriber<'a> {
         subscription.set_record_stored(is_stored);
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
+        subscription.resume(ResumeVia::Record, last_resume);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());

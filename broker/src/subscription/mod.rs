@@ -39,6 +39,7 @@ mod outcome;
 mod parts;
 mod records;
 mod report;
+mod resumes;
 #[cfg(test)]
 mod simulation;
 mod status;
@@ -59,6 +60,7 @@ pub use records::{Janitor, RecordTable};
 pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, Event, FailureFile, InFlightCall, Mover, Standing, What,
 };
+pub use resumes::ResumeVia;
 pub use status::SubscriptionState;
 pub use subscription::Subscription;
 pub use transport::{AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder};

@@ -16,6 +16,7 @@ use super::gate::Gate;
 use super::health::Evidence;
 use super::parts::{BrokerParts, QueueParts, assemble};
 use super::report::{Calls, Reporter, What};
+use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext};
@@ -31,6 +32,8 @@ pub struct Subscription {
     /// False for a subscriber that was registered by hand, whose `record` is only the defaults.
     is_record_stored: AtomicBool,
     conditions: Conditions,
+    /// Locked while a worker starts, so that it misses none.
+    resumes: Mutex<Resumes>,
 }
 
 impl Subscription {
@@ -48,6 +51,7 @@ impl Subscription {
             record: Mutex::new(record),
             is_record_stored: false.into(),
             conditions: Conditions::default(),
+            resumes: Mutex::default(),
         }
     }
 
@@ -119,6 +123,8 @@ impl Subscription {
         self.context.stored(partition, checkpoint.id);
         let dead_in_a_row = progress.dead_in_a_row;
         let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress));
+        let resumes = self.resumes.lock();
+        worker.note_resume(resumes.last);
         if dead_in_a_row > 0 {
             self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row);
             self.context.dispatcher.context.watch_owners();
@@ -163,10 +169,14 @@ impl Subscription {
         self.group().evidence()
     }
 
-    /// Retries blocked and failing messages from their first attempt.
-    pub fn resume(&self) {
-        self.group().resume();
-        self.workers().iter().for_each(|worker| worker.handle(Event::Resume));
+    /// Ends all waits, and retries blocked and failing messages from their first attempt. `time` is the record's `last_resume`.
+    pub fn resume(&self, via: ResumeVia, time: i64) {
+        let mut resumes = self.resumes.lock();
+        let has_workers = !self.workers.read().is_empty();
+        if resumes.learn(via, time, has_workers) {
+            self.group().resume();
+            self.workers().iter().for_each(|worker| worker.resume(resumes.last));
+        }
     }
 
     pub fn set_filter(&self, next: TopicFilter) {

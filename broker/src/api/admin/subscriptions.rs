@@ -23,8 +23,7 @@ use crate::peer::ReadEvidence;
 use crate::peer::SETTLE_TIMEOUT;
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::Evidence;
-use crate::subscription::Subscription;
+use crate::subscription::{Evidence, ResumeVia, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -218,12 +217,14 @@ impl SubscriptionAdmin {
         Ok(())
     }
 
-    /// Resumes delivery, and retries blocked messages on every broker.
+    /// Resumes delivery, and ends the waits on every broker. A partition that has no owner finds the command in the record later.
     pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        self.records.note_resume(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;
         self.set_paused(&args.queue_name, &args.subscriber, false).await?;
         self.resume_local(context, args.clone()).await?;
         let Some(cluster) = self.broker.router.placement().cluster() else { return Ok(()) };
-        let (queue, members) = (self.broker.registry.find(&args.queue_name).await?, cluster.members.brokers());
+        let members = cluster.members.brokers();
         let mut silent = Vec::new();
         for (broker, result) in self.broker.router.broadcast::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await {
             match result {
@@ -231,7 +232,7 @@ impl SubscriptionAdmin {
                 other => other?,
             }
         }
-        // A broker that has just died is a member until its session ends. Whoever delivers its partitions next starts with nothing blocked.
+        // A broker that has just died is a member until its session ends.
         let may_be_blocked = |(broker, _): &&(String, Refusal)| {
             let current = cluster.members.brokers();
             current.get(broker).zip(members.get(broker)).is_some_and(|(now, before)| now.session == before.session)
@@ -247,8 +248,9 @@ impl SubscriptionAdmin {
 
     pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
-        if let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(&args.subscriber)) {
-            subscription.resume();
+        let name = &*String::from_utf8_lossy(&args.subscriber);
+        if let Ok(subscription) = queue.subscription(name) {
+            subscription.resume(ResumeVia::Call, self.records.last_resume(&queue, name).await?);
             // The waits would come back after a crash until their end is stored.
             subscription.store_checkpoints().await;
         }

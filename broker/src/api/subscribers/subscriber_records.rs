@@ -17,6 +17,7 @@ use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Cluster;
 use crate::refusal::Refusal;
+use crate::time::Moment;
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// How far our ZooKeeper server may lag behind the one where a lock was taken.
@@ -159,6 +160,21 @@ impl SubscriberRecords {
                 return Ok(record.subscription);
             }
         }
+    }
+
+    /// Stores the time of a `resume`, if the subscriber has a record.
+    pub async fn note_resume(&self, queue: &Queue, name: &str) -> Result<(), Refusal> {
+        let raise = |record: &mut SubscriberRecord| {
+            record.last_resume = Some(Moment::now().0.max(record.last_resume.unwrap_or(0).saturating_add(1)));
+            Ok(())
+        };
+        self.broker.metadata.update(&record_path(queue, name)?, raise).await.map(drop)
+    }
+
+    /// That time, or 0.
+    pub async fn last_resume(&self, queue: &Queue, name: &str) -> Result<i64, Refusal> {
+        let stored = self.broker.metadata.get::<SubscriberRecord>(&record_path(queue, name)?).await?;
+        Ok(stored.and_then(|stored| stored.record.last_resume).unwrap_or(0))
     }
 
     /// Returns false if there was no record.

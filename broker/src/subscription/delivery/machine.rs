@@ -84,6 +84,8 @@ pub struct Delivery {
     pub(super) earlier_end: Ordinal,
     /// Endpoints that appear before this time are returning after a restart, and end no wait.
     pub(super) returning_until: Option<Instant>,
+    /// The time of the latest `resume`, or 0. A record with an earlier one has missed it.
+    pub(super) last_resume: i64,
     pub(super) rescan: Option<Rescan>,
     pub(super) filter: Filter,
     /// The memory that the lanes may take.
@@ -122,6 +124,7 @@ impl Delivery {
             opening,
             earlier_end: 0,
             returning_until: None,
+            last_resume: 0,
             rescan: None,
             filter: Filter { fingerprint: filter, since: 0, next: filter },
             allowance: MAX_ALLOWANCE,
@@ -194,6 +197,10 @@ impl Delivery {
         self.lanes.advance(now);
         self.redriven.iter_mut().for_each(|redriven| redriven.expire(&mut self.lanes));
         self.redriven.take_if(|redriven| redriven.is_empty());
+    }
+
+    pub const fn note_resume(&mut self, time: i64) {
+        self.last_resume = time;
     }
 
     /// Sets the memory that everything but the bodies may take.

@@ -9,7 +9,7 @@ use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::{Change, Row};
 
-use super::event::{Chunk, Position};
+use super::event::{Chunk, Event, Position};
 use super::ids::{Mark, Ordinal, id_of, ordinal};
 use super::intake::{Cursor, Intake};
 use super::lanes::{Class, Classes, Lanes, Rules, Timeline};
@@ -119,6 +119,10 @@ impl Upkeep<'_> {
         delivery.filter.since = head.filter_offset;
         delivery.returning_until = Some(now + RETURN_TIME);
         delivery.record = Some(Box::new(record));
+        if head.last_resume < delivery.last_resume {
+            delivery.handle(Event::Resume, now);
+        }
+        delivery.last_resume = delivery.last_resume.max(head.last_resume);
         Some(())
     }
 
@@ -178,7 +182,7 @@ impl Upkeep<'_> {
     }
 
     fn write(&mut self, target: Mark, subscriber: &str, wall_ms: i64) -> Option<RecordWrite> {
-        let Delivery { record, lanes, cursor, floor, filter, selector, .. } = &mut *self.0;
+        let Delivery { record, lanes, cursor, floor, filter, selector, last_resume, .. } = &mut *self.0;
         let record = record.get_or_insert_with(|| Box::new(Record::new(selector.retry.random.u64(..), floor.mark)));
         let mut snapshot = record::snapshot(record, lanes, target)?;
         let Rules { ordering, naming, timeline, now, .. } = lanes.rules;
@@ -204,6 +208,7 @@ impl Upkeep<'_> {
             causes: record.causes,
             sweeps: snapshot.sweeps,
             is_finding_former: snapshot.is_finding_former,
+            last_resume: *last_resume,
         };
         snapshot.changes.insert(0, Change::put(head_key(record.token), serde_json::to_vec(&head).unwrap_or_default()));
         Some(record.unconfirmed.insert(RecordWrite { token: record.token, changes: snapshot.changes }).clone())

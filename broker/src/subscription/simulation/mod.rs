@@ -305,7 +305,7 @@ impl Simulation {
             }
             sleep(Duration::from_secs(10)).await;
             if matches!(subscription.status().state(), SubscriptionState::Failing | SubscriptionState::Blocked) {
-                subscription.resume();
+                subscription.resume(super::ResumeVia::Call, 0);
             }
             // Behind a proxy, poison on an idle endpoint waits for an operator.
             for worker in subscription.workers().iter().filter(|_| self.world.lock().has_proxy) {
@@ -391,7 +391,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
                 sleep(Duration::from_millis(random.u64(0..5000))).await;
                 simulation.broker().subscription.set_paused(false);
             }
-            4 => simulation.broker().subscription.resume(),
+            4 => simulation.broker().subscription.resume(super::ResumeVia::Call, 0),
             9 | 10 => {
                 let other = any_options(&mut random);
                 // Whether poison blocks decides what is right at the end.

@@ -166,6 +166,10 @@ impl SubscriptionWorker {
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
         keeper::open(self).await;
+        // A crash may have come before the record could follow a truncation.
+        if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
+            Box::pin(expiry::drop_expired(&self.context, self.partition, self, true)).await;
+        }
         self.blockage().inspect(|blockage| self.report_blocked(blockage.id, &blockage.cause));
     }
 
@@ -267,6 +271,19 @@ impl SubscriptionWorker {
     /// Passes on an event that has no effect to carry out.
     pub fn handle(self: &Arc<Self>, event: Event<'_>) {
         self.update(|state| state.handle(event));
+    }
+
+    /// Tells a new worker the time of the latest `resume`, which its record may have missed.
+    pub fn note_resume(&self, time: i64) {
+        self.state.lock().delivery.note_resume(time);
+    }
+
+    /// Carries out the `resume` of this time.
+    pub fn resume(self: &Arc<Self>, time: i64) {
+        self.update(|state| {
+            state.delivery.note_resume(time);
+            state.handle(Event::Resume);
+        });
     }
 
     /// Applies the subscription's current filter. `is_truncated`: the queue's messages have been deleted.

@@ -38,6 +38,9 @@ pub struct Head {
     pub sweeps: Classes,
     /// Those classes may also have lanes of an earlier generation.
     pub is_finding_former: bool,
+    /// The time of the latest `resume` that the lanes have followed, or 0.
+    #[serde(default)]
+    pub last_resume: i64,
 }
 
 impl Head {
