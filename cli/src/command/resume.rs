@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Resume delivery to a subscriber, and retry a blocking message from attempt 0.
+/// Resume delivery to a subscriber, end all its waits, and retry a blocking message from attempt 0. Partitions that are offline follow when they return.
 #[derive(Args, Debug)]
 pub(crate) struct Resume {
     #[arg(value_parser = values::queue)]
