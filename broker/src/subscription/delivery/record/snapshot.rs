@@ -37,8 +37,13 @@ struct Due {
     /// The record cannot advance beyond this point without it. `None` if it cannot advance at all.
     from: Option<Mark>,
     is_independent: bool,
-    bytes: usize,
     id: LaneId,
+}
+
+impl Due {
+    fn is_before(self, end: Mark) -> bool {
+        self.from.is_none_or(|from| from.offset < end.offset)
+    }
 }
 
 /// Advances the record toward `target`, as far as one write reaches. Returns `None` if a lookup has to come first.
@@ -80,27 +85,55 @@ fn plan(old: Mark, lanes: &Lanes, target: Mark) -> Option<(Vec<LaneId>, Mark)> {
         } else if !lane.is_resolved {
             end = end.min(added.unwrap_or(end));
         } else if is_outdated || added.is_some() {
-            due.push(Due { from: added.filter(|_| !is_outdated), is_independent: !lane.is_linked, bytes: estimate(lane), id });
+            due.push((Due { from: added.filter(|_| !is_outdated), is_independent: !lane.is_linked, id }, lane));
         }
     }
-    due.retain(|lane| lane.from.is_none_or(|from| from.offset < end.offset));
-    due.sort_unstable();
+    due.retain(|(due, _)| due.is_before(end));
+    end = shorten(&due, old, end);
+    due.retain(|(due, _)| due.is_before(end));
+    due.sort_unstable_by_key(|(due, _)| *due);
     let mut bytes = 0;
-    let excess = due.iter().position(|lane| {
-        let must_join = bytes == 0 || (lane.from.is_none() && !lane.is_independent);
-        bytes += lane.bytes;
+    let excess = due.iter().position(|(due, lane)| {
+        let must_join = bytes == 0 || (due.from.is_none() && !due.is_independent);
+        bytes += estimate(lane, end);
         bytes > MAX_WRITE_BYTES && !must_join
     });
-    if let Some(first_left_out) = excess.and_then(|index| due.drain(index..).next()) {
+    if let Some((first_left_out, _)) = excess.and_then(|index| due.drain(index..).next()) {
         end = first_left_out.from.unwrap_or(old);
     }
-    Some((due.into_iter().map(|lane| lane.id).collect(), end))
+    Some((due.into_iter().map(|(due, _)| due.id).collect(), end))
 }
 
-fn estimate(lane: &Lane) -> usize {
-    let runs = lane.backlog.newest_from(lane.backlog.paged_to()).count();
+/// Halves the span of a write until all its lanes fit. If keys are interleaved, leaving out a lane would end it much earlier.
+fn shorten(due: &[(Due, &Lane)], old: Mark, end: Mark) -> Mark {
+    let fits = |end| {
+        let lanes = due.iter().filter(|(due, _)| due.is_before(end));
+        lanes.map(|(_, lane)| estimate(lane, end)).sum::<usize>() <= MAX_WRITE_BYTES
+    };
+    if fits(end) {
+        return end;
+    }
+    let runs = due.iter().flat_map(|(_, lane)| lane.backlog.newest_from(old.next()));
+    let mut starts: Vec<Mark> = runs.map(|run| run.start).filter(|start| old < *start && *start < end).collect();
+    // With fewer runs than lanes, leaving out lanes gets just as far.
+    while starts.len() > 2 * due.len() {
+        let half = starts.len() / 2;
+        let middle = *starts.select_nth_unstable(half).1;
+        if fits(middle) {
+            return middle;
+        }
+        starts.truncate(half);
+    }
+    end
+}
+
+/// The size of a lane in a write that ends at `end`.
+fn estimate(lane: &Lane, end: Mark) -> usize {
+    let runs = lane.backlog.newest_from(lane.backlog.paged_to()).filter(|run| run.first < end.next()).count();
+    // When runs are paged out, only one that crosses the end stays in the row.
+    let inline = if runs > INLINE_RUNS + 1 { 1 } else { runs };
     let text = lane.key().map_or(0, <[u8]>::len) + lane.setback.as_ref().map_or(0, |setback| setback.error.len());
-    3 * (ROW_BYTES + text + runs.min(INLINE_RUNS) * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
+    3 * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
 }
 
 struct Writer {

@@ -187,3 +187,16 @@ fn a_backlog_in_which_nothing_waits_is_read_once_and_needs_no_record() {
         assert_eq!((model.reads, model.disk.writes), (20_000, 0), "{ordering:?}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_record_of_a_wide_flood_advances_in_large_steps() {
+    let mut model = Model::new(16);
+    for round in 0..10 {
+        model.put((0..60_000).map(|n| (round + n) % 5000));
+        model.run(1000);
+    }
+    model.end_calls();
+    model.restart();
+    assert!(model.disk.writes < 30, "{} writes", model.disk.writes);
+}
