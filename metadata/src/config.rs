@@ -13,6 +13,8 @@ use crate::options::SubscriptionOptions;
 use crate::rate::Rate;
 
 const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
+/// Outlasts a long pause of a worker's runtime, and the time in which a restarted broker's address becomes reachable.
+const DEFAULT_WORKER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -29,6 +31,8 @@ pub struct SubscriptionConfig {
     pub webhook_format: Option<WebhookFormat>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
     pub(crate) max_run_time_ms: Option<u64>,
+    #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
+    pub(crate) worker_timeout_ms: Option<u64>,
     #[serde(rename = "rate-per-key", skip_serializing_if = "Option::is_none")]
     pub(crate) rate_per_key: Option<Rate>,
     /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
@@ -62,6 +66,12 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn run_time_limit(&self) -> Duration {
         self.max_run_time_ms.map_or(DEFAULT_MAX_RUN_TIME, Duration::from_millis)
+    }
+
+    /// How long a silent worker keeps its jobs: the `worker-timeout` option.
+    #[must_use]
+    pub fn worker_timeout(&self) -> Duration {
+        self.worker_timeout_ms.map_or(DEFAULT_WORKER_TIMEOUT, Duration::from_millis)
     }
 
     /// The time between two messages of a key, if the `rate-per-key` option sets a limit.

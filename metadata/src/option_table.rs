@@ -105,6 +105,9 @@ table! {
     "max-run-time" D: MAX_RUN_TIME,
         "Let an attached SDK consumer work on a job for this long. After that the job counts as failed, and another worker may \
          get it.";
+    "worker-timeout" D: WORKER_TIMEOUT,
+        "Let an attached SDK consumer keep its jobs for this long while it is silent, or after a restart of the broker. A longer \
+         time avoids running a job twice, and delays the jobs of a machine that has failed.";
     "transport" T: keywords!(transport, "auto" => T::Auto, "buffered" => T::Buffered; "framed" => T::Framed),
         "Call a Thrift server with this transport. With auto, the broker detects it, which can slow down the first call. With \
          the wrong one, every call fails.";
@@ -169,6 +172,17 @@ const MAX_RUN_TIME: Values = Values {
         time.as_millis().try_into().ok().map(|ms| config.max_run_time_ms = Some(ms))
     },
     get: |config| Some(duration::format(config.run_time_limit())),
+};
+
+/// The minimum is above the 3 s of silence after which a worker stops starting the messages that it has.
+const WORKER_TIMEOUT: Values = Values {
+    wanted: "a duration from 5s to 1h",
+    keywords: &[],
+    set: |config, text| {
+        let time = millis(text).filter(|time| (millis("5s")..=millis("1h")).contains(&Some(*time)))?;
+        time.as_millis().try_into().ok().map(|ms| config.worker_timeout_ms = Some(ms))
+    },
+    get: |config| Some(duration::format(config.worker_timeout())),
 };
 
 const RATE_MESSAGES: Values = Values {
@@ -274,7 +288,7 @@ impl SubscriptionOptions {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut config = self.to_config();
         // The other options that only `SubscriptionConfig` has are unset.
-        let is_newer = ["max-run-time", "rate-per-key"].iter().any(|newer| is_keyword(name, newer));
+        let is_newer = ["max-run-time", "worker-timeout", "rate-per-key"].iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
             return Err(OptionError::Unknown(name.to_owned()));
         }
@@ -329,6 +343,7 @@ mod tests {
         let config = SubscriptionConfig {
             webhook_format: Some(WebhookFormat::Raw),
             max_run_time_ms: Some(1000),
+            worker_timeout_ms: Some(5000),
             rate_per_key: Rate::parse("1"),
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
@@ -337,7 +352,7 @@ mod tests {
         assert_eq!(stored.as_object().unwrap().len(), OPTIONS.len());
         for OptionSpec { name, values, .. } in OPTIONS {
             let mut changed = config.clone();
-            let mut candidates = values.keywords.iter().rev().chain(&["2s", "7/m", "7", "2048"]);
+            let mut candidates = values.keywords.iter().rev().chain(&["2s", "9s", "7/m", "7", "2048"]);
             let text = candidates.find(|text| changed.set(name, text).is_ok()).unwrap();
             assert_eq!(changed.texts()[*name], *text);
             assert_ne!(serde_json::to_value(&changed).unwrap()[name], stored[name]);

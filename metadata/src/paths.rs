@@ -12,6 +12,8 @@ pub const EMPTYING: &str = "/emptying";
 pub const DECOMMISSIONED: &str = "/decommissioned";
 pub const STORE: &str = "/store";
 pub const FORMAT: &str = "/format";
+/// The parent of the nodes that keep messages apart if they may crash their consumer.
+pub const SUSPECTS: &str = "/store/suspects";
 /// Every child that the root can have.
 pub const TOP_LEVEL: &[&str] = &[BROKERS, QUEUES, BALANCER, MARKS, EMPTYING, DECOMMISSIONED, STORE, FORMAT, "/dropped"];
 

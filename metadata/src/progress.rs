@@ -31,6 +31,8 @@ pub struct Progress {
     pub dead_in_a_row: u32,
     /// Workers may be running jobs of this partition, so its next owner waits for them to say so.
     pub has_workers: bool,
+    /// The messages that workers are running, by the hash of the worker's id. An empty list stands for any of the partition's messages.
+    pub jobs: BTreeMap<u64, Vec<MessageId>>,
     /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
     pub record: Option<u64>,
 }
@@ -60,6 +62,8 @@ struct Fields {
     finished: Option<Finished>,
     #[serde(skip_serializing_if = "Option::is_none")]
     workers: Option<bool>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    jobs: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record: Option<Record>,
 }
@@ -96,6 +100,11 @@ impl Progress {
             let fields = Fields {
                 dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
                 workers: self.has_workers.then_some(true),
+                jobs: self
+                    .jobs
+                    .iter()
+                    .map(|(worker, ids)| (format!("{worker:x}"), join(ids.iter().map(MessageId::to_string))))
+                    .collect(),
                 record: self
                     .record
                     .map(|token| Record { token: format!("{token:x}"), version: checkpoint.version.wrapping_add(1) }),
@@ -114,7 +123,12 @@ impl Progress {
     pub fn from_payload(payload: &[u8], checkpoint: MessageId) -> Self {
         let fields: Fields = from_json(payload).unwrap_or_default();
         let progress = fields.finished.and_then(|finished| finished.parse(checkpoint)).unwrap_or_default();
-        Self { dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(), has_workers: fields.workers == Some(true), ..progress }
+        Self {
+            dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(),
+            has_workers: fields.workers == Some(true),
+            jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
+            ..progress
+        }
     }
 
     /// Like [`from_payload`](Self::from_payload), and also reads the record's token if it is valid for the node's version.
@@ -178,6 +192,11 @@ impl Finished {
     }
 }
 
+fn parse_jobs(worker: &str, ids: &str) -> Option<(u64, Vec<MessageId>)> {
+    let ids = ids.split_whitespace().map(|id| id.parse().ok()).collect::<Option<_>>()?;
+    Some((u64::from_str_radix(worker, 16).ok()?, ids))
+}
+
 fn join(words: impl Iterator<Item = String>) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
@@ -197,6 +216,7 @@ mod tests {
             finished: (0..ranges).map(|n| id(n * 10 + 2)..=id(n * 10 + 9)).collect(),
             count: 5,
             has_workers: true,
+            jobs: BTreeMap::new(),
             unfinished_keys: [(0xabc, id(4))].into(),
             backlogs: Vec::new(),
             dead: vec![id(1)],
@@ -222,6 +242,16 @@ mod tests {
         let (payload, _) = Progress { record: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
         assert!(payload.ends_with(br#""record":{"token":"abc","version":7}}"#));
         assert_eq!([6, 7, 8].map(|version| Progress::from_node(&payload, at(version)).record), [None, Some(0xabc), None]);
+    }
+
+    #[test]
+    fn jobs_are_stored_by_worker_and_invalid_ones_are_left_out() {
+        let progress = Progress { jobs: [(0xa1, vec![id(1), id(2)]), (0xb2, Vec::new())].into(), ..Progress::default() };
+        let payload = String::from_utf8(progress.to_payload(Checkpoint::at(id(0)), 1000).0).unwrap();
+        assert!(payload.ends_with(r#""jobs":{"a1":"1700000000001:7 1700000000002:7","b2":""}}"#), "{payload}");
+        assert_eq!(Progress::from_payload(payload.as_bytes(), id(0)), progress);
+        let edited = Progress::from_payload(payload.replace("1:7", "1:x").as_bytes(), id(0));
+        assert_eq!(edited.jobs, [(0xb2, Vec::new())].into());
     }
 
     #[test]

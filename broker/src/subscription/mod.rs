@@ -63,6 +63,8 @@ pub use report::{
 pub use resumes::ResumeVia;
 pub use status::SubscriptionState;
 pub use subscription::Subscription;
-pub use transport::{AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder};
+pub use transport::{
+    AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
+};
 pub use warnings::{hide_warned_key, warned_key};
 pub use worker::{KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unskippable};

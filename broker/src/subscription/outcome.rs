@@ -6,7 +6,7 @@ use crate::time::Moment;
 
 /// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
 pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
-/// How long a worker has to name its running jobs, after its stream broke or their partition got a new owner.
+/// How long a responsive worker needs to name its running jobs, after its stream broke or their partition got a new owner.
 pub const JOB_GRACE: Duration = Duration::from_secs(3);
 
 /// How many redriven dead letters were consumed, counted from the first.
@@ -31,8 +31,10 @@ pub enum Outcome {
     Overrun(String),
     /// The handler asked to get the first message again after this long. With no time, the batch is split instead.
     Deferred { reason: Option<String>, after: Duration },
-    /// A worker had no free thread, and has not started the messages.
+    /// A worker had no free thread, or has left before it finished the messages.
     GivenBack,
+    /// The worker that had the messages has died, or was silent for `--worker-timeout`.
+    Lost(String),
     /// The job continues, and its worker names it to the partition's next owner.
     Moved,
     /// The handler permanently rejected the first message.
@@ -73,12 +75,18 @@ pub struct Exchange {
 impl Outcome {
     pub const BUSY: Self = Self::Busy { reason: None, wait: None };
 
+    /// Whether the consumer's process may have died during the call.
+    pub const fn is_crash(&self) -> bool {
+        matches!(self, Self::Lost(_) | Self::Doubtful { doubt: Doubt { can_ping: true, has_timed_out: false, .. }, .. })
+    }
+
     pub fn error(&self) -> Option<&str> {
         match self {
             Self::Consumed(_) | Self::GivenBack | Self::Moved => None,
             Self::Busy { reason, .. } | Self::Deferred { reason, .. } => reason.as_deref(),
             Self::Failed(reason)
             | Self::Overrun(reason)
+            | Self::Lost(reason)
             | Self::Rejected(reason)
             | Self::Gone(reason)
             | Self::TooLarge(reason)

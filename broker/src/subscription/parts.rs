@@ -65,6 +65,7 @@ pub(super) fn assemble(
         window: Window::new(options.window_messages, options.window_bytes as usize),
         settings: Settings::new(options).into(),
         attached: Arc::clone(&broker.attached),
+        transports: Arc::clone(&broker.transports),
         budget: Arc::clone(&broker.budget),
         turn: TransitTurn::new(reporter.queue.clone()),
         gate: Arc::clone(&gate),

@@ -44,7 +44,7 @@ impl Subscription {
         let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls, (queue.uid, name.into())));
         let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
         Self {
-            endpoints: EndpointSet::new(Arc::clone(&context.dispatcher), Arc::clone(&broker.transports)),
+            endpoints: EndpointSet::new(Arc::clone(&context.dispatcher)),
             queue,
             context,
             workers: RwLock::default(),
@@ -258,7 +258,7 @@ impl Subscription {
 
     /// Reacts to a change in how many pushes a consumer takes.
     pub fn use_slots(&self, registration: i64) {
-        self.endpoint_of(registration).inspect(|endpoint| self.context.dispatcher.dispatch(endpoint));
+        self.endpoint_of(registration).inspect(|endpoint| self.endpoints.review(endpoint));
     }
 
     fn group(&self) -> &EndpointGroup {

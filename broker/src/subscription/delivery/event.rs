@@ -115,6 +115,10 @@ pub enum Reply {
     /// The first message was permanently rejected.
     Rejected,
     Failed(Failure),
+    /// The worker was lost, which does not count against the messages yet.
+    Lost,
+    /// The first message was not sent, because another one that may crash the consumer is running there.
+    KeptApart,
     /// The call says nothing about its messages, which can be sent again at once.
     Inconclusive,
 }
@@ -127,6 +131,8 @@ pub struct Failure {
     pub has_evidence: bool,
     /// Dead-lettering is suspended, because the consumer fails on every message.
     pub is_outage: bool,
+    /// The consumer has crashed during the call, so the message is kept apart from now on.
+    pub is_crash: bool,
 }
 
 /// The earlier failures of a call's first message.
@@ -136,6 +142,18 @@ pub struct Suspicion {
     pub failures: u32,
     /// When it first failed, or last failed with evidence.
     pub since: Option<Instant>,
+    /// The workers that it has lost, up to [`REPEATED_LOSSES`].
+    pub losses: u8,
+}
+
+/// Every job of a worker that is killed has one loss, so only the second one suggests that the job is the cause.
+pub const REPEATED_LOSSES: u8 = 2;
+
+impl Suspicion {
+    /// Whether it may be what crashes its consumer, and must not run beside another such message.
+    pub const fn is_kept_apart(self) -> bool {
+        self.losses >= REPEATED_LOSSES
+    }
 }
 
 /// A consequence of an event that the worker has to report.

@@ -204,7 +204,7 @@ impl Redriven {
             _ => self.charge(call, 1, lanes, pacer),
         }
         match reply {
-            Reply::All | Reply::First(_) | Reply::Inconclusive => {}
+            Reply::All | Reply::First(_) | Reply::Inconclusive | Reply::Lost | Reply::KeptApart => {}
             Reply::Failed(_) | Reply::Deferred(Duration::ZERO) if !is_alone => {
                 self.in_call(call).for_each(|message| message.is_isolated = true);
             }

@@ -166,6 +166,11 @@ impl Replies<'_> {
                     (Some(Wait::new(now + postponement(wait), Wake::default())), History::Deferred, Rest::UNAFFECTED)
                 }
                 Reply::Failed(failure) => (Some(retry.on_failure(trouble, failure, now)), History::Suspect, Rest::SUSPECT),
+                Reply::Lost => {
+                    retry.on_loss(trouble, now);
+                    (None, History::Suspect, Rest::SUSPECT)
+                }
+                Reply::KeptApart => (Some(retry.apart_wait(now)), History::Suspect, Rest::UNAFFECTED),
                 _ => {
                     trouble.attempts = trouble.attempts.saturating_add(1);
                     (None, History::Suspect, Rest::UNAFFECTED)

@@ -14,7 +14,7 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-use super::event::{CallId, Failure};
+use super::event::{CallId, Failure, REPEATED_LOSSES};
 use super::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
 use crate::subscription::outcome::MAX_OUTAGE_DELAY;
 
@@ -25,6 +25,8 @@ const SEARCH_AFTER: u32 = 2;
 /// New messages are spaced by a millisecond for each this many unsuccessful calls in a row. So 5,000 bad messages are passed in
 /// seconds, while a consumer that is down for an hour gets about ten calls a second.
 const MISSES_PER_MILLISECOND: u32 = 1000;
+/// A message that is kept apart asks again after one to two times this long, which costs a read of the metadata store.
+const APART_DELAY: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub struct RetryState {
@@ -170,12 +172,27 @@ impl RetryState {
         Wait::new(now + self.outage_delay(trouble.deferrals), wake)
     }
 
+    /// Records the loss of a worker. That is no sign of an outage, so it causes neither a backoff nor a throttle.
+    pub fn on_loss(&mut self, trouble: &mut Trouble, now: Instant) {
+        trouble.suspicion.losses = (trouble.suspicion.losses + 1).min(REPEATED_LOSSES);
+        note_evidence(trouble, false, now);
+        self.isolate(trouble);
+    }
+
+    /// The wait of a message that is kept apart. It is random, so that two of them do not keep asking at the same moment.
+    pub fn apart_wait(&mut self, now: Instant) -> Wait {
+        Wait::new(now + APART_DELAY.mul_f64(1.0 + self.random.f64()), Wake::default())
+    }
+
     /// Records a failure, and returns the backoff.
     pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, now: Instant) -> Wait {
         trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
         trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
         trouble.deferrals = 0;
+        if failure.is_crash {
+            trouble.suspicion.losses = REPEATED_LOSSES;
+        }
         self.miss();
         note_evidence(trouble, failure.has_evidence, now);
         let is_first = trouble.suspicion.failures == 1;

@@ -1,17 +1,22 @@
 //! Turns the jobs that a worker has named into calls in flight.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use hqueue_protocol::id::MessageId;
+use tokio::time::{Instant, sleep};
 
 use super::conclusion::conclude;
 use super::context::SenderContext;
 use super::dispatcher::Dispatcher;
+use super::flight::Flight;
 use super::server::Endpoint;
 use super::source::Source;
-use super::supervisor::Supervisor;
+use super::supervisor::{CHECK_INTERVAL, Supervisor};
 use crate::subscription::delivery::Unadopted;
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::{Job, Link, NamedJob};
+use crate::subscription::transport::{EndpointSpec, Job, Link, NamedJob};
 
 /// How long another call may be in the way of a job. That may be the job's own call on a broken stream, which then takes it over.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -35,8 +40,9 @@ pub async fn adopt(
     let (dispatcher, endpoint) = (Arc::clone(dispatcher), Arc::clone(endpoint));
     scope.spawn(async move {
         let (context, endpoint, source) = (&dispatcher.context, &endpoint, &source);
-        let supervisor =
-            Supervisor { context, endpoint, source, batch: &mut batch, ticket: &mut ticket, rooms: &mut [], dispatch: &|| () };
+        let flight =
+            Flight { context, endpoint, source, batch: &mut batch, ticket: &mut ticket, rooms: &mut [], dispatch: &|| () };
+        let supervisor = Supervisor(flight);
         let (outcome, acknowledged) = match handle {
             Some(handle) => {
                 supervisor.follow(Job { handle, unread: None }, named.age.saturating_add(named.named_at.elapsed())).await
@@ -48,4 +54,34 @@ pub async fn adopt(
         endpoint.sender_exited.notify_waiters();
         drop(ownership);
     });
+}
+
+/// Keeps the jobs that a partition's previous owner has recorded for their workers, if those have not reported since `since`.
+///
+/// Each such job becomes a call on a stream that has ended, so it is found again or lost like any other. If a worker's jobs are not
+/// listed, this returns only once it has reported or `--worker-timeout` has passed.
+pub async fn await_workers(
+    dispatcher: &Arc<Dispatcher>,
+    source: &Arc<dyn Source>,
+    jobs: &BTreeMap<u64, Vec<MessageId>>,
+    since: Instant,
+) {
+    let context = &dispatcher.context;
+    let SenderContext { attached, reporter, gate, .. } = context;
+    let partition = source.partition();
+    let is_absent = |worker| !attached.of_worker(worker, &reporter.queue, &reporter.name).iter().any(|link| link.is_responsive());
+    for (worker, ids) in jobs.iter().filter(|(worker, _)| is_absent(**worker)) {
+        for id in ids {
+            let job = NamedJob { id: -1, partition, ids: [*id].into(), named_at: Instant::now(), age: Duration::ZERO };
+            let link = Arc::new(Link::absent(*worker, job.clone(), since));
+            let endpoint = Arc::new(context.endpoint(EndpointSpec::attached(&format!("worker-{worker:x}"), 0)));
+            adopt(dispatcher, &endpoint, &link, Arc::clone(source), job).await;
+        }
+    }
+    while jobs.iter().any(|(worker, ids)| ids.is_empty() && is_absent(*worker))
+        && since.elapsed() < context.options().worker_timeout()
+        && !gate.is_leaving(partition)
+    {
+        sleep(CHECK_INTERVAL).await;
+    }
 }

@@ -47,8 +47,11 @@ async fn inquire<'a>(
     batch: &mut Batch,
     outcome: &Outcome,
 ) -> Option<Claim<'a>> {
-    let may_count =
-        matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }) && !batch.is_redelivery;
+    let may_count = match outcome {
+        _ if batch.is_redelivery => false,
+        Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
+        _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
+    };
     let inquiry =
         context.inquiry.as_ref().filter(|_| may_count && !endpoint.scheduler().health.has_worked(batch.suspicion.since))?;
     batch.free_bodies();

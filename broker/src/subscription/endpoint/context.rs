@@ -9,10 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::EndpointGroup;
 use super::inquiry::Inquiry;
+use super::server::Endpoint;
 use crate::subscription::flow::{DeliveryBudget, Limits, TransitTurn, Window};
 use crate::subscription::gate::Gate;
 use crate::subscription::report::Reporter;
-use crate::subscription::transport::AttachedConsumers;
+use crate::subscription::transport::{AttachedConsumers, EndpointSpec, Transports};
 use crate::tasks::TaskScope;
 
 #[derive(Debug)]
@@ -28,6 +29,7 @@ pub struct SenderContext {
     pub gate: Arc<Gate>,
     pub reporter: Arc<Reporter>,
     pub attached: Arc<AttachedConsumers>,
+    pub transports: Arc<dyn Transports>,
     pub metadata: MetadataStore,
     pub scope: TaskScope,
 }
@@ -36,6 +38,13 @@ impl SenderContext {
     /// Makes sure that a success on another broker is noticed.
     pub fn watch_owners(&self) {
         self.inquiry.iter().for_each(|inquiry| inquiry.watch(&self.scope));
+    }
+
+    /// A new endpoint with the current options.
+    pub(super) fn endpoint(&self, spec: EndpointSpec) -> Endpoint {
+        let options = self.options();
+        let connector = self.transports.connector(&spec, &options, &self.reporter.queue, &self.reporter.name);
+        Endpoint::new(spec, connector, &options, Arc::clone(&self.budget), self.scope.stop.child_token())
     }
 
     pub fn settings(&self) -> Arc<Settings> {

@@ -247,6 +247,7 @@ impl EndpointGroup {
             messages: batch.messages,
             first: (!batch.is_redelivery).then_some((partition, batch.first)),
             suspicion: batch.suspicion,
+            was_apart: ticket.is_apart,
             has_substitute,
             waiting: scheduler.ready.len(),
         };

@@ -7,6 +7,8 @@
 //! A consumer that attaches with a `workerID` runs jobs. Under key ordering or none, all such consumers take from one ready queue
 //! (`sharing`), and a `Supervisor` follows each push for as long as the consumer holds it. A new owner holds the partition back
 //! briefly (`worker::hold`), and turns the jobs that consumers name into calls in flight (`adoption`).
+//!
+//! A message that may be crashing its consumer runs in `quarantine`, and only a crash there counts as its attempt.
 
 mod adoption;
 mod batch;
@@ -15,9 +17,11 @@ mod conclusion;
 mod connections;
 mod context;
 mod dispatcher;
+mod flight;
 mod group;
 mod inquiry;
 mod pause;
+mod quarantine;
 mod ready;
 mod routes;
 mod scheduler;
@@ -29,6 +33,7 @@ mod source;
 mod spread;
 mod supervisor;
 
+pub use adoption::await_workers;
 pub use batch::Batch;
 pub use context::{SenderContext, Settings};
 pub use dispatcher::Dispatcher;

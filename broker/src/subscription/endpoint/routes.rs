@@ -58,16 +58,23 @@ impl Routes {
 
     /// The partition's assigned endpoint, or a healthier substitute while that one is unhealthy.
     pub fn of(&self, partition: i16) -> Option<&Arc<Endpoint>> {
-        self.choose(partition, |_, endpoint| endpoint.state())
+        self.choose(partition, |_, endpoint| endpoint.state(), |_, endpoint| endpoint.state_as_substitute())
     }
 
     /// [`of`](Self::of) as it is now, for a caller that holds the lock of a scheduler.
     pub fn snapshot<'a>(&'a self) -> impl Fn(i16) -> Option<&'a Arc<Endpoint>> {
         let states: Vec<State> = self.endpoints().map(|endpoint| endpoint.state()).collect();
-        move |partition| self.choose(partition, |index, _| states.get(index).copied().unwrap_or(State::Down))
+        let substitutes: Vec<State> = self.endpoints().map(|endpoint| endpoint.state_as_substitute()).collect();
+        let at = |states: &[State], index: usize| states.get(index).copied().unwrap_or(State::Down);
+        move |partition| self.choose(partition, |index, _| at(&states, index), |index, _| at(&substitutes, index))
     }
 
-    fn choose(&self, partition: i16, state: impl Fn(usize, &Endpoint) -> State) -> Option<&Arc<Endpoint>> {
+    fn choose(
+        &self,
+        partition: i16,
+        state: impl Fn(usize, &Endpoint) -> State,
+        substitute: impl Fn(usize, &Endpoint) -> State,
+    ) -> Option<&Arc<Endpoint>> {
         let candidates = self.endpoints.iter().enumerate().filter(|(_, (_, takes))| accepts(takes, partition));
         let mut candidates = candidates.map(|(index, (endpoint, _))| (index, endpoint));
         if self.table.is_empty() {
@@ -78,7 +85,8 @@ impl Routes {
         if state(own, assigned) <= State::Probing {
             return Some(assigned);
         }
-        let best = candidates.min_by_key(|(index, e)| (state(*index, e), *index != own, !spread::rank(partition, &e.address)));
+        let best =
+            candidates.min_by_key(|(index, e)| (substitute(*index, e), *index != own, !spread::rank(partition, &e.address)));
         best.map(|(_, endpoint)| endpoint)
     }
 }

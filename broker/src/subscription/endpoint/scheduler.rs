@@ -45,6 +45,8 @@ pub struct Ticket {
     pub call: Measured,
     /// It is on a new connection that was not probed.
     pub is_unprobed: bool,
+    /// It runs in quarantine.
+    pub is_apart: bool,
 }
 
 /// What a worker knows about the queue that it shares with others.
@@ -80,7 +82,7 @@ impl Scheduler {
     pub fn new(options: &SubscriptionOptions, tuning: Tuning, worker: Option<Arc<Link>>, memory: ConnectionAccount) -> Self {
         let is_stream = tuning.is_stream();
         Self {
-            health: Health::new(options).expecting_ping(is_stream),
+            health: Health::new(options, worker.is_some()).expecting_ping(is_stream),
             is_reported: false,
             reviewed_state: State::Healthy,
             ready: ReadyQueue::default(),
@@ -96,9 +98,21 @@ impl Scheduler {
         }
     }
 
+    /// A silent worker counts as down, although it keeps its jobs.
+    pub fn state(&self, now: Instant) -> State {
+        if self.worker.as_ref().is_some_and(|link| link.is_silent()) { State::Down } else { self.health.state(now) }
+    }
+
+    /// Its state as a substitute. A worker without a free slot is no better than one that is failing.
+    pub fn state_as_substitute(&self, now: Instant) -> State {
+        let (busy, slots) = self.load();
+        let best = if self.worker.is_some() && busy >= slots { State::Suspect } else { State::Healthy };
+        self.state(now).max(best)
+    }
+
     /// The previous and the current state, if they differ.
     pub fn state_change(&mut self) -> Option<(State, State)> {
-        let now = self.health.state(Instant::now());
+        let now = self.state(Instant::now());
         Some((std::mem::replace(&mut self.reviewed_state, now), now)).filter(|(before, now)| before != now)
     }
 
@@ -138,7 +152,8 @@ impl Scheduler {
         if self.connections.can_lend() {
             return Some(Start::Sender(self.connections.lend()));
         }
-        ((self.health.has_answered() || !self.tuning.concurrency.is_auto()) && self.begin_probe()).then_some(Start::Probe)
+        let may_grow = self.health.has_answered() || self.tuning.has_overdue() || !self.tuning.concurrency.is_auto();
+        (may_grow && self.begin_probe()).then_some(Start::Probe)
     }
 
     /// Takes back the connection and returns `None` if the sender should exit.
@@ -195,8 +210,8 @@ impl Scheduler {
     }
 
     fn ticket(&mut self, messages: u32, bytes: usize, now: Instant) -> Ticket {
-        let call = Measured { started: now, messages, bytes, others: self.health.calls(), is_overdue: false };
-        Ticket { trial: self.health.begin(now), call, is_unprobed: false }
+        let call = Measured { started: now, progressed: now, messages, bytes, others: self.health.calls(), is_overdue: false };
+        Ticket { trial: self.health.begin(now), call, is_unprobed: false, is_apart: false }
     }
 
     pub fn check_overdue(&mut self, ticket: &mut Ticket) {

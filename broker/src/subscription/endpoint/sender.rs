@@ -1,9 +1,10 @@
 //! Takes a batch from a ready source, sends it on one connection, and reports the outcome.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hqueue_metadata::Ordering as Order;
 use hqueue_protocol::tls::WriteProgress;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -11,8 +12,9 @@ use super::batch::Batch;
 use super::blocked_write::{Abandon, BlockedWrite, Demand};
 use super::conclusion::conclude;
 use super::context::{SenderContext, Settings};
+use super::flight::Flight;
 use super::pause::pause;
-use super::scheduler::Ticket;
+use super::quarantine::Quarantine;
 use super::server::Endpoint;
 use super::source::Source;
 use super::supervisor::Supervisor;
@@ -45,6 +47,13 @@ impl MessageSender<'_> {
             endpoint.scheduler().end_task();
             return source.end_turn();
         };
+        let is_suspect = batch.suspicion.is_kept_apart() && !endpoint.is_webhook();
+        let Ok(quarantine) = (if is_suspect { Box::pin(Quarantine::enter(self.context, endpoint)).await } else { Ok(None) })
+        else {
+            endpoint.scheduler().end_task();
+            Arc::clone(&source).keep_apart(batch);
+            return source.end_turn();
+        };
         // Delays a handover of the partition until the reply has been applied.
         let ownership =
             gate.ownership.enter_call(partition).filter(|_| gate.is_open(partition) && !settings.replaced.is_cancelled());
@@ -54,6 +63,7 @@ impl MessageSender<'_> {
             Arc::clone(&source).cancel(batch, None);
             return source.end_turn();
         };
+        ticket.is_apart = quarantine.is_some();
         Arc::clone(&source).end_turn();
         if ticket.trial.is_probe {
             // Only one partition waits for the result of a probe.
@@ -64,12 +74,13 @@ impl MessageSender<'_> {
 
         gate.ownership.add_traffic(partition, batch.messages.into(), batch.bytes as u64);
         trace::pushed(&reporter.queue, &reporter.name, &endpoint.address, batch.slices());
-        let (mut outcome, mut acknowledged) = self.call(partition, &mut batch, &mut ticket).await;
+        let Self { context, dispatch, .. } = self;
+        let mut flight =
+            Flight { context, endpoint, source: &source, batch: &mut batch, ticket: &mut ticket, rooms: &mut rooms, dispatch };
+        let (mut outcome, mut acknowledged) = self.call(&mut flight, settings.options.ordering != Order::Partition).await;
         if let Some(job) = self.transport.take_job() {
-            let (Self { context, dispatch, .. }, age) = (&self, ticket.trial.started.elapsed());
-            let (source, batch, ticket, rooms) = (&source, &mut batch, &mut ticket, &mut rooms);
-            let supervisor = Supervisor { context, endpoint, source, batch, ticket, rooms, dispatch: *dispatch };
-            (outcome, acknowledged) = Box::pin(supervisor.follow(*job, age)).await;
+            let age = flight.ticket.trial.started.elapsed();
+            (outcome, acknowledged) = Box::pin(Supervisor(flight).follow(*job, age)).await;
         }
         if outcome == Outcome::GivenBack {
             // A worker that gives back everything at once must not cause a busy loop.
@@ -85,26 +96,39 @@ impl MessageSender<'_> {
         }
     }
 
-    /// Returns the outcome, and how many messages were acknowledged before it.
-    async fn call(&mut self, partition: i16, batch: &mut Batch, ticket: &mut Ticket) -> (Outcome, u32) {
-        let (SenderContext { gate, budget, turn, scope, .. }, endpoint) = (self.context, self.endpoint);
+    /// Returns the outcome, and how many of the batch's remaining messages were acknowledged before it.
+    ///
+    /// If each message has a request of its own and others `may_overtake` it, a slow request leaves the call with that message alone.
+    async fn call(&mut self, flight: &mut Flight<'_>, may_overtake: bool) -> (Outcome, u32) {
+        let SenderContext { gate, budget, turn, scope, .. } = self.context;
+        let endpoint = self.endpoint;
+        let partition = flight.source.partition();
+        let is_split = AtomicBool::new(false);
         let may_continue = || {
-            !endpoint.closed.is_cancelled() && gate.is_open(partition) && endpoint.scheduler().health.takes_calls(Instant::now())
+            !is_split.load(Ordering::Relaxed)
+                && !endpoint.closed.is_cancelled()
+                && gate.is_open(partition)
+                && endpoint.scheduler().health.takes_calls(Instant::now())
         };
         let call = Call {
-            bodies: batch.share(),
+            bodies: flight.batch.share(),
             partition,
-            messages: batch.messages,
-            attempt: batch.attempts.saturating_add(1),
+            messages: flight.batch.messages,
+            attempt: flight.batch.attempts.saturating_add(1),
             may_continue: &may_continue,
             may_free: false.into(),
             acknowledged: 0.into(),
             exchange: Default::default(),
         };
-        ticket.is_unprobed = self.transport.is_unproven();
+        flight.ticket.is_unprobed = self.transport.is_unproven();
         let progress = self.transport.write_progress();
         let mut sending = self.transport.send(&call);
-        let (mut interval, mut is_freed, mut blocked, mut abandoned) = (SLOW_CALL, false, None, None);
+        let mut interval = SLOW_CALL;
+        let mut is_freed = false;
+        let mut blocked = None;
+        let mut abandoned = None;
+        // The messages that were acknowledged at the last check.
+        let mut seen = 0;
         let outcome = loop {
             tokio::select! {
                 biased;
@@ -113,12 +137,21 @@ impl MessageSender<'_> {
                 () = sleep(interval) => {}
             }
             turn.set_slow(true);
+            let acknowledged = call.acknowledged.load(Ordering::Acquire);
+            if std::mem::replace(&mut seen, acknowledged) != acknowledged {
+                flight.ticket.call.progressed = Instant::now();
+            } else if may_overtake && flight.batch.messages > 1 && call.exchange.lock().single_began.is_some() {
+                is_split.store(true, Ordering::Relaxed);
+                flight.batch.exchange = call.exchange.lock().clone();
+                flight.keep(acknowledged, 1);
+                flight.ticket.call.started = flight.ticket.call.progressed;
+            }
             if call.bodies.strong_count() == 0 {
                 interval *= 2;
             } else if !is_freed && call.may_free.load(Ordering::Acquire) {
-                is_freed = ticket.trial.started.elapsed() >= KEEP_BODIES || budget.is_contended();
+                is_freed = flight.ticket.trial.started.elapsed() >= KEEP_BODIES || budget.is_contended();
                 if is_freed {
-                    batch.free_bodies();
+                    flight.batch.free_bodies();
                 }
             } else if let Some(bodies) = call.bodies.upgrade().filter(|bodies| !bodies.is_framed.load(Ordering::Relaxed)) {
                 let (written, now) = (progress.as_ref().map_or(0, WriteProgress::bytes), Instant::now());
@@ -130,17 +163,21 @@ impl MessageSender<'_> {
                     break Outcome::Unsent(format!("{} {problem}, and the broker needs the memory", endpoint.address));
                 }
             }
-            endpoint.scheduler().check_overdue(ticket);
+            endpoint.scheduler().check_overdue(flight.ticket);
             (self.dispatch)();
         };
-        turn.set_slow(ticket.trial.started.elapsed() >= SLOW_CALL);
+        turn.set_slow(flight.ticket.trial.started.elapsed() >= SLOW_CALL);
         let is_stalled = abandoned == Some(Abandon::Stalled);
         if is_stalled {
             endpoint.scheduler().on_write_stalled();
         }
         turn.set_blocked(abandoned.is_some() || blocked.as_ref().is_some_and(BlockedWrite::is_gradual));
-        batch.exchange = std::mem::take(&mut call.exchange.lock());
-        (outcome, call.acknowledged.load(Ordering::Acquire))
+        flight.batch.exchange = std::mem::take(&mut call.exchange.lock());
+        match outcome {
+            _ if !is_split.load(Ordering::Relaxed) => (outcome, call.acknowledged.load(Ordering::Acquire)),
+            Outcome::Consumed(_) => (Outcome::Consumed(1), 1),
+            failure => (failure, 0),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use super::connections::Connection;
 use super::scheduler::Scheduler;
 use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, DeliveryBudget, Tuning, Window};
 use crate::subscription::health::State;
-use crate::subscription::transport::{Connector, EndpointSpec, Link};
+use crate::subscription::transport::{Connector, EndpointSpec, Link, Reach};
 
 /// An endpoint that stays idle runs no task.
 #[derive(Debug)]
@@ -94,7 +94,16 @@ impl Endpoint {
     }
 
     pub fn state(&self) -> State {
-        self.scheduler().health.state(Instant::now())
+        self.scheduler().state(Instant::now())
+    }
+
+    pub(super) fn state_as_substitute(&self) -> State {
+        self.scheduler().state_as_substitute(Instant::now())
+    }
+
+    /// A webhook's broken connection may be a proxy's, so it is never taken for a crash.
+    pub(super) const fn is_webhook(&self) -> bool {
+        matches!(self.spec.reach, Reach::Webhook(_))
     }
 
     /// It has failed, and has to answer a ping before it gets more messages.
@@ -160,5 +169,6 @@ fn tuning(spec: &EndpointSpec, connector: &dyn Connector, options: &Subscription
         None => (calls, options.ordering == Ordering::Key),
     };
     let concurrency = ConcurrencyLimit::new(limit, is_auto, Instant::now());
-    Tuning::new(concurrency, connector.multiplexing(), options.call_timeout, connector.worker().is_some())
+    let is_eager = connector.worker().is_some() || matches!(spec.reach, Reach::Webhook(_));
+    Tuning::new(concurrency, connector.multiplexing(), options.call_timeout, is_eager)
 }

@@ -11,25 +11,24 @@ use super::dispatcher::Dispatcher;
 use super::server::Endpoint;
 use super::source::Source;
 use crate::subscription::flow::Window;
-use crate::subscription::transport::{EndpointSpec, Link, NamedJob, Takes, Transports};
+use crate::subscription::transport::{EndpointSpec, Link, NamedJob, Takes};
 
 #[derive(Debug)]
 pub struct EndpointSet {
     dispatcher: Arc<Dispatcher>,
-    transports: Arc<dyn Transports>,
     /// Removed endpoints that still had a call in flight.
     draining: Mutex<Vec<Arc<Endpoint>>>,
 }
 
 impl EndpointSet {
-    pub fn new(dispatcher: Arc<Dispatcher>, transports: Arc<dyn Transports>) -> Self {
-        Self { dispatcher, transports, draining: Mutex::default() }
+    pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
+        Self { dispatcher, draining: Mutex::default() }
     }
 
     /// Returns false if nothing changed.
     pub fn set(&self, specs: Vec<(EndpointSpec, Takes)>) -> bool {
         let context = &self.dispatcher.context;
-        let create = |spec| self.create(spec);
+        let create = |spec| context.endpoint(spec);
         let mut draining = self.draining.lock();
         let Some(removed) = context.group.update(specs, context.gate.ownership.partitions(), create) else { return false };
         removed.iter().for_each(|endpoint| endpoint.close());
@@ -40,15 +39,9 @@ impl EndpointSet {
         true
     }
 
-    fn create(&self, spec: EndpointSpec) -> Endpoint {
-        let (context, options) = (&self.dispatcher.context, self.dispatcher.context.options());
-        let connector = self.transports.connector(&spec, &options, &context.reporter.queue, &context.reporter.name);
-        Endpoint::new(spec, connector, &options, Arc::clone(&context.budget), context.scope.stop.child_token())
-    }
-
     /// Takes over a job that a worker has named. It gets an endpoint of its own, since the worker may not be registered yet, or any more.
     pub async fn adopt(&self, spec: EndpointSpec, link: &Arc<Link>, source: Arc<dyn Source>, job: NamedJob) {
-        let endpoint = Arc::new(self.create(spec));
+        let endpoint = Arc::new(self.dispatcher.context.endpoint(spec));
         adopt(&self.dispatcher, &endpoint, link, source, job).await;
         let mut draining = self.draining.lock();
         draining.push(endpoint);
@@ -61,12 +54,23 @@ impl EndpointSet {
         context.group.reconfigure(&options);
         context.window.resize_like(&Window::new(options.window_messages, options.window_bytes as usize));
         for endpoint in context.group.endpoints() {
-            let connector = self.transports.connector(&endpoint.spec, &options, &context.reporter.queue, &context.reporter.name);
+            let connector =
+                context.transports.connector(&endpoint.spec, &options, &context.reporter.queue, &context.reporter.name);
             endpoint.reconfigure(connector, &options);
         }
         let former = std::mem::replace(&mut *context.settings.write(), Settings::new(options));
         former.replaced.cancel();
         self.reroute();
+    }
+
+    /// Reacts to a change in how many pushes a worker takes, which is none while it is silent.
+    pub fn review(&self, endpoint: &Arc<Endpoint>) {
+        let context = &self.dispatcher.context;
+        if endpoint.worker.as_ref().is_some_and(|link| link.is_silent()) {
+            context.reporter.note_error(&format!("{} is silent, and keeps its jobs until --worker-timeout", endpoint.address));
+        }
+        context.group.review(endpoint);
+        self.dispatcher.dispatch(endpoint);
     }
 
     fn reroute(&self) {

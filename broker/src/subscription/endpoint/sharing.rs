@@ -53,14 +53,15 @@ impl SharedQueue {
         assigned
     }
 
-    /// An unhealthy worker is chosen only if no healthier one takes the partition, however busy that is.
+    /// The healthiest worker with a free slot. One that is down is chosen only if all are.
     fn choose<'a, 'b>(&mut self, workers: &'a mut [Candidate<'b>], partition: i16) -> Option<&'a mut Candidate<'b>> {
         let best = workers.iter().filter(|worker| accepts(worker.takes, partition)).map(|worker| worker.state).min()?;
         let is_free = |worker: &Candidate<'_>| {
-            worker.busy < worker.slots && worker.state <= best.max(State::Probing) && accepts(worker.takes, partition)
+            worker.busy < worker.slots && worker.state <= best.max(State::Suspect) && accepts(worker.takes, partition)
         };
         let free = workers.iter_mut().enumerate().filter(|(_, worker)| is_free(worker));
-        let (index, worker) = free.min_by_key(|(index, worker)| (worker.busy, *index < self.next))?;
+        let (index, worker) =
+            free.min_by_key(|(index, worker)| (worker.state.max(State::Probing), worker.busy, *index < self.next))?;
         self.next = index + 1;
         Some(worker)
     }
@@ -71,7 +72,7 @@ fn candidates(routes: &Routes) -> Vec<Candidate<'_>> {
     for (endpoint, takes) in routes.workers() {
         let scheduler = endpoint.scheduler();
         let (busy, slots) = scheduler.load();
-        workers.push(Candidate { endpoint, takes, state: scheduler.health.state(now), busy, slots });
+        workers.push(Candidate { endpoint, takes, state: scheduler.state(now), busy, slots });
     }
     workers
 }

@@ -9,10 +9,10 @@ use super::burst::Burst;
 use super::concurrency::{ConcurrencyLimit, Sample};
 use crate::subscription::outcome::Outcome;
 
-/// A call is overdue after this long, or after four times as long as the last successful one.
+/// A call is overdue after this long without progress, or after four times the usual time.
 const MIN_OVERDUE: Duration = Duration::from_millis(500);
-/// Between two successes, at least this many overdue calls are replaced. An endpoint that hangs entirely gets no more.
-const MIN_REPLACED: u32 = 8;
+/// The same for a request with a single message, which has no batch to work through.
+const MIN_OVERDUE_REQUEST: Duration = Duration::from_millis(100);
 
 /// How calls map to requests and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub enum Multiplexing {
 #[derive(Debug)]
 pub struct Measured {
     pub started: Instant,
+    /// When a sequential call was last seen to have moved on to another request.
+    pub progressed: Instant,
     pub messages: u32,
     pub bytes: usize,
     /// The other calls that were in flight when it started.
@@ -44,13 +46,15 @@ pub struct Tuning {
     multiplexing: Multiplexing,
     sizer: BatchSizer,
     burst: Burst,
-    last_call_time: Option<Duration>,
+    /// The time of a successful request. It rises slowly, so that one slow customer does not hide the next one that hangs.
+    usual_time: Option<Duration>,
     overdue: u32,
-    overdue_at_success: u32,
 }
 
 impl Tuning {
-    pub fn new(concurrency: ConcurrencyLimit, multiplexing: Multiplexing, call_timeout: Duration, is_worker: bool) -> Self {
+    /// `is_eager`: a call can be overdue before any has succeeded. A worker gives back what it has no thread for, and a webhook's
+    /// oldest messages may be the ones that hang.
+    pub fn new(concurrency: ConcurrencyLimit, multiplexing: Multiplexing, call_timeout: Duration, is_eager: bool) -> Self {
         Self {
             concurrency: match multiplexing {
                 Multiplexing::None => concurrency,
@@ -61,17 +65,14 @@ impl Tuning {
             multiplexing,
             sizer: BatchSizer::new(call_timeout),
             burst: Burst::default(),
-            // A worker gives back what it has no thread for, so it can be offered more before its first job ends.
-            last_call_time: is_worker.then_some(Duration::ZERO),
+            usual_time: is_eager.then_some(Duration::ZERO),
             overdue: 0,
-            overdue_at_success: 0,
         }
     }
 
     /// Starts learning again with new options. The calls in flight still count.
     pub const fn restart(&mut self, fresh: Self) {
-        let Self { last_call_time, overdue, overdue_at_success, .. } = *self;
-        *self = Self { last_call_time, overdue, overdue_at_success, ..fresh };
+        *self = Self { usual_time: self.usual_time, overdue: self.overdue, ..fresh };
     }
 
     pub fn is_stream(&self) -> bool {
@@ -96,17 +97,26 @@ impl Tuning {
         if !self.concurrency.is_auto() {
             return limit;
         }
-        let replaced = self.overdue.min(self.overdue_at_success + limit.max(MIN_REPLACED));
+        // Two for each request, so that a hundred customers that hang are passed in seven rounds.
+        let replaced = self.overdue * if self.multiplexing == Multiplexing::Sequential { 2 } else { 1 };
         limit.max(self.hosts).max(if may_burst { self.burst.size() } else { 0 }) + replaced
     }
 
     /// Returns true if the call has just become overdue.
     pub fn check_overdue(&mut self, call: &mut Measured) -> bool {
-        let is_new =
-            !call.is_overdue && self.last_call_time.is_some_and(|usual| call.started.elapsed() > MIN_OVERDUE.max(usual * 4));
+        let is_late = |usual: Duration| call.progressed.elapsed() >= self.min_overdue().max(usual * 4);
+        let is_new = !call.is_overdue && self.usual_time.is_some_and(is_late);
         call.is_overdue |= is_new;
         self.overdue += u32::from(is_new);
         is_new
+    }
+
+    pub const fn has_overdue(&self) -> bool {
+        self.overdue > 0
+    }
+
+    fn min_overdue(&self) -> Duration {
+        if self.multiplexing == Multiplexing::Sequential { MIN_OVERDUE_REQUEST } else { MIN_OVERDUE }
     }
 
     /// A worker gave back the end of a batch after it had consumed this many messages.
@@ -128,7 +138,9 @@ impl Tuning {
                 if messages == call.messages || self.multiplexing == Multiplexing::Sequential {
                     self.sizer.on_success(messages, now - started);
                 }
-                (self.last_call_time, self.overdue_at_success) = (Some(now - started), self.overdue);
+                let requests = if self.multiplexing == Multiplexing::Sequential { messages.max(1) } else { 1 };
+                let ceiling = self.usual_time.map_or(Duration::MAX, |usual| self.min_overdue().max(usual * 2));
+                self.usual_time = Some(ceiling.min((now - started) / requests));
             }
             Outcome::Doubtful { doubt, .. } if doubt.may_be_too_large => self.sizer.on_too_large(call.messages),
             Outcome::Overrun(_) => self.sizer.on_too_large(call.messages),
@@ -144,18 +156,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn calls_that_hang_are_replaced_while_others_succeed() {
-        let concurrency = ConcurrencyLimit::new(1, true, Instant::now());
-        let mut tuning = Tuning::new(concurrency, Multiplexing::Sequential, Duration::from_secs(30), false);
-        let call = || Measured { started: Instant::now(), messages: 1, bytes: 1, others: 0, is_overdue: false };
-        for expected in [9, 18] {
-            tuning.end_call(&call(), &Outcome::Consumed(1), 1, 0);
-            while tuning.overdue < tuning.calls(true) {
-                let mut hanging = call();
-                tokio::time::advance(Duration::from_secs(1)).await;
-                assert!(tuning.check_overdue(&mut hanging));
+    async fn a_hundred_requests_that_hang_are_passed_quickly_even_after_a_slow_success() {
+        for slow_success in [None, Some(Duration::from_secs(20))] {
+            let concurrency = ConcurrencyLimit::new(1, true, Instant::now());
+            let mut tuning = Tuning::new(concurrency, Multiplexing::Sequential, Duration::from_secs(30), true);
+            let call = |now| Measured { started: now, progressed: now, messages: 1, bytes: 1, others: 0, is_overdue: false };
+            if let Some(time) = slow_success {
+                let slow = call(Instant::now());
+                tokio::time::advance(time).await;
+                tuning.end_call(&slow, &Outcome::Consumed(1), 1, 0);
             }
-            assert_eq!(tuning.overdue, expected);
+            let started = Instant::now();
+            let mut hanging = Vec::new();
+            while hanging.len() <= 100 {
+                tokio::time::advance(Duration::from_millis(100)).await;
+                hanging.iter_mut().for_each(|call| _ = tuning.check_overdue(call));
+                hanging.resize_with(tuning.calls(true) as usize, || call(Instant::now()));
+            }
+            let limit = Duration::from_secs(if slow_success.is_some() { 3 } else { 1 });
+            assert!(started.elapsed() < limit, "{:?}", started.elapsed());
         }
     }
 }

@@ -6,6 +6,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use judge::{Case, judge};
+pub use judge::judge;
 pub use ledger::{Evidence, Ledger, Place};
-pub use state::{Health, State, Trial};
+pub use state::{Case, Health, State, Trial};

@@ -9,6 +9,8 @@
 //!
 //! A failure is held against either its message or the endpoint. There is evidence against the message if the endpoint has accepted
 //! another one, from any broker, since that message's previous failure.
+//!
+//! A suspect worker still gets the messages for which no healthier one has a free slot.
 
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
+use super::ledger::Place;
+use crate::subscription::delivery::Suspicion;
 use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY, Outcome};
 
 /// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.
@@ -24,7 +28,6 @@ const UNHEALTHY_AFTER: u32 = 2;
 const MAX_PROBE_DELAY: Duration = Duration::from_secs(30);
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
 const PAUSE_DELAY: Duration = Duration::from_secs(10);
-const LONG_JOB_MARGIN: Duration = Duration::from_secs(1);
 
 /// Best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +48,23 @@ pub struct Trial {
     pub is_probe: bool,
 }
 
+/// A call that has ended.
+#[derive(Clone, Copy, Debug)]
+pub struct Case<'a> {
+    pub trial: Trial,
+    pub outcome: &'a Outcome,
+    pub messages: u32,
+    /// The first message, unless it is a redriven dead letter.
+    pub first: Option<Place>,
+    pub suspicion: Suspicion,
+    /// No other message that is suspected of crashing the consumer was running there.
+    pub was_apart: bool,
+    /// Another endpoint is healthy and can take the partition.
+    pub has_substitute: bool,
+    /// The length of the endpoint's ready queue.
+    pub waiting: usize,
+}
+
 /// What the end of a call says about its first message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
@@ -60,7 +80,8 @@ pub enum Finding {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Health {
     retry: (Duration, Duration),
-    call_timeout: Duration,
+    /// It runs jobs, and says which of them has failed.
+    is_worker: bool,
     /// Consecutive failures that no message is blamed for.
     failures: u32,
     /// The start of the latest call that consumed something.
@@ -79,16 +100,21 @@ pub struct Health {
     /// Calls have overlapped since the last time that none was in flight.
     overlapped: bool,
     serial_calls_left: u32,
-    last_start: Option<Instant>,
+    /// The message of a worker's latest failure.
+    last_failed: Option<Place>,
 }
 
 impl Health {
-    pub fn new(options: &SubscriptionOptions) -> Self {
-        Self { retry: (options.retry_min, options.retry_max), call_timeout: options.call_timeout, ..Self::default() }
+    pub fn new(options: &SubscriptionOptions, is_worker: bool) -> Self {
+        Self { retry: (options.retry_min, options.retry_max), is_worker, ..Self::default() }
     }
 
     pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
-        (self.retry, self.call_timeout) = ((options.retry_min, options.retry_max), options.call_timeout);
+        self.retry = (options.retry_min, options.retry_max);
+    }
+
+    pub(super) const fn is_worker(&self) -> bool {
+        self.is_worker
     }
 
     pub const fn expecting_ping(self, needs_ping: bool) -> Self {
@@ -102,7 +128,9 @@ impl Health {
 
     /// Continues that search for a consumer that has registered anew after its crash.
     pub fn continue_serial(&mut self, calls: u32) {
-        self.serial_calls_left = self.serial_calls_left.max(calls);
+        if !self.is_worker {
+            self.serial_calls_left = self.serial_calls_left.max(calls);
+        }
     }
 
     pub fn state(&self, now: Instant) -> State {
@@ -135,17 +163,7 @@ impl Health {
 
     /// Only one connection may be used.
     pub fn is_serial(&self, now: Instant) -> bool {
-        (self.serial_calls_left > 0 && !self.runs_long_job(now)) || !self.takes_calls(now)
-    }
-
-    /// The search for a message that crashes the consumer does not wait for such a job.
-    fn runs_long_job(&self, now: Instant) -> bool {
-        self.calls > 0 && self.last_start.is_some_and(|at| self.is_long(now - at))
-    }
-
-    /// Only the job of a worker can outlast the call timeout by this much.
-    fn is_long(&self, time: Duration) -> bool {
-        time > self.call_timeout + LONG_JOB_MARGIN
+        self.serial_calls_left > 0 || !self.takes_calls(now)
     }
 
     /// Its last call failed, and no message was blamed.
@@ -189,10 +207,6 @@ impl Health {
     pub fn begin(&mut self, now: Instant) -> Trial {
         let is_probe = self.state(now) == State::Probing;
         self.is_probe_in_flight |= is_probe;
-        if self.serial_calls_left > 0 && self.runs_long_job(now) {
-            self.serial_calls_left = 0;
-        }
-        self.last_start = Some(now);
         self.calls += 1;
         self.overlapped |= self.calls > 1;
         Trial { started: now, is_probe }
@@ -214,15 +228,9 @@ impl Health {
         (self.failures, self.rounds, self.probe_at) = (0, 0, None);
     }
 
-    /// `since` is when the first message was last suspected, and `waiting` is the length of the ready queue.
-    pub(super) fn end(
-        &mut self,
-        trial: Trial,
-        outcome: &Outcome,
-        since: Option<Instant>,
-        waiting: usize,
-        now: Instant,
-    ) -> Finding {
+    pub(super) fn end(&mut self, case: Case<'_>, now: Instant) -> Finding {
+        let Case { trial, outcome, waiting, .. } = case;
+        let since = case.suspicion.since;
         let overlapped = self.overlapped;
         self.calls -= 1;
         self.overlapped &= self.calls > 0;
@@ -239,6 +247,7 @@ impl Health {
                 self.has_answered = true;
                 return Finding::Nothing;
             }
+            Outcome::Lost(_) => return if self.has_worked(since) { Finding::Evidence } else { Finding::Crash },
             Outcome::Gone(_) => self.not_before = self.not_before.max(Some(now + PAUSE_DELAY)),
             Outcome::Consumed(_) | Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Rejected(_) | Outcome::TooLarge(_) => {}
         }
@@ -250,7 +259,11 @@ impl Health {
         } else if self.has_worked(since) {
             Finding::Evidence
         } else {
-            self.fail(trial, 1, now);
+            // The same job failing again says nothing new about a worker.
+            let is_repeated = std::mem::replace(&mut self.last_failed, case.first) == case.first;
+            if !(self.is_worker && is_repeated) {
+                self.fail(trial, 1, now);
+            }
             Finding::Unproven
         }
     }
@@ -269,8 +282,7 @@ impl Health {
         }
         // A message that crashes its consumer ends every call in flight, and the restarted consumer answers pings. So calls are
         // then made one at a time, until one fails alone or every candidate has had its turn.
-        // Long jobs cannot take turns, so each is judged as if it had run alone. Its backoff then lets the others go first.
-        if let Some(waiting) = waiting.filter(|_| doubt.can_ping && !self.is_long(now - trial.started)) {
+        if let Some(waiting) = waiting.filter(|_| doubt.can_ping) {
             let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
             self.serial_calls_left = self.serial_calls_left.max(candidates);
             return Finding::Nothing;

@@ -13,11 +13,26 @@ struct Fixture {
     health: Health,
     ledger: Ledger,
     now: Instant,
+    /// The circumstances of the next calls.
+    losses: u8,
+    was_apart: bool,
+    has_substitute: bool,
 }
 
 impl Fixture {
     fn new() -> Self {
-        Self { health: Health::new(&SubscriptionOptions::default()), ledger: Ledger::new(2), now: Instant::now() }
+        Self {
+            health: Health::new(&SubscriptionOptions::default(), false),
+            ledger: Ledger::new(2),
+            now: Instant::now(),
+            losses: 0,
+            was_apart: true,
+            has_substitute: false,
+        }
+    }
+
+    fn worker() -> Self {
+        Self { health: Health::new(&SubscriptionOptions::default(), true), ..Self::new() }
     }
 
     fn tick(&mut self) -> Instant {
@@ -31,8 +46,11 @@ impl Fixture {
     }
 
     fn end(&mut self, trial: Trial, message: i64, since: Option<Instant>, outcome: &Outcome) -> Reply {
-        let (first, suspicion, now) = (Some((0, MessageId::new(message, 0))), Suspicion { failures: 1, since }, self.tick());
-        let case = Case { trial, outcome, messages: 1, first, suspicion, has_substitute: false, waiting: 0 };
+        let Self { losses, was_apart, has_substitute, .. } = *self;
+        let suspicion = Suspicion { failures: 1, since, losses };
+        let case =
+            Case { trial, outcome, messages: 1, first: Some(place(message)), suspicion, was_apart, has_substitute, waiting: 0 };
+        let now = self.tick();
         judge(case, &mut self.health, &mut self.ledger, now)
     }
 
@@ -98,15 +116,31 @@ fn a_call_that_hangs_while_later_ones_succeed_is_charged() {
 }
 
 #[test]
-fn a_long_job_ends_the_search_for_a_crash() {
-    let mut fixture = Fixture::new();
+fn a_lost_worker_counts_only_against_a_job_in_quarantine() {
+    let mut fixture = Fixture::worker();
+    let lost = Outcome::Lost(String::new());
     fixture.health.continue_serial(16);
-    let long = fixture.begin();
-    assert!(fixture.health.is_serial(fixture.now));
-    fixture.now += Duration::from_secs(40);
-    fixture.begin();
+    for (losses, trial) in [(0, fixture.begin()), (1, fixture.begin())] {
+        fixture.losses = losses;
+        assert_eq!(fixture.end(trial, 1, None, &lost), Reply::Lost);
+    }
     assert!(!fixture.health.is_serial(fixture.now));
-    assert!(matches!(fixture.end(long, 1, None, &doubtful(true, true)), Reply::Failed(_)), "it must not lead the next search");
+    fixture.losses = 2;
+    for was_apart in [false, true] {
+        fixture.was_apart = was_apart;
+        assert_eq!(fixture.is_attempt(1, None, &lost), was_apart);
+    }
+}
+
+#[test]
+fn a_worker_is_suspect_only_if_different_jobs_fail_and_then_uses_up_no_attempts() {
+    let mut fixture = Fixture { has_substitute: true, ..Fixture::worker() };
+    let failed = Outcome::Failed(String::new());
+    assert!((0..5).all(|_| fixture.is_attempt(1, None, &failed)));
+    assert_eq!(fixture.health.state(fixture.now), State::Healthy);
+    let trial = fixture.begin();
+    assert!(matches!(fixture.end(trial, 2, None, &failed), Reply::Failed(failure) if !failure.is_attempt), "it has to back off");
+    assert_eq!(fixture.health.state(fixture.now), State::Suspect);
 }
 
 #[test]

@@ -45,6 +45,7 @@ impl AttemptOutcome {
             | Outcome::Overrun(_)
             | Outcome::Gone(_)
             | Outcome::TooLarge(_)
+            | Outcome::Lost(_)
             | Outcome::Doubtful { .. }
             | Outcome::Unsent(_) => Self::Failed,
         })

@@ -108,7 +108,7 @@ impl CallResult {
             }
             Outcome::Rejected(_) => Self::Refused,
             Outcome::Failed(reason) | Outcome::TooLarge(reason) => Self::Failed(short(reason)),
-            Outcome::Doubtful { reason, .. } | Outcome::Overrun(reason) | Outcome::Unsent(reason) => {
+            Outcome::Doubtful { reason, .. } | Outcome::Overrun(reason) | Outcome::Lost(reason) | Outcome::Unsent(reason) => {
                 Self::NoAnswer(short(reason))
             }
         }

@@ -36,7 +36,7 @@ impl Counters {
             _ => &self.failed,
         };
         calls.fetch_add(1, Ordering::Relaxed);
-        if !matches!(outcome, Outcome::Doubtful { .. } | Outcome::Overrun(_) | Outcome::Unsent(_)) {
+        if !matches!(outcome, Outcome::Doubtful { .. } | Outcome::Overrun(_) | Outcome::Lost(_) | Outcome::Unsent(_)) {
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.call_micros.fetch_add(micros, Ordering::Relaxed);
             // Concurrent calls can overwrite each other's sample, which does not bias the average.

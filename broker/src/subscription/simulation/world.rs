@@ -1,7 +1,7 @@
 //! What a simulated subscription is made of: a partition's messages and their fates, the consumer, the checkpoint's nodes and the dead
 //! letters; and what must hold, checked at every step.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -261,12 +261,27 @@ pub(super) struct Incarnation {
     pub(super) lives: Arc<AtomicBool>,
     session: watch::Receiver<SessionState>,
     pub(super) busy_lanes: Arc<Mutex<HashSet<Lane>>>,
+    /// The names of its ephemeral nodes.
+    suspects: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Incarnation {
     pub(super) fn new(world: &Arc<World>) -> Self {
         let session = watch::Sender::new(SessionState::Held { id: 1, lease_until: None }).subscribe();
-        Self { world: Arc::clone(world), lives: Arc::new(AtomicBool::new(true)), session, busy_lanes: Arc::default() }
+        Self {
+            world: Arc::clone(world),
+            lives: Arc::new(AtomicBool::new(true)),
+            session,
+            busy_lanes: Arc::default(),
+            suspects: Arc::default(),
+        }
+    }
+
+    /// A request that fails is applied all the same.
+    async fn with_suspects<T>(&self, request: impl FnOnce(&mut BTreeSet<String>) -> T) -> Result<T, CoordinationError> {
+        let fails = self.delay().await;
+        let answer = request(&mut self.suspects.lock().unwrap());
+        if fails { Err(CoordinationError::Away("no answer".to_owned())) } else { Ok(answer) }
     }
 
     /// Nothing comes from a broker that was killed.
@@ -374,16 +389,20 @@ impl Coordinator for Incarnation {
         })
     }
 
-    fn create<'a>(&'a self, _: &'a str, _: &'a [u8], _: NodeKind) -> BoxFuture<'a, Result<Created, CoordinationError>> {
-        unreachable!("a subscription makes no nodes")
+    /// A subscription creates, deletes and lists only the nodes of its suspects.
+    fn create<'a>(&'a self, path: &'a str, _: &'a [u8], _: NodeKind) -> BoxFuture<'a, Result<Created, CoordinationError>> {
+        Box::pin(self.with_suspects(move |suspects| {
+            suspects.insert(path.rsplit('/').next().unwrap().to_owned());
+            Created { path: path.to_owned(), session: Some(1) }
+        }))
     }
 
-    fn delete<'a>(&'a self, _: &'a str, _: Option<i32>) -> BoxFuture<'a, Result<(), CoordinationError>> {
-        unreachable!("a subscription deletes no nodes")
+    fn delete<'a>(&'a self, path: &'a str, _: Option<i32>) -> BoxFuture<'a, Result<(), CoordinationError>> {
+        Box::pin(self.with_suspects(move |suspects| suspects.retain(|name| !path.ends_with(name))))
     }
 
     fn children<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, CoordinationError>> {
-        unreachable!("a subscription reads no children")
+        Box::pin(self.with_suspects(|suspects| Some(suspects.iter().cloned().collect())))
     }
 
     fn watch_node(&self, _: &str) -> watch::Receiver<Observed<Option<Node>>> {

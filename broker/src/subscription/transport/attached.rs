@@ -44,11 +44,11 @@ impl AttachedConsumers {
         self.0.lock().get(&registration).filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link))
     }
 
-    /// The open streams of the worker that has lost this one.
-    pub fn successors(&self, lost: &Link, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
+    /// The open streams of a worker.
+    pub fn of_worker(&self, id: u64, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
         let links = self.0.lock();
-        let own =
-            links.values().filter(|(name, link)| link.worker_id() == lost.worker_id() && name.belongs_to(queue, subscriber));
+        let is_own = |link: &Link| link.worker().is_some_and(|worker| worker.id == id);
+        let own = links.values().filter(|(name, link)| is_own(link) && name.belongs_to(queue, subscriber));
         own.map(|(_, link)| link).filter(|link| !link.is_closed()).cloned().collect()
     }
 

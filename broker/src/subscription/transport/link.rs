@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::frames::{BrokerFrame, NamedJob, Notice, Push, PushResult, read_consumer_frame};
 use super::results::Results;
+use super::worker::Worker;
 use crate::refusal::Refusal;
 
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
@@ -35,12 +36,24 @@ const LINGER: Duration = Duration::from_secs(1);
 pub struct Lost {
     pub reason: String,
     pub was_sent: bool,
+    pub ending: Ending,
+}
+
+/// What the end of a stream says about its consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// Its connection was closed, as when its process dies.
+    Closed,
+    /// It had asked to leave.
+    Left,
+    /// The broker ended the stream, and the consumer may be alive. It was last heard from at this time.
+    OutOfReach { since: Instant },
 }
 
 #[derive(Debug, Default)]
 pub struct Link {
     /// Set if the consumer is a worker.
-    worker_id: Option<String>,
+    worker: Option<Worker>,
     slots: AtomicU32,
     adopted: AtomicU32,
     state: Mutex<State>,
@@ -67,24 +80,44 @@ struct State {
     connections: Option<i32>,
     /// What the last frame says, if the broker ends the stream.
     farewell: Option<Option<Refusal>>,
+    is_leaving: bool,
     /// Why the stream has ended.
-    end: Option<String>,
+    end: Option<(String, Ending)>,
 }
 
 impl Link {
-    pub fn for_worker(worker_id: String, running: Vec<TRunningJob>) -> Self {
-        let link = Self { worker_id: Some(worker_id), slots: u32::MAX.into(), ..Self::default() };
+    pub fn for_worker(worker: Worker, running: Vec<TRunningJob>) -> Self {
+        let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
+        link.state.lock().last_heard = Some(Instant::now());
         running.into_iter().for_each(|job| link.apply(Notice::Running(NamedJob::from_wire(job))));
         link
     }
 
-    pub fn worker_id(&self) -> Option<&str> {
-        self.worker_id.as_deref()
+    /// Stands in for the stream of a worker that had this job, and has had since this time to report it.
+    pub fn absent(worker: u64, job: NamedJob, since: Instant) -> Self {
+        let link = Self { worker: Some(Worker::absent(worker)), ..Self::default() };
+        link.apply(Notice::Running(job));
+        link.state.lock().end = Some(("the worker has not come back".to_owned(), Ending::OutOfReach { since }));
+        link
+    }
+
+    pub const fn worker(&self) -> Option<&Worker> {
+        self.worker.as_ref()
+    }
+
+    /// The worker has missed several heartbeats.
+    pub fn is_silent(&self) -> bool {
+        self.worker.as_ref().is_some_and(Worker::is_silent)
+    }
+
+    /// The consumer has sent its latest heartbeat, so it has probably named its jobs.
+    pub fn is_responsive(&self) -> bool {
+        self.state.lock().last_heard.is_some_and(|at| at.elapsed() < SILENT_STALL)
     }
 
     /// The most pushes that the worker takes at the moment.
     pub fn slots(&self) -> u32 {
-        self.slots.load(Relaxed)
+        if self.is_silent() { 0 } else { self.slots.load(Relaxed) }
     }
 
     /// The named jobs that have been taken and are still running.
@@ -92,7 +125,7 @@ impl Link {
         self.adopted.load(Relaxed)
     }
 
-    /// Waits until the worker names a job, ends a named one, or changes its slots.
+    /// Waits until the worker names a job, ends a named one, changes its slots, or begins or ends a silence.
     pub async fn news(&self) {
         self.has_news.notified().await;
     }
@@ -140,13 +173,13 @@ impl Link {
     pub fn close(&self, error: Option<Refusal>) {
         let reason = error.as_ref().map_or_else(|| "the consumer has left".to_owned(), ToString::to_string);
         self.state.lock().farewell.get_or_insert(error);
-        self.end(reason);
+        self.end(reason, false);
     }
 
     /// Ends a stream on which the consumer no longer answers.
     pub fn abandon(&self) {
         self.state.lock().farewell.get_or_insert(None);
-        self.end("the consumer does not answer health checks".to_owned());
+        self.end("the consumer does not answer health checks".to_owned(), false);
     }
 
     pub fn is_closed(&self) -> bool {
@@ -161,7 +194,7 @@ impl Link {
     /// Drives the stream until it ends, and returns why. `on_end` is called before the socket is shut down.
     pub async fn run(&self, stream: FrameStream, heartbeat: Option<Duration>, on_end: impl FnOnce()) -> String {
         let (mut reader, mut writer) = stream.split();
-        let mut reading = pin!(self.read(&mut reader, heartbeat.map_or(Duration::MAX, |interval| interval * MISSED_HEARTBEATS)));
+        let mut reading = pin!(self.read(&mut reader, heartbeat));
         let mut writing = pin!(self.write(&mut writer, heartbeat.unwrap_or(Duration::MAX)));
         let failure = tokio::select! {
             biased;
@@ -169,7 +202,8 @@ impl Link {
             error = &mut reading => Some(error),
             written = &mut writing => Some(written.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())),
         };
-        let reason = self.end(failure.as_ref().map(ToString::to_string).unwrap_or_default());
+        let is_closed = failure.as_ref().is_some_and(|error| error.kind() != io::ErrorKind::TimedOut);
+        let reason = self.end(failure.as_ref().map(ToString::to_string).unwrap_or_default(), is_closed);
         on_end();
         if failure.is_none() {
             let _ = timeout(LINGER, async { tokio::join!(writing, reading) }).await;
@@ -177,19 +211,32 @@ impl Link {
         reason
     }
 
-    /// Returns the first reason that was given.
-    fn end(&self, reason: String) -> String {
+    /// Returns the first reason that was given. `is_closed`: the consumer's side has closed the connection.
+    fn end(&self, reason: String, is_closed: bool) -> String {
         let mut state = self.state.lock();
+        let ending = match state.last_heard {
+            Some(since) if !is_closed => Ending::OutOfReach { since },
+            _ if state.is_leaving => Ending::Left,
+            _ => Ending::Closed,
+        };
         state.queued.clear();
         state.results.wake_all();
         self.closed.notify_one();
         self.has_output.notify_one();
-        state.end.get_or_insert(reason).clone()
+        state.end.get_or_insert((reason, ending)).0.clone()
     }
 
-    async fn read(&self, reader: &mut FrameReader, silence: Duration) -> io::Error {
+    async fn read(&self, reader: &mut FrameReader, heartbeat: Option<Duration>) -> io::Error {
+        let mut deadline = Deadline::default();
         loop {
-            let frame = match reader.read(MAX_CONSUMER_FRAME_BYTES, silence).await {
+            let next = if let Some((worker, heartbeat)) = self.worker.as_ref().zip(heartbeat) {
+                let next = reader.read(MAX_CONSUMER_FRAME_BYTES, Duration::MAX);
+                worker.listen(next, heartbeat, &mut deadline, &self.has_news).await
+            } else {
+                let silence = heartbeat.map_or(Duration::MAX, |interval| interval * MISSED_HEARTBEATS);
+                reader.read(MAX_CONSUMER_FRAME_BYTES, silence).await
+            };
+            let frame = match next {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return io::Error::other("the consumer closed the connection"),
                 Err(error) => return error,
@@ -202,12 +249,15 @@ impl Link {
     }
 
     fn apply(&self, notice: Notice) {
-        let is_worker = self.worker_id.is_some();
+        let is_worker = self.worker.is_some();
         match notice {
             Notice::Result(result) => {
                 self.state.lock().results.deliver(PushResult { kept: result.kept.filter(|_| is_worker), ..result })
             }
-            Notice::Detach => self.detached.notify_one(),
+            Notice::Detach => {
+                self.state.lock().is_leaving = true;
+                self.detached.notify_one();
+            }
             Notice::Running(job) if is_worker && job.is_valid() => {
                 self.state.lock().results.name(job);
                 self.has_news.notify_one();
@@ -290,7 +340,7 @@ impl PushHandle {
         poll_fn(|context| {
             let mut state = self.link.state.lock();
             let Poll::Ready(result) = state.results.poll(self.id, context.waker()) else {
-                let lost = |reason| Poll::Ready(Err(Lost { reason, was_sent: self.id <= state.last_sent }));
+                let lost = |(reason, ending)| Poll::Ready(Err(Lost { reason, ending, was_sent: self.id <= state.last_sent }));
                 return state.end.clone().map_or(Poll::Pending, lost);
             };
             if result.is_last() {

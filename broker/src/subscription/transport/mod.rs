@@ -19,6 +19,7 @@ mod spec;
 mod stream;
 mod thrift;
 mod webhook;
+mod worker;
 
 pub use attached::{AttachedConsumers, ConsumerName};
 pub use bodies::Bodies;
@@ -28,8 +29,9 @@ pub use contract::{Call, Connector, Transport, Transports};
 pub use forward::{NotForwarded, WebhookForwarder};
 pub use frames::NamedJob;
 pub use job::{Job, Report};
-pub use link::Link;
+pub use link::{Ending, Link, Lost};
 pub use network::Network;
 pub use spec::{EndpointSpec, Reach, Takes};
 #[cfg(test)]
 pub use thrift::outcome_of;
+pub use worker::Worker;

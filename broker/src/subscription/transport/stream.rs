@@ -92,7 +92,7 @@ impl Connector for StreamEndpoint {
 
     fn worker(&self) -> Option<Arc<Link>> {
         let Opener::Attached(link) = &self.opener else { return None };
-        link.clone().filter(|link| link.worker_id().is_some())
+        link.clone().filter(|link| link.worker().is_some())
     }
 }
 
@@ -123,7 +123,7 @@ impl Lane {
             Outcome::Doubtful { reason, doubt }
         };
         let mut handle = link.push(Push { queue: Arc::clone(queue), ordering, partition, attempt, bodies });
-        let (is_job, mut left) = (call.is_some() && link.worker_id().is_some(), *call_timeout);
+        let (is_job, mut left) = (call.is_some() && link.worker().is_some(), *call_timeout);
         let unread = loop {
             let wait = if is_job { JOB_AFTER } else { left };
             left = left.saturating_sub(wait);
@@ -132,10 +132,13 @@ impl Lane {
                     Report::Ended { outcome, acknowledged } => return Ok((outcome, acknowledged)),
                     kept @ Report::Kept { .. } => break Some(kept),
                 },
-                Some(Err(Lost { reason, was_sent: false })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),
+                Some(Err(Lost { reason, was_sent: false, .. })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),
                 _ if is_job && handle.is_sent() => break None,
                 Some(Err(Lost { reason, .. })) => return Err(doubtful(format!("{address} did not answer: {reason}"), false)),
                 None if !left.is_zero() => {}
+                None if is_job => {
+                    return Err(Outcome::Unsent(format!("{address} has not read its push within {call_timeout:?}")));
+                }
                 None => {
                     // A health check runs no handler, so it is the stream that hangs.
                     if call.is_none() && matches!(opener, Opener::Dialer(_)) {

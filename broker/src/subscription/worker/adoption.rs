@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use tokio::time::{Instant, sleep};
 
+use super::hold::Jobs;
 use super::keeper::Keeper;
 use super::reader::BatchReader;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::delivery::{Adoption, Event, Unadopted};
-use crate::subscription::endpoint::Batch;
+use crate::subscription::endpoint::{Batch, await_workers};
+use crate::subscription::outcome::JOB_GRACE;
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a>(&'a Arc<SubscriptionWorker>);
@@ -59,4 +62,12 @@ pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], e
             keeper.load_needed().await.ok_or(Unadopted::NotYet)?;
         }
     }
+}
+
+/// Gives the workers of these jobs time to report, and then keeps the jobs of those that have not.
+pub(super) async fn search(worker: Arc<SubscriptionWorker>, jobs: Jobs) {
+    let since = Instant::now();
+    sleep(JOB_GRACE).await;
+    await_workers(&worker.context.dispatcher, &(Arc::clone(&worker) as _), &jobs, since).await;
+    worker.update(|state| state.hold.end_search(worker.context.gate.is_leaving(worker.partition())));
 }

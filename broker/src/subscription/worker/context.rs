@@ -84,6 +84,11 @@ impl WorkerContext {
         self.reporter.calls.note(Some(partition), what);
     }
 
+    /// Whether the partition is ours and has a consumer, which shows that workers can reach this broker.
+    pub(super) fn is_reachable(&self, partition: i16) -> bool {
+        !self.gate.is_leaving(partition) && self.group().route(partition).is_some()
+    }
+
     pub(super) fn why_no_calls(&self, partition: i16) -> Option<String> {
         let Reporter { queue, name, .. } = &*self.reporter;
         if self.gate.is_disabled() {

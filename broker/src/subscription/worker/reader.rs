@@ -58,7 +58,7 @@ impl<'a> BatchReader<'a> {
                 let (mut state, now) = (self.worker.state.lock(), Instant::now());
                 state.turn = Turn::Running;
                 state.timers.suspended_until = None;
-                state.hold.begin_if(|| !context.gate.is_leaving(partition));
+                state.hold.begin_if(|| context.is_reachable(partition));
                 if state.is_closed || state.hold.is_active(now) || !context.gate.is_open(partition) {
                     return None;
                 }

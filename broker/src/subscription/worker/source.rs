@@ -48,6 +48,19 @@ impl Source for SubscriptionWorker {
         });
     }
 
+    fn keep_apart(self: Arc<Self>, batch: Batch) {
+        self.update(|state| {
+            state.end_call(batch.call);
+            state.handle(Event::Completed { call: batch.call, reply: Reply::KeptApart, error: "", time_left: Duration::MAX });
+        });
+    }
+
+    fn note_job(self: Arc<Self>, batch: &Batch, worker: u64) {
+        if !batch.is_redelivery {
+            self.update(|state| state.hold.note_job(batch.call, worker, Some(batch.first).filter(|_| batch.messages == 1)));
+        }
+    }
+
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
         let (call, exchange, ids) = (batch.call, batch.exchange.clone(), batch.free_bodies());
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
@@ -100,17 +113,16 @@ impl Source for SubscriptionWorker {
         let is_attempt = match reply {
             Reply::All | Reply::First(_) | Reply::Rejected => true,
             Reply::Failed(failure) => failure.is_attempt || is_redelivery,
-            Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive => false,
+            Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive | Reply::Lost | Reply::KeptApart => false,
         };
         // Each message has a request of its own, so those after the one that is to blame have not been tried.
-        let is_rest_untried = exchange.single_began.is_some() && is_attempt && matches!(reply, Reply::Failed(_)) && ids.len() > 1;
+        let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
+        let is_rest_untried = exchange.single_began.is_some() && is_blamed && ids.len() > 1;
         let effect = self.update(|state| {
             if is_rest_untried {
                 state.handle(Event::Kept { call, count: 1 });
             }
-            if matches!(outcome, Outcome::Moved) {
-                state.hold.expect_jobs();
-            }
+            state.hold.end_call(call, matches!(outcome, Outcome::Moved));
             if let Some(ended) = state.end_call(call) {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }
@@ -148,8 +160,8 @@ const fn tried_once(outcome: &Outcome, exchange: &Exchange, reply: Reply) -> Rep
     match outcome {
         // Each message had a request of its own, so the failure is that of the first.
         Outcome::Failed(_) | Outcome::Doubtful { .. } if exchange.single_began.is_some() => Reply::Rejected,
-        Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Doubtful { .. } => {
-            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false })
+        Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::TooLarge(_) | Outcome::Lost(_) | Outcome::Doubtful { .. } => {
+            Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: false })
         }
         Outcome::Unsent(_) => Reply::Inconclusive,
         _ => reply,

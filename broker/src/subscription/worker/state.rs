@@ -145,6 +145,7 @@ impl WorkerState {
         let mut progress = self.delivery.view().progress();
         progress.dead_in_a_row = self.letters.in_a_row.unwrap_or(0);
         progress.has_workers = self.hold.is_stored();
+        progress.jobs = self.hold.jobs();
         progress
     }
 

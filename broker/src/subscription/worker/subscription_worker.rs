@@ -16,7 +16,7 @@ use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::state::{Summary, Turn, Update, WorkerState};
-use super::{ahead, dead_letter, expiry, keeper};
+use super::{adoption, ahead, dead_letter, expiry, keeper};
 use crate::partition::{MissingCounts, Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
 use crate::subscription::delivery::{Blockage, Delivery, Event, KeyStanding, Start, Token};
@@ -144,7 +144,7 @@ impl SubscriptionWorker {
     pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, progress: Progress) -> Self {
         let (filter, dead_in_a_row) = (context.filter(), progress.dead_in_a_row);
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
-        let hold = Hold::new(progress.has_workers, has_unfinished);
+        let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
         let can_dead_letter = context.can_dead_letter();
         let start = Start { checkpoint, progress, filter: filter.fingerprint(), can_dead_letter, seed: fastrand::u64(..) };
         let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
@@ -231,7 +231,10 @@ impl SubscriptionWorker {
         let (mut endpoint, mut deadline, now) = (None, None, Instant::now());
         state.delivery.advance(now);
         state.account_lanes();
-        state.hold.begin_if(|| !self.context.gate.is_leaving(self.partition));
+        state.hold.begin_if(|| self.context.is_reachable(self.partition));
+        if let Some(jobs) = state.hold.begin_search() {
+            self.context.scope.spawn_until_stop(adoption::search(Arc::clone(self), jobs));
+        }
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
             if state.has_work(now) {
                 endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);

@@ -110,11 +110,13 @@ impl Attachment {
                 owners.clone_from(&current);
                 self.link.announce_owners(current);
             }
-            if let Ok(subscription) = self.queue.subscription(&self.name.subscriber)
-                && let Some(current) = concurrency(&self.endpoint, &subscription.options())
-                && connections.replace(current) != Some(current)
-            {
-                self.link.announce_connections(current);
+            if let Ok(options) = self.queue.subscription(&self.name.subscriber).map(|subscription| subscription.options()) {
+                self.link.worker().inspect(|worker| worker.set_timeout(options.worker_timeout()));
+                if let Some(current) = concurrency(&self.endpoint, &options)
+                    && connections.replace(current) != Some(current)
+                {
+                    self.link.announce_connections(current);
+                }
             }
             checks = (checks + 1) % REPAIR_EVERY;
             is_stale |= checks == 0 && !self.writer.missing().is_empty();
@@ -177,7 +179,7 @@ impl Attachment {
     async fn drained(&self) {
         let Ok(subscription) = self.queue.subscription(&self.name.subscriber) else { return };
         let limit =
-            if self.link.worker_id().is_some() { Duration::MAX } else { subscription.options().call_timeout + APPLY_TIMEOUT };
+            if self.link.worker().is_some() { Duration::MAX } else { subscription.options().call_timeout + APPLY_TIMEOUT };
         if let Some(endpoint) = subscription.endpoint_of(self.id).or_else(|| subscription.leaving_of(self.id)) {
             endpoint.drained(limit).await;
         }

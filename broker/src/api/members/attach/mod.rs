@@ -3,6 +3,7 @@
 mod attachment;
 mod share;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::{AttachedConsumers, ConsumerName, Link};
+use crate::subscription::{AttachedConsumers, ConsumerName, Link, Worker};
 use crate::tasks::TaskScope;
 use crate::wire::to_i32;
 
@@ -60,8 +61,8 @@ impl Attachments {
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
         let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
-        let link = link_for(&mut args.registration)?;
-        let is_worker = link.worker_id().map(|_| true);
+        let link = link_for(&mut args.registration, session.peer().ip())?;
+        let is_worker = link.worker().map(|_| true);
         let request = TRegistration {
             address: Some(session.peer().to_string()),
             transport: None,
@@ -85,6 +86,7 @@ impl Attachments {
             &wanted.record.topics,
         )?;
         let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        link.worker().inspect(|worker| worker.set_timeout(enrolled.options.worker_timeout()));
         let connections = concurrency(&endpoint, &enrolled.options);
 
         let (owners, topics) = (share.owners(&self.context), TopicsRecord(wanted.member_topics()));
@@ -114,11 +116,11 @@ impl Attachments {
 }
 
 /// Takes a worker's id and jobs out of the request, which is kept for as long as the stream.
-fn link_for(request: &mut TRegistration) -> Result<Link, Refusal> {
+fn link_for(request: &mut TRegistration, host: IpAddr) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
     let Some(id) = request.worker_i_d.take() else { return Ok(Link::default()) };
     if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Err(Refusal::invalid(format!("invalid worker id: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
     }
-    Ok(Link::for_worker(id, running))
+    Ok(Link::for_worker(Worker::new(&id, host), running))
 }

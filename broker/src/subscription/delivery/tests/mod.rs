@@ -17,7 +17,7 @@ use self::model::Model;
 use super::*;
 
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
-const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false });
+const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: false });
 
 fn id(n: i64) -> MessageId {
     MessageId::new(n, 0)

@@ -1,0 +1,38 @@
+//! A call between its start and its conclusion.
+
+use std::sync::Arc;
+
+use super::batch::Batch;
+use super::context::SenderContext;
+use super::scheduler::Ticket;
+use super::server::Endpoint;
+use super::source::Source;
+use crate::subscription::flow::Room;
+
+pub struct Flight<'a> {
+    pub context: &'a SenderContext,
+    pub endpoint: &'a Arc<Endpoint>,
+    pub source: &'a Arc<dyn Source>,
+    pub batch: &'a mut Batch,
+    pub ticket: &'a mut Ticket,
+    /// What the call takes of the windows.
+    pub rooms: &'a mut [Room],
+    /// Starts another sender if the endpoint allows one.
+    pub dispatch: &'a (dyn Fn() + Sync),
+}
+
+impl Flight<'_> {
+    /// Finishes the first `consumed` messages, continues with the `kept` ones after them, and gives back the rest.
+    pub fn keep(&mut self, consumed: u32, kept: u32) {
+        let messages = self.batch.messages as usize;
+        self.rooms.iter_mut().for_each(|room| room.fit(kept, room.bytes() / messages * kept as usize));
+        if consumed > 0 {
+            self.context.group.on_consumed(self.endpoint, self.ticket, self.batch, consumed);
+            Arc::clone(self.source).acknowledge(self.batch, consumed);
+        }
+        if kept < self.batch.messages {
+            self.endpoint.scheduler().tuning.on_split(consumed);
+            Arc::clone(self.source).keep(self.batch, kept);
+        }
+    }
+}

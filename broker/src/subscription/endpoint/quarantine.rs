@@ -1,0 +1,97 @@
+//! Keeps apart the messages that may be crashing their consumer, so that the next crash has only one suspect.
+//!
+//! One process can consume from several queues and brokers, so the suspects meet in the metadata store. Each creates an ephemeral
+//! node for its call, and then looks for a rival's. Of two that arrive together, at least one sees the other.
+
+use std::time::Duration;
+
+use hqueue_coordination::{CoordinationError, NodeKind, SharedCoordinator, create_all};
+use hqueue_metadata::paths::SUSPECTS;
+use tokio::time::{sleep, timeout};
+
+use super::context::SenderContext;
+use super::server::Endpoint;
+use crate::tasks::TaskScope;
+
+/// The partition waits for the metadata store meanwhile.
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that stays behind would keep other suspects waiting for as long as the broker's session lasts.
+const REMOVAL_RETRY: Duration = Duration::from_secs(1);
+
+/// Another suspect is running on the consumer.
+#[derive(Debug)]
+pub struct Occupied;
+
+/// Keeps other suspects away from the consumer until it is dropped.
+#[derive(Debug)]
+pub struct Quarantine {
+    path: String,
+    coordinator: SharedCoordinator,
+    scope: TaskScope,
+}
+
+impl Quarantine {
+    /// Returns `None` if the metadata store fails. The message is then sent anyway, and a crash does not count against it.
+    pub async fn enter(context: &SenderContext, endpoint: &Endpoint) -> Result<Option<Self>, Occupied> {
+        match timeout(ENTRY_TIMEOUT, Self::try_enter(context, endpoint)).await {
+            Ok(Ok(entered)) => entered.map(Some).ok_or(Occupied),
+            Ok(Err(_)) | Err(_) => Ok(None),
+        }
+    }
+
+    async fn try_enter(context: &SenderContext, endpoint: &Endpoint) -> Result<Option<Self>, CoordinationError> {
+        let coordinator = context.metadata.coordinator();
+        let name = node_name(context, endpoint);
+        let has_rival = |others: Vec<String>| others.iter().any(|other| are_rivals(&name, other));
+        match coordinator.children(SUSPECTS).await?.map(has_rival) {
+            Some(true) => return Ok(None),
+            Some(false) => {}
+            None => create_all(&**coordinator, SUSPECTS).await?,
+        }
+        // It exists before the node, because a failed or cancelled request may still create that.
+        let entered = Self { path: format!("{SUSPECTS}/{name}"), coordinator: coordinator.clone(), scope: context.scope.clone() };
+        coordinator.create(&entered.path, &[], NodeKind::Ephemeral).await?;
+        let is_occupied = coordinator.children(SUSPECTS).await?.is_some_and(has_rival);
+        Ok((!is_occupied).then_some(entered))
+    }
+}
+
+impl Drop for Quarantine {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.path);
+        let coordinator = self.coordinator.clone();
+        self.scope.spawn_until_stop(async move {
+            while coordinator.delete(&path, None).await.is_err_and(|error| error.is_retryable()) {
+                sleep(REMOVAL_RETRY).await;
+            }
+        });
+    }
+}
+
+/// `PLACE,QUEUE,SUBSCRIBER,WORKER,RANDOM`. A worker has another id for each subscriber, so only its host identifies it across them.
+fn node_name(context: &SenderContext, endpoint: &Endpoint) -> String {
+    let worker = endpoint.worker.as_ref().and_then(|link| link.worker());
+    let place = worker.map_or_else(|| endpoint.address.to_string(), |worker| worker.host.to_string());
+    let place = place.replace(|letter: char| !(letter.is_ascii_alphanumeric() || ".:-".contains(letter)), "_");
+    let worker = worker.map_or(0, |worker| worker.id);
+    format!("{place},{},{},{worker:x},{:x}", context.reporter.queue, context.reporter.name, fastrand::u64(..))
+}
+
+/// Whether the calls of two nodes may run in the same process.
+fn are_rivals(own: &str, other: &str) -> bool {
+    let mut differences = own.split(',').zip(other.split(',')).map(|(own, other)| own != other);
+    let first_difference = differences.position(|differs| differs);
+    // Two workers of one subscriber are two processes.
+    matches!(first_difference, Some(1 | 2 | 4))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rivals_are_the_other_calls_that_may_share_a_process() {
+        let others = ["h,q,s,1,a", "g,q,s,1,b", "h,q,s,2,b", "h,q,s,1,b", "h,r,s,2,b", "h,q,t,2,b"];
+        assert_eq!(others.map(|other| are_rivals("h,q,s,1,a", other)), [false, false, false, true, true, true]);
+    }
+}

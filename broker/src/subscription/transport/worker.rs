@@ -1,0 +1,80 @@
+//! The identity of a worker, and the watch on its heartbeats.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::pin::pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use hqueue_protocol::client::Deadline;
+use hqueue_protocol::duration;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// After this many missed heartbeats a worker gets no more pushes, since each would have to wait for its timeout.
+const SILENT_AFTER: u32 = 3;
+
+#[derive(Debug)]
+pub struct Worker {
+    /// A hash of the id that it has on all its streams. Checkpoints store it.
+    pub id: u64,
+    pub host: IpAddr,
+    timeout: Mutex<Duration>,
+    is_silent: AtomicBool,
+}
+
+impl Worker {
+    pub fn new(id: &str, host: IpAddr) -> Self {
+        // FNV-1a, which is the same in every release.
+        let id = id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        Self { host, ..Self::absent(id) }
+    }
+
+    pub(super) const fn absent(id: u64) -> Self {
+        Self {
+            id,
+            host: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            timeout: Mutex::new(Duration::MAX),
+            is_silent: AtomicBool::new(false),
+        }
+    }
+
+    /// Sets the silence after which its stream ends.
+    pub fn set_timeout(&self, timeout: Duration) {
+        *self.timeout.lock() = timeout;
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent.load(Relaxed)
+    }
+
+    /// Waits for its next frame, and notifies `news` when a silence begins or ends.
+    pub(super) async fn listen<T>(
+        &self,
+        frame: impl Future<Output = io::Result<T>>,
+        heartbeat: Duration,
+        deadline: &mut Deadline,
+        news: &Notify,
+    ) -> io::Result<T> {
+        let mut frame = pin!(frame);
+        // Intervals are counted instead of the time, so that a pause of the broker itself is only one of them.
+        let mut missed = 0;
+        loop {
+            let received = deadline.within(heartbeat, &mut frame).await;
+            missed += 1;
+            let is_silent = received.is_none() && missed >= SILENT_AFTER;
+            if self.is_silent.swap(is_silent, Relaxed) != is_silent {
+                news.notify_one();
+            }
+            if let Some(result) = received {
+                return result;
+            }
+            let timeout = *self.timeout.lock();
+            if heartbeat * missed >= timeout {
+                let reason = format!("no heartbeat for {} (--worker-timeout)", duration::format(timeout));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
+            }
+        }
+    }
+}
