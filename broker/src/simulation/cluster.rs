@@ -109,7 +109,11 @@ impl Cluster {
 
     /// Waits until the queue's subscribers have consumed everything.
     pub async fn drained(&self, queue: &str) {
-        let deadline = Instant::now() + Duration::from_secs(120);
+        self.drained_within(queue, Duration::from_secs(120)).await;
+    }
+
+    pub async fn drained_within(&self, queue: &str, limit: Duration) {
+        let deadline = Instant::now() + limit;
         loop {
             let all = self.call::<rpc::ListSubscribers>(rpc::ListSubscribersArgs { queue_name: queue.into() }).await;
             if all.iter().all(|status| status.lag_messages == Some(0) && status.lag_exact == Some(true)) {

@@ -14,6 +14,7 @@ mod jobs;
 mod leases;
 mod scenarios;
 mod seeds;
+mod slots;
 mod timeouts;
 mod troubles;
 mod world;
