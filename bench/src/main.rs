@@ -1,6 +1,7 @@
 //! `hqueue-bench`: see the library.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -44,6 +45,8 @@ enum Command {
         broker: SocketAddr,
         #[arg(long)]
         by_key: bool,
+        #[arg(long)]
+        slots: NonZeroU16,
     },
 }
 
@@ -84,7 +87,7 @@ struct RunOptions {
     /// The `hqueue` binary; default: beside this program
     #[arg(long)]
     hqueue: Option<PathBuf>,
-    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency, `handlers` and `floods`
+    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency, `handlers`, `jobs`, `floods` and `customers`
     #[arg(long)]
     other: Option<PathBuf>,
     /// Peers that take part, with commas between them
@@ -123,7 +126,7 @@ async fn main() -> ExitCode {
         },
         Command::Report { json, page } => report(&json, &page),
         Command::Floor(options) => floor::run(options).await,
-        Command::Worker { broker, by_key } => scenarios::run_worker(broker, by_key).await,
+        Command::Worker { broker, by_key, slots } => scenarios::run_worker(broker, by_key, slots).await,
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,4 +1,4 @@
-//! The `headline`, `soak`, `jobs`, `floods`, `waiting` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
+//! The `headline`, `soak`, `jobs`, `floods`, `waiting`, `customers` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -53,8 +53,10 @@ fn the_published_scenarios_count_every_message() {
         ("jobs, unordered", Some(1)),
         ("jobs, by key", Some(1)),
     ];
-    assert_eq!(report.scenarios.len(), batch_sizes.len());
-    for (scenario, (name, batch_size)) in report.scenarios.iter().zip(batch_sizes) {
+    // The last case of `jobs` does not drain its backlog, and has its own test.
+    let drained: Vec<_> = report.scenarios.iter().filter(|scenario| scenario.name != "jobs, with failures").collect();
+    assert_eq!(drained.len(), batch_sizes.len());
+    for (scenario, (name, batch_size)) in drained.into_iter().zip(batch_sizes) {
         assert_eq!(scenario.name, name);
         assert!(scenario.failures.is_empty(), "{name}: {:?}", scenario.failures);
         assert!(scenario.sides().contains(&"hqueue-sdk"), "{name}");
@@ -114,6 +116,41 @@ fn waiting_delivers_every_deferred_message_after_a_kill() {
     assert_eq!(scenario.rounds[0].get("hqueue-sdk", "messages"), Some(600.0));
     succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
     assert!(std::fs::read_to_string(directory.path().join("page.md")).unwrap().contains("## Deferred jobs and keys"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn failing_jobs_and_hanging_customers_are_measured_on_both_builds() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut run = bench(directory.path());
+    run.args([
+        "run",
+        "jobs",
+        "customers",
+        "--case",
+        "jobs, with failures",
+        "--rounds",
+        "1",
+        "--puts",
+        "30",
+        "--json",
+        "run.json",
+    ]);
+    succeed(run.arg("--hqueue").arg(broker()).arg("--other").arg(broker()));
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    let [jobs, customers] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    for scenario in [jobs, customers] {
+        assert_eq!(scenario.failures, [""; 0]);
+        assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
+        assert!(scenario.ratios.iter().all(|ratio| ratio.median.is_some()), "{:?}", scenario.ratios);
+    }
+    // Three phases are measured, and one of the 30 customers in each hangs.
+    assert_eq!(customers.rounds[0].get("hqueue-sdk", "messages"), Some(3.0 * 29.0));
+    succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
+    let page = std::fs::read_to_string(directory.path().join("page.md")).unwrap();
+    assert!(page.contains("| Healthy jobs that become dead letters | 0 | 0 |"), "{page}");
+    assert!(page.contains("| p99 in the first 5 s after a kill and restart |"), "{page}");
 }
 
 #[test]

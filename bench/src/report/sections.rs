@@ -117,6 +117,28 @@ pub(super) const SECTIONS: &[Section] = &[
         ],
     },
     Section {
+        title: "Failing jobs and killed workers",
+        introduction: "Two workers with 8 slots each share a backlog of jobs that take from 10 ms to 10 s. 5% of the jobs always fail, and \
+            a worker is killed and replaced every 20 s (`jobs`).",
+        workloads: &[("jobs, with failures", "")],
+        figures: &[
+            ("% busy", "Percentage of time in which the slots are busy"),
+            ("healthy dead", "Healthy jobs that become dead letters"),
+        ],
+    },
+    Section {
+        title: "Webhooks with hanging customers",
+        introduction: "One webhook with key ordering gets 500 messages per second for 3,000 customers, and never answers for 100 of them \
+            (`customers`). The times are from put to receipt, for the other customers.",
+        workloads: &[("customers", "")],
+        figures: &[
+            ("p99 onset ms", "p99 while the customers begin to hang"),
+            ("p99 steady ms", "p99 in the steady state"),
+            ("p99 restart ms", "p99 in the first 5 s after a kill and restart"),
+            ("peak connections", "Most connections open at the receiver"),
+        ],
+    },
+    Section {
         title: "Throughput on PostgreSQL",
         introduction: "Messages per second with a server that shares the machine and has no standby (`postgres`). The plain inserts write \
             one row per batch, which is never read. The `SKIP LOCKED` table has one row per message, and consumers.",

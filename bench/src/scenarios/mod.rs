@@ -2,6 +2,7 @@
 
 mod comparison;
 mod compression;
+mod customers;
 mod delayed;
 mod end_to_end;
 mod features;
@@ -52,7 +53,7 @@ pub enum Scenario {
     Syncs,
     /// Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server
     Handlers,
-    /// 12 worker processes share one partition with jobs of 10 ms to 10 s
+    /// 12 worker processes share one partition with jobs of 10 ms to 10 s; and 2 workers with failing jobs and kills
     Jobs,
     /// The delay of quiet keys while 1 to 5,000 other keys are flooded
     Floods,
@@ -79,6 +80,8 @@ pub enum Scenario {
     HBase,
     /// New messages, a kill and memory while a million jobs, or 100,000 keys, are deferred
     Waiting,
+    /// Webhooks for 3,000 customers of whom 100 hang, before and after a restart
+    Customers,
 }
 
 impl fmt::Display for Scenario {
@@ -137,5 +140,6 @@ pub async fn run(scenario: Scenario, bench: &Bench, progress: Progress<'_>) -> O
         Scenario::Outbox => outbox::run(bench, bench.postgres.as_deref()).await,
         Scenario::HBase => hbase::run(bench).await,
         Scenario::Waiting => waiting::run(bench, &bench.case).await,
+        Scenario::Customers => customers::run(bench).await,
     }
 }

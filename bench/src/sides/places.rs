@@ -35,6 +35,11 @@ impl Places {
         [Side::Floor, Side::HQueue].into_iter().chain(other).collect()
     }
 
+    /// This build and the other one, where both are driven through the SDK.
+    pub(crate) fn sdk_sides(&self) -> Vec<Side> {
+        [Side::Sdk].into_iter().chain(self.other.is_some().then_some(Side::Other)).collect()
+    }
+
     /// Who takes part in each round, in this order.
     #[must_use]
     pub fn sides(&self) -> Vec<Side> {

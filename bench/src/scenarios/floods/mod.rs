@@ -52,9 +52,8 @@ pub(super) async fn run(bench: &Bench, prefix: &str) -> Outcome<Vec<ScenarioRepo
 
 /// Kafka takes part where each handler can have its own partition.
 fn sides(bench: &Bench, case: Case) -> Vec<Side> {
-    let other = bench.places.other.is_some().then_some(Side::Other);
     let peers = bench.places.peers.iter().copied().map(Side::Peer).filter(|_| case.partitions == HANDLERS.get());
-    [Side::Sdk].into_iter().chain(other).chain(peers).collect()
+    bench.places.sdk_sides().into_iter().chain(peers).collect()
 }
 
 fn goals(bench: &Bench) -> Vec<Goal> {
