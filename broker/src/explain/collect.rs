@@ -17,7 +17,7 @@ use crate::dead_letters::DeadLetters;
 use crate::partition::{MessageScanner, TopicFilter, count_between};
 use crate::refusal::Refusal;
 use crate::subscription::{
-    Call, CallResult, Event, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What,
+    Call, CallResult, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What,
 };
 
 /// With a topic filter at most so many messages are looked at to count those before the message.
@@ -182,8 +182,8 @@ fn facts_with(
 }
 
 /// `events` are those of the obstacle's message.
-fn error_of(obstacle: &Obstacle, events: Vec<Event>) -> Option<String> {
-    let failure = |event: Event| match event.what {
+fn error_of(obstacle: &Obstacle, events: Vec<LogEntry>) -> Option<String> {
+    let failure = |event: LogEntry| match event.what {
         What::Call(Call { result: CallResult::Failed(error) | CallResult::NoAnswer(error), .. }) => Some(error),
         _ => None,
     };
@@ -216,7 +216,7 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
 }
 
 /// Marks the calls that were made while the filter selected the message. Also returns whether an earlier filter excluded it.
-fn carried(events: Vec<Event>, now: &TopicFilter, is_in: impl Fn(&TopicFilter) -> bool) -> (Vec<Past>, bool) {
+fn carried(events: Vec<LogEntry>, now: &TopicFilter, is_in: impl Fn(&TopicFilter) -> bool) -> (Vec<Past>, bool) {
     let (mut carried, mut was_unwanted) = (is_in(now), false);
     let mut past = Vec::with_capacity(events.len());
     for event in events.into_iter().rev() {
@@ -271,7 +271,7 @@ mod tests {
             |names: &[&str]| TopicFilter::new(names.iter().map(|name| name.as_bytes().to_vec()).collect(), Default::default());
         let changed = |before: &[&str]| What::Topics { before: topics(before) };
         let events = [call.clone(), changed(&[]), call.clone(), changed(&["a", "b"]), call];
-        let events: Vec<Event> = events.into_iter().map(|what| Event { at: Moment(0), what }).collect();
+        let events: Vec<LogEntry> = events.into_iter().map(|what| LogEntry { at: Moment(0), what }).collect();
         let history = |topic: Option<&[u8]>| {
             let is_in =
                 |filter: &TopicFilter| topic.is_none_or(|topic| filter.conditions().matches_topic(filter.exact_topics(), topic));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
-use crate::subscription::{Event, Standing};
+use crate::subscription::{LogEntry, Standing};
 
 /// What is known of a message and one subscription, at one moment or nearly so.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ pub(super) enum Held {
 /// What has happened.
 #[derive(Clone, Debug)]
 pub(super) struct Past {
-    pub(super) event: Event,
+    pub(super) event: LogEntry,
     /// A call in whose range the message lies carried it: its topic was wanted then.
     pub(super) carried: bool,
 }

@@ -10,7 +10,7 @@ use super::facts::{Facts, Held, Letter, Past};
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
-use crate::subscription::{Call, CallResult, Event, InFlightCall, Mover, Obstacle, Standing, What};
+use crate::subscription::{Call, CallResult, InFlightCall, LogEntry, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
 fn id(ms: i64) -> MessageId {
@@ -74,7 +74,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
 }
 
 fn past(what: What) -> Past {
-    Past { event: Event { at: Moment(1_700_000_000_000), what }, carried: true }
+    Past { event: LogEntry { at: Moment(1_700_000_000_000), what }, carried: true }
 }
 
 fn consumed(first: i64, last: i64, to: i64) -> Past {

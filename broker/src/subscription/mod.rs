@@ -58,7 +58,7 @@ pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, Event, FailureFile, InFlightCall, Mover, Standing, What,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, LogEntry, Mover, Standing, What,
 };
 pub use resumes::ResumeVia;
 pub use status::SubscriptionState;

@@ -10,7 +10,7 @@ use super::lanes::{LaneId, Lanes};
 
 /// A call with unfinished messages.
 #[derive(Debug)]
-pub struct Call {
+pub struct OpenCall {
     pub id: CallId,
     pub began: Instant,
     /// The ids of its messages, as ascending ranges.
@@ -23,7 +23,7 @@ pub struct Call {
 
 #[derive(Debug, Default)]
 pub struct Calls {
-    tracked: Vec<Call>,
+    tracked: Vec<OpenCall>,
     last: CallId,
     /// Includes redeliveries and the untracked calls.
     count: u32,
@@ -32,7 +32,7 @@ pub struct Calls {
     untracked: u32,
 }
 
-impl Call {
+impl OpenCall {
     pub fn messages(&self) -> u64 {
         self.parts.iter().map(|(first, end)| end - first).sum()
     }
@@ -75,7 +75,7 @@ impl Calls {
         id <= self.untracked_to
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Call> {
+    pub fn iter(&self) -> impl Iterator<Item = &OpenCall> {
         self.tracked.iter()
     }
 
@@ -83,18 +83,18 @@ impl Calls {
         self.last + 1
     }
 
-    /// Counts the call that has the [next id](Self::next_id). A redelivery has no [`Call`].
-    pub fn begin(&mut self, call: Option<Call>) {
+    /// Counts the call that has the [next id](Self::next_id). A redelivery has no [`OpenCall`].
+    pub fn begin(&mut self, call: Option<OpenCall>) {
         self.last += 1;
         self.count += 1;
         self.tracked.extend(call);
     }
 
-    pub fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
+    pub fn get_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
         self.tracked.iter_mut().find(|call| call.id == id)
     }
 
-    pub fn end(&mut self, id: CallId) -> Option<Call> {
+    pub fn end(&mut self, id: CallId) -> Option<OpenCall> {
         self.count -= 1;
         self.untracked -= u32::from(self.is_untracked(id));
         let index = self.tracked.iter().position(|call| call.id == id)?;

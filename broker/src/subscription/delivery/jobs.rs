@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 
-use super::calls::Call;
+use super::calls::OpenCall;
 use super::event::Request;
 use super::ids::{Ordinal, Run, id_of, ordinal};
 use super::lanes::{Class, Kind, Lane, LaneId};
@@ -96,7 +96,7 @@ impl Delivery {
         }
         let ends: BTreeMap<LaneId, Ordinal> = taken.iter().map(|(lane, message)| (*lane, message.end())).collect();
         let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
-        let call = Call { id, began: self.lanes.rules.now, parts, lanes: ends.into_iter().collect(), leader };
+        let call = OpenCall { id, began: self.lanes.rules.now, parts, lanes: ends.into_iter().collect(), leader };
         take_off(&call, &mut self.lanes);
         self.calls.begin(Some(call));
         Some(request)

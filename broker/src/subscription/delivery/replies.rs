@@ -5,7 +5,7 @@ use std::time::Duration;
 use hqueue_metadata::Ordering;
 
 use super::bodies::Bodies;
-use super::calls::Call;
+use super::calls::OpenCall;
 use super::event::{Effect, Reply};
 use super::ids::Ordinal;
 use super::lanes::{History, Lane, Lanes, Wait, Wake};
@@ -47,7 +47,7 @@ pub fn postponement(wait: Duration) -> Duration {
 
 impl Replies<'_> {
     /// `time_left` is what remains of the first message's TTL.
-    pub fn apply(&mut self, mut call: Call, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
+    pub fn apply(&mut self, mut call: OpenCall, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
         let (rest, effect) = match reply {
             Reply::All => {
                 let head = call.head(self.lanes).and_then(|id| self.lanes.get(id));
@@ -78,13 +78,13 @@ impl Replies<'_> {
     }
 
     /// Finishes the first `count` messages of a call.
-    pub fn acknowledge(&mut self, call: &mut Call, count: u32) {
+    pub fn acknowledge(&mut self, call: &mut OpenCall, count: u32) {
         self.retry.reset();
         self.finish_below(call, call.id_after(count).unwrap_or(Ordinal::MAX));
     }
 
     /// Takes back all but the first `count` messages of a call.
-    pub fn keep(&mut self, call: &mut Call, count: u32) {
+    pub fn keep(&mut self, call: &mut OpenCall, count: u32) {
         let Some(limit) = call.id_after(count) else { return };
         call.parts.retain_mut(|(first, end)| {
             *end = limit.min(*end);
@@ -106,7 +106,7 @@ impl Replies<'_> {
         });
     }
 
-    fn finish_below(&mut self, call: &mut Call, limit: Ordinal) {
+    fn finish_below(&mut self, call: &mut OpenCall, limit: Ordinal) {
         let now = self.lanes.rules.now;
         for &(id, to) in &call.lanes {
             self.lanes.finish(id, to.min(limit), |lane, count| {
@@ -122,7 +122,7 @@ impl Replies<'_> {
     /// Applies a reply that is about the call's first message.
     fn decline_first(
         &mut self,
-        call: &mut Call,
+        call: &mut OpenCall,
         reply: Reply,
         error: &str,
         time_left: Duration,

@@ -12,7 +12,7 @@ use std::collections::BinaryHeap;
 use hqueue_metadata::Ordering;
 
 use super::bodies::Bodies;
-use super::calls::Call;
+use super::calls::OpenCall;
 use super::event::{CallId, Capacity, Request};
 use super::ids::{Ordinal, Run, id_of};
 use super::lanes::{Class, Classes, History, Lane, LaneId, Lanes, RANK_GAP};
@@ -114,7 +114,7 @@ impl Selector {
         bodies: &mut Bodies,
         capacity: Capacity,
         window: u32,
-    ) -> (Request, Call) {
+    ) -> (Request, OpenCall) {
         let mut messages = self.batch_limit(head, lanes, capacity);
         let mut max_lanes = messages as usize;
         if lanes.rules.ordering == Ordering::Key {
@@ -128,7 +128,7 @@ impl Selector {
         let mut next: BinaryHeap<_> = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at))).collect();
         let trouble = head.lane.trouble().unwrap_or_default();
         let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
-        let mut call = Call { id, began: lanes.rules.now, parts: Default::default(), lanes: Vec::new(), leader: head.id };
+        let mut call = OpenCall { id, began: lanes.rules.now, parts: Default::default(), lanes: Vec::new(), leader: head.id };
         let mut bytes = capacity.bytes;
         let mut next_offset = 0;
         while let Some(Reverse((_, at))) = next.pop().filter(|_| messages > 0) {
@@ -157,7 +157,7 @@ impl Selector {
     }
 
     /// Marks the lanes of a call that `gather` has put together.
-    pub fn start(&mut self, call: &Call, overtakes: bool, lanes: &mut Lanes) {
+    pub fn start(&mut self, call: &OpenCall, overtakes: bool, lanes: &mut Lanes) {
         let class = lanes.get(call.leader).map_or(Class::FIRST, |lane| lane.class);
         self.retry.on_call(class, call.id, call.began);
         self.overtakes = if overtakes { self.overtakes + 1 } else { 0 };
@@ -205,7 +205,7 @@ fn overtaking_rank(class: Class, is_flood: bool) -> Option<u8> {
 }
 
 /// Marks the lanes of a call as in flight.
-pub fn take_off(call: &Call, lanes: &mut Lanes) {
+pub fn take_off(call: &OpenCall, lanes: &mut Lanes) {
     for &(id, to) in &call.lanes {
         lanes.split(id, to);
         lanes.adjust(id, |lane| {

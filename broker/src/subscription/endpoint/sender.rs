@@ -21,7 +21,7 @@ use super::supervisor::Supervisor;
 use crate::subscription::delivery::Capacity;
 use crate::subscription::flow::Room;
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::{Call, Transport};
+use crate::subscription::transport::{Outgoing, Transport};
 use crate::trace;
 
 /// A call that takes longer than this gives up its memory if others need it.
@@ -110,7 +110,7 @@ impl MessageSender<'_> {
                 && gate.is_open(partition)
                 && endpoint.scheduler().health.takes_calls(Instant::now())
         };
-        let call = Call {
+        let call = Outgoing {
             bodies: flight.batch.share(),
             partition,
             messages: flight.batch.messages,

@@ -43,12 +43,12 @@ struct Recent {
 struct Entry {
     /// `None` means all.
     partition: Option<i16>,
-    event: Event,
+    event: LogEntry,
 }
 
 /// Something has happened.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub struct LogEntry {
     pub at: Moment,
     pub what: What,
 }
@@ -150,16 +150,16 @@ impl Calls {
         {
             self.log.failures.add(&self.subscriber, call.to_attempt(&details, partition, at));
         }
-        self.log.recent.lock().push(self.life, Entry { partition, event: Event { at, what } });
+        self.log.recent.lock().push(self.life, Entry { partition, event: LogEntry { at, what } });
     }
 
     /// The known events of a message, oldest first.
     #[must_use]
-    pub fn of(&self, partition: i16, id: MessageId) -> Vec<Event> {
+    pub fn of(&self, partition: i16, id: MessageId) -> Vec<LogEntry> {
         let recent = self.log.recent.lock();
         let is_its = |entry: &&Entry| entry.partition.is_none_or(|p| p == partition) && entry.event.what.touches(id);
         let entries = recent.events.newest_first(&self.life).filter(is_its).take(MAX_REPORTED);
-        let mut events: Vec<Event> = entries.map(|entry| entry.event.clone()).collect();
+        let mut events: Vec<LogEntry> = entries.map(|entry| entry.event.clone()).collect();
         drop(recent);
         events.reverse();
         events

@@ -14,7 +14,7 @@ use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::failures::{Failure, Failures};
+use super::failures::{FailedCall, Failures};
 use crate::tasks::TaskScope;
 
 const FILE_NAME: &str = "attempts.jsonl";
@@ -90,7 +90,7 @@ impl FailureFile {
         Ok(())
     }
 
-    fn replace(&self, failures: &[Arc<Failure>]) -> io::Result<File> {
+    fn replace(&self, failures: &[Arc<FailedCall>]) -> io::Result<File> {
         let temporary = self.path.with_extension("tmp");
         let replaced = write(File::create(&temporary)?, failures).and_then(|file| {
             file.sync_data()?;
@@ -101,7 +101,7 @@ impl FailureFile {
     }
 }
 
-fn write(file: File, failures: &[Arc<Failure>]) -> io::Result<File> {
+fn write(file: File, failures: &[Arc<FailedCall>]) -> io::Result<File> {
     let mut out = BufWriter::new(file);
     for failure in failures {
         serde_json::to_writer(&mut out, &**failure)?;

@@ -17,13 +17,13 @@ const OVERHEAD_BYTES: usize = 96;
 pub type SubscriberKey = (Uuid, Arc<str>);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Failure {
+pub(super) struct FailedCall {
     pub queue: Uuid,
     pub subscriber: String,
     pub attempt: Attempt,
 }
 
-impl Failure {
+impl FailedCall {
     fn bytes(&self) -> usize {
         OVERHEAD_BYTES + size_of::<Self>() + self.subscriber.len() + self.attempt.heap_bytes()
     }
@@ -39,14 +39,14 @@ pub struct Failures {
 
 #[derive(Debug, Default)]
 struct State {
-    log: FairLog<SubscriberKey, Arc<Failure>>,
+    log: FairLog<SubscriberKey, Arc<FailedCall>>,
     bytes: usize,
     /// How many of the log's pushes were taken to be saved. `None` if the saved copy has to be replaced.
     saved: Option<u64>,
 }
 
 impl State {
-    fn push(&mut self, failure: Arc<Failure>, max_bytes: usize) {
+    fn push(&mut self, failure: Arc<FailedCall>, max_bytes: usize) {
         self.bytes += failure.bytes();
         self.log.push(&(failure.queue, failure.subscriber.as_str().into()), failure);
         while self.bytes > max_bytes
@@ -63,7 +63,7 @@ impl Failures {
     }
 
     pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, attempt: Attempt) {
-        let failure = Arc::new(Failure { queue: *queue, subscriber: subscriber.to_string(), attempt });
+        let failure = Arc::new(FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt });
         self.state.lock().push(failure, self.max_bytes);
         self.changed.notify_one();
     }
@@ -85,7 +85,7 @@ impl Failures {
     }
 
     /// Inserts the failures of an earlier run before those of this one.
-    pub(super) fn restore(&self, earlier: impl Iterator<Item = Failure>) {
+    pub(super) fn restore(&self, earlier: impl Iterator<Item = FailedCall>) {
         let mut restored = State::default();
         earlier.for_each(|failure| restored.push(Arc::new(failure), self.max_bytes));
         let mut state = self.state.lock();
@@ -94,7 +94,7 @@ impl Failures {
     }
 
     /// Returns the failures to save, and whether they replace the saved ones.
-    pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<Failure>>, bool) {
+    pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<FailedCall>>, bool) {
         let state = &mut *self.state.lock();
         let saved = state.saved.replace(state.log.pushed()).filter(|_| !must_replace);
         (state.log.since(saved.unwrap_or(0)).cloned().collect(), saved.is_none())

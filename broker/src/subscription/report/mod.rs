@@ -16,7 +16,7 @@ mod standing;
 
 pub use attempt::{Attempt, AttemptFilter, AttemptOutcome};
 pub use call::{Call, CallResult};
-pub use call_log::{CallLog, Calls, Event, Mover, What};
+pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use reporter::Reporter;
 pub use standing::{InFlightCall, Standing};

@@ -12,9 +12,9 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::{Failure, Incarnation, Lane, Place, Trouble};
+use super::world::{Incarnation, Lane, Misbehavior, Place, Trouble};
 use crate::subscription::outcome::{Doubt, Outcome};
-use crate::subscription::transport::{Call, Connector, EndpointSpec, PingError, Transport, Transports, outcome_of};
+use crate::subscription::transport::{Connector, EndpointSpec, Outgoing, PingError, Transport, Transports, outcome_of};
 
 /// One instance of the consumer. Its address is its number.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Connector for Instance {
 }
 
 impl Transport for SimulatedCaller {
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let slices = call.bodies.upgrade().unwrap().slices.to_vec();
             call.may_free.store(true, Ordering::Release);
@@ -141,10 +141,10 @@ impl SimulatedCaller {
             Err(failure) => failure,
         };
         match failure {
-            Failure::MinusOne => Ok(-1),
-            Failure::Exception => Err(CallError::Exception { address: address(), text: "it failed".to_owned() }),
-            Failure::Breaks => Err(ended()),
-            Failure::Dies => {
+            Misbehavior::MinusOne => Ok(-1),
+            Misbehavior::Exception => Err(CallError::Exception { address: address(), text: "it failed".to_owned() }),
+            Misbehavior::Breaks => Err(ended()),
+            Misbehavior::Dies => {
                 {
                     let mut state = world.lock();
                     let away = state.random.u64(0..3000);
@@ -153,20 +153,20 @@ impl SimulatedCaller {
                 world.deaths[self.instance].send_modify(|deaths| *deaths += 1);
                 Err(ended())
             }
-            Failure::Hangs => {
+            Misbehavior::Hangs => {
                 sleep(world.call_timeout.saturating_sub(takes)).await;
                 Err(CallError::Timeout { address: address(), after: world.call_timeout })
             }
         }
     }
 
-    fn answer(&self, trouble: Trouble, places: &[Place]) -> Result<i32, Failure> {
+    fn answer(&self, trouble: Trouble, places: &[Place]) -> Result<i32, Misbehavior> {
         let world = &self.broker.world;
         let mut state = world.lock();
         match trouble {
             Trouble::FailsAll => {
                 state.blamed.extend((places.len() == 1).then(|| places[0]));
-                return Err(Failure::MinusOne);
+                return Err(Misbehavior::MinusOne);
             }
             Trouble::Busy => return Ok(-2),
             _ => {}
@@ -194,7 +194,7 @@ impl SimulatedCaller {
                 Ok(-3)
             }
             // It is not the first one: the batch fails.
-            Some((_, None)) => Err(Failure::MinusOne),
+            Some((_, None)) => Err(Misbehavior::MinusOne),
             Some((_, Some(failure))) => {
                 state.blamed.extend((places.len() == 1).then(|| places[0]));
                 Err(failure)

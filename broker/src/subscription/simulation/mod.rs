@@ -37,7 +37,7 @@ use tokio_util::task::TaskTracker;
 
 use self::table::{FaultyTable, check_record};
 use self::waiting::SharedJobs;
-use self::world::{Failure, Fate, Incarnation, MAX_INSTANCES, Place, Ticks, Trouble, World};
+use self::world::{Fate, Incarnation, MAX_INSTANCES, Misbehavior, Place, Ticks, Trouble, World};
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::memory::DeliveryBudget;
@@ -321,8 +321,8 @@ impl Simulation {
     }
 }
 
-fn any_failure(random: &mut fastrand::Rng) -> Failure {
-    [Failure::MinusOne, Failure::Exception, Failure::Dies, Failure::Hangs][random.usize(0..4)]
+fn any_failure(random: &mut fastrand::Rng) -> Misbehavior {
+    [Misbehavior::MinusOne, Misbehavior::Exception, Misbehavior::Dies, Misbehavior::Hangs][random.usize(0..4)]
 }
 
 fn any_fate(random: &mut fastrand::Rng) -> Fate {

@@ -49,7 +49,7 @@ fn restarts_and_redeployments_during_an_outage_add_no_dead_letters() {
                 }
                 sleep(Duration::from_secs(1200)).await;
                 let mut state = simulation.world.lock().fates.clone();
-                state.values_mut().step_by(4).for_each(|fate| *fate = Fate::Flaky(1, Failure::MinusOne));
+                state.values_mut().step_by(4).for_each(|fate| *fate = Fate::Flaky(1, Misbehavior::MinusOne));
                 simulation.world.lock().fates = state;
                 simulation.world.lock().trouble = Trouble::None;
                 deliver(&simulation).await;
@@ -119,7 +119,7 @@ fn poison_in_every_partition_is_dead_lettered_despite_the_guard() {
     on_own_clock(async {
         let mut simulation = Simulation { partitions: 32, ..Simulation::new(1, SubscriptionOptions::default(), true) };
         simulation.restart().await;
-        (0..32).for_each(|partition| simulation.put(partition, &[Fate::Poison(Failure::MinusOne), Fate::Good]));
+        (0..32).for_each(|partition| simulation.put(partition, &[Fate::Poison(Misbehavior::MinusOne), Fate::Good]));
         sleep(Duration::from_secs(3600)).await;
         assert_eq!((letters(&simulation), simulation.unfinished()), (32, 0));
     });
@@ -147,7 +147,7 @@ fn delivery_continues_while_dead_letters_cannot_be_stored() {
 fn failing_messages_at_the_front_do_not_strand_the_others_after_a_restart() {
     on_own_clock(async {
         let mut simulation = start(MessageOrder::None, 1, false).await;
-        let fates = [[Fate::Poison(Failure::MinusOne)].as_slice(), &[Fate::Good; 19]].concat();
+        let fates = [[Fate::Poison(Misbehavior::MinusOne)].as_slice(), &[Fate::Good; 19]].concat();
         simulation.put(0, &fates.repeat(100));
         sleep(Duration::from_secs(120)).await;
         simulation.broker().subscription.set_paused(true);

@@ -2,8 +2,8 @@
 
 use super::*;
 
-const NOT_FOUND: Fate = Fate::Poison(Failure::Breaks);
-const ERROR: Fate = Fate::Poison(Failure::MinusOne);
+const NOT_FOUND: Fate = Fate::Poison(Misbehavior::Breaks);
+const ERROR: Fate = Fate::Poison(Misbehavior::MinusOne);
 const OVERTAKING: [MessageOrder; 2] = [MessageOrder::Key, MessageOrder::None];
 
 /// A webhook that gets one message per request. Every message has its own key.
@@ -62,7 +62,7 @@ fn poison_keeps_its_attempts_beside_messages_that_need_three_tries() {
     on_own_clock(async {
         let simulation = webhook(MessageOrder::Partition, 16).await;
         simulation.put(0, &[ERROR]);
-        traffic(&simulation, Fate::Flaky(2, Failure::MinusOne), 30, 30).await;
+        traffic(&simulation, Fate::Flaky(2, Misbehavior::MinusOne), 30, 30).await;
         assert_eq!(letters(&simulation), 1);
     });
 }

@@ -21,7 +21,7 @@ const NO_TTL_MS: i64 = i64::MAX / 4;
 
 /// How a consumer does not consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum Misbehavior {
     MinusOne,
     Exception,
     /// Only its own call breaks, as with a status from a proxy.
@@ -35,11 +35,11 @@ pub(super) enum Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Good,
-    Poison(Failure),
+    Poison(Misbehavior),
     /// -3
     Refused,
     /// Fails so many times.
-    Flaky(u32, Failure),
+    Flaky(u32, Misbehavior),
 }
 
 /// What is wrong with the consumer as a whole.
@@ -223,7 +223,7 @@ impl State {
     }
 
     /// The first message that fails now, and how; `None` as failure: it is refused.
-    pub(super) fn meets(&mut self, places: &[Place]) -> Option<(usize, Option<Failure>)> {
+    pub(super) fn meets(&mut self, places: &[Place]) -> Option<(usize, Option<Misbehavior>)> {
         for (at, place) in places.iter().enumerate() {
             match self.fates.get_mut(place) {
                 None | Some(Fate::Good | Fate::Flaky(0, _)) => {}

@@ -26,7 +26,7 @@ pub const CONNECTION_BYTES: usize = 8 << 10;
 pub const TLS_BYTES: usize = 24 << 10;
 
 /// One batch on its way to an endpoint.
-pub struct Call<'a> {
+pub struct Outgoing<'a> {
     /// Alive at least until `may_free` is set.
     pub bodies: Weak<Bodies>,
     pub partition: i16,
@@ -52,7 +52,7 @@ pub struct PingError {
 /// One connection to an endpoint, opened on first use and reopened when needed. It carries one call at a time.
 pub trait Transport: Debug + Send {
     /// Cancelling closes the connection.
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome>;
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome>;
 
     /// The job that the last call has left running on a worker. If there is one, it decides the outcome of that call.
     fn take_job(&mut self) -> Option<Box<Job>> {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::bodies::Bodies;
-use super::contract::{Call, Connector, Transport};
+use super::contract::{Connector, Outgoing, Transport};
 use super::webhook::Webhook;
 use crate::subscription::flow::DeliveryBudget;
 use crate::subscription::outcome::{Exchange, Outcome};
@@ -124,7 +124,7 @@ impl WebhookForwarder {
             }
             let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
             let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
-            let call = Call {
+            let call = Outgoing {
                 bodies: bodies_ref,
                 partition: 0,
                 messages,

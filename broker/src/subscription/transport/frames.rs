@@ -85,7 +85,7 @@ impl NamedJob {
 
 /// One part of a `TConsumerFrame`.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum Announcement {
     Result(PushResult),
     Running(NamedJob),
     Slots(u32),
@@ -161,7 +161,7 @@ impl BrokerFrame {
 }
 
 /// Reads a `TConsumerFrame`. Its results are reported after its jobs and slots, on which they can depend.
-pub fn read_consumer_frame(frame: &[u8], mut on_notice: impl FnMut(Notice)) -> Result<(), WireError> {
+pub fn read_consumer_frame(frame: &[u8], mut on_notice: impl FnMut(Announcement)) -> Result<(), WireError> {
     let (at, mut results, mut detach) = (&mut 0, None, false);
     while let Some(field) = Binary::field(frame, at, 0)? {
         match (field.id, field.kind) {
@@ -170,16 +170,16 @@ pub fn read_consumer_frame(frame: &[u8], mut on_notice: impl FnMut(Notice)) -> R
                 skip::<Binary>(frame, at, Kind::List, 1)?;
             }
             (2, Kind::Bool) => detach = Binary::bool(frame, at)?,
-            (3, Kind::List) => read_structs(frame, at, read_job, |job| on_notice(Notice::Running(job)))?,
-            (4, Kind::I32) => on_notice(Notice::Slots(binary::read_i32(frame, at)?.max(0).unsigned_abs())),
+            (3, Kind::List) => read_structs(frame, at, read_job, |job| on_notice(Announcement::Running(job)))?,
+            (4, Kind::I32) => on_notice(Announcement::Slots(binary::read_i32(frame, at)?.max(0).unsigned_abs())),
             (_, kind) => skip::<Binary>(frame, at, kind, 1)?,
         }
     }
     if let Some(at) = &mut results {
-        read_structs(frame, at, read_result, |result| on_notice(Notice::Result(result)))?;
+        read_structs(frame, at, read_result, |result| on_notice(Announcement::Result(result)))?;
     }
     if detach {
-        on_notice(Notice::Detach);
+        on_notice(Announcement::Detach);
     }
     Ok(())
 }
@@ -279,7 +279,12 @@ mod tests {
         let result = PushResult { id: 7, consumed: 2, failure: 3, reason, retry_after_ms: Some(8), kept: Some(1) };
         assert_eq!(
             notices,
-            [Notice::Running(NamedJob::from_wire(job)), Notice::Slots(9), Notice::Result(result), Notice::Detach]
+            [
+                Announcement::Running(NamedJob::from_wire(job)),
+                Announcement::Slots(9),
+                Announcement::Result(result),
+                Announcement::Detach
+            ]
         );
         assert!((0..bytes.len()).all(|end| read_consumer_frame(&bytes[..end], drop).is_err()));
     }

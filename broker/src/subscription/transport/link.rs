@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::frames::{BrokerFrame, NamedJob, Notice, Push, PushResult, read_consumer_frame};
+use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, read_consumer_frame};
 use super::results::Results;
 use super::worker::Worker;
 use crate::refusal::Refusal;
@@ -89,14 +89,14 @@ impl Link {
     pub fn for_worker(worker: Worker, running: Vec<TRunningJob>) -> Self {
         let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
         link.state.lock().last_heard = Some(Instant::now());
-        running.into_iter().for_each(|job| link.apply(Notice::Running(NamedJob::from_wire(job))));
+        running.into_iter().for_each(|job| link.apply(Announcement::Running(NamedJob::from_wire(job))));
         link
     }
 
     /// Stands in for the stream of a worker that had this job, and has had since this time to report it.
     pub fn absent(worker: u64, job: NamedJob, since: Instant) -> Self {
         let link = Self { worker: Some(Worker::absent(worker)), ..Self::default() };
-        link.apply(Notice::Running(job));
+        link.apply(Announcement::Running(job));
         link.state.lock().end = Some(("the worker has not come back".to_owned(), Ending::OutOfReach { since }));
         link
     }
@@ -248,22 +248,22 @@ impl Link {
         }
     }
 
-    fn apply(&self, notice: Notice) {
+    fn apply(&self, notice: Announcement) {
         let is_worker = self.worker.is_some();
         match notice {
-            Notice::Result(result) => {
+            Announcement::Result(result) => {
                 self.state.lock().results.deliver(PushResult { kept: result.kept.filter(|_| is_worker), ..result })
             }
-            Notice::Detach => {
+            Announcement::Detach => {
                 self.state.lock().is_leaving = true;
                 self.detached.notify_one();
             }
-            Notice::Running(job) if is_worker && job.is_valid() => {
+            Announcement::Running(job) if is_worker && job.is_valid() => {
                 self.state.lock().results.name(job);
                 self.has_news.notify_one();
             }
-            Notice::Running(_) => {}
-            Notice::Slots(slots) => {
+            Announcement::Running(_) => {}
+            Announcement::Slots(slots) => {
                 self.slots.store(slots, Relaxed);
                 self.has_news.notify_one();
             }

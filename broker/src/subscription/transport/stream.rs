@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::contract::{Call, Connector, PingError, Transport};
+use super::contract::{Connector, Outgoing, PingError, Transport};
 use super::frames::Push;
 use super::job::{Job, Report};
 use super::link::{Link, Lost};
@@ -106,7 +106,7 @@ struct Lane {
 
 impl Lane {
     /// Returns the outcome and the messages acknowledged before it. Fails with the outcome of a push that has no result.
-    async fn push(&mut self, partition: i16, attempt: u32, call: Option<&Call<'_>>) -> Result<(Outcome, u32), Outcome> {
+    async fn push(&mut self, partition: i16, attempt: u32, call: Option<&Outgoing<'_>>) -> Result<(Outcome, u32), Outcome> {
         let StreamEndpoint { address, opener, queue, ordering, call_timeout, .. } = &*self.endpoint;
         let dialed;
         let link = match opener {
@@ -169,7 +169,7 @@ impl Lane {
 }
 
 impl Transport for Lane {
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let (outcome, acknowledged) =
                 self.push(call.partition, call.attempt, Some(call)).await.unwrap_or_else(|outcome| (outcome, 0));

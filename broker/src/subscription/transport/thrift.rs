@@ -9,7 +9,7 @@ use hqueue_protocol::dial::{Dialer, split_tls};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions};
 use hqueue_protocol::tls::WriteProgress;
 
-use super::contract::{CONNECTION_BYTES, Call, Connector, PROBE_TIMEOUT, PingError, TLS_BYTES, Transport};
+use super::contract::{CONNECTION_BYTES, Connector, Outgoing, PROBE_TIMEOUT, PingError, TLS_BYTES, Transport};
 use super::spec::EndpointSpec;
 use crate::subscription::outcome::{Doubt, Outcome};
 
@@ -50,7 +50,7 @@ impl Connector for ThriftServer {
 }
 
 impl Transport for EndpointCaller {
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let slices = call.bodies.upgrade().map(|bodies| Arc::downgrade(&bodies.slices)).unwrap_or_default();
             let result = self.consume_shared(&slices, &call.may_free).await;

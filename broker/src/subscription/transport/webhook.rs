@@ -11,7 +11,7 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
-use super::contract::{CONNECTION_BYTES, Call, Connector, PingError, TLS_BYTES, Transport};
+use super::contract::{CONNECTION_BYTES, Connector, Outgoing, PingError, TLS_BYTES, Transport};
 use crate::subscription::flow::Multiplexing;
 use crate::subscription::outcome::{Doubt, Outcome};
 use crate::time::Moment;
@@ -51,7 +51,7 @@ impl Webhook {
     }
 
     /// The request that starts at `at`, and where the next one starts. `None` at the end, or once the sender has freed the batch.
-    fn request(&self, call: &Call<'_>, at: Cursor) -> Option<Result<(Post, Cursor), String>> {
+    fn request(&self, call: &Outgoing<'_>, at: Cursor) -> Option<Result<(Post, Cursor), String>> {
         let bodies = call.bodies.upgrade()?;
         let (slice, reserve) = (bodies.slices.get(at.0)?, |bytes| Arc::clone(&bodies).reserve_for(bytes));
         if !self.is_raw {
@@ -135,7 +135,7 @@ struct WebhookConnection {
 
 impl Transport for WebhookConnection {
     /// Stops at the first failure, and early if the sender frees the batch or delivery is suspended.
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         let Self { webhook, client } = self;
         Box::pin(async move {
             let (mut at, mut consumed) = ((0, 0), 0);

@@ -11,7 +11,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::{sleep, timeout};
 
 use super::context::WorkerContext;
-use super::letter_gate::{Turn, WRITE_BYTES};
+use super::letter_gate::{LetterPass, WRITE_BYTES};
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::memory::Tenant;
@@ -109,7 +109,7 @@ fn apply(context: &WorkerContext, partition: i16, state: &mut WorkerState, lette
 }
 
 /// Returns false if the message has expired in the meantime.
-async fn write(context: &WorkerContext, partition: i16, letter: &Letter, turn: Turn<'_>) -> Result<bool, String> {
+async fn write(context: &WorkerContext, partition: i16, letter: &Letter, turn: LetterPass<'_>) -> Result<bool, String> {
     let Letter { id, attempts, error } = letter.clone();
     let (pool, tenant) = (&context.budget.letters, Tenant::anonymous(None, context.reporter.queue.as_bytes()));
     let mut grant = None;

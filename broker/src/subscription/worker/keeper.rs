@@ -32,12 +32,12 @@ pub(super) struct Keeping {
     is_sleeping: bool,
     /// When the changes so far are written.
     write_at: Option<Instant>,
-    scan_failure: Option<Box<Failure>>,
-    write_failure: Option<Box<Failure>>,
+    scan_failure: Option<Box<RecordFault>>,
+    write_failure: Option<Box<RecordFault>>,
 }
 
 #[derive(Debug)]
-struct Failure {
+struct RecordFault {
     since: Instant,
     retry_at: Instant,
     reason: String,
@@ -91,7 +91,7 @@ fn next_step(worker: &SubscriptionWorker, state: &mut WorkerState, now: Instant)
     if state.is_closed || (query.is_none() && !needs_eviction && !has_changes) {
         return Step::End;
     }
-    let retry_at = |failure: &Option<Box<Failure>>| failure.as_ref().map_or(now, |failure| failure.retry_at);
+    let retry_at = |failure: &Option<Box<RecordFault>>| failure.as_ref().map_or(now, |failure| failure.retry_at);
     let scan_at = query.as_ref().map(|_| retry_at(&keeping.scan_failure));
     // Lookups come first, because the record cannot pass a message that waits for one.
     let evicts = needs_eviction && !query.as_ref().is_some_and(Query::is_lookup);
@@ -272,7 +272,7 @@ impl<'a> Keeper<'a> {
         &self,
         result: Result<(), RecordError>,
         verb: &str,
-        slot: fn(&mut Keeping) -> &mut Option<Box<Failure>>,
+        slot: fn(&mut Keeping) -> &mut Option<Box<RecordFault>>,
     ) -> Option<()> {
         let Reporter { queue, name: subscriber, .. } = &*self.worker.context.reporter;
         let partition = self.worker.partition();
@@ -290,7 +290,7 @@ impl<'a> Keeper<'a> {
                     }
                     let since = earlier.map_or_else(Instant::now, |failure| failure.since);
                     let reason = format!("cannot be {verb}: {error}");
-                    *slot(&mut state.keeping) = Some(Box::new(Failure { since, retry_at: Instant::now() + RETRY_DELAY, reason }));
+                    *slot(&mut state.keeping) = Some(Box::new(RecordFault { since, retry_at: Instant::now() + RETRY_DELAY, reason }));
                 }
                 Err(RecordError::Lost(reason)) => {
                     tracing::error!(

@@ -25,7 +25,7 @@ pub struct LetterGate {
 
 /// The right to read the next letter.
 #[derive(Debug)]
-pub(super) struct Turn<'a>(&'a LetterGate, MutexGuard<'a, ()>);
+pub(super) struct LetterPass<'a>(&'a LetterGate, MutexGuard<'a, ()>);
 
 impl Default for LetterGate {
     fn default() -> Self {
@@ -55,12 +55,12 @@ impl LetterGate {
         sleep_until(deadline).await;
     }
 
-    pub(super) async fn enter(&self) -> Turn<'_> {
-        Turn(self, self.turn.lock().await)
+    pub(super) async fn enter(&self) -> LetterPass<'_> {
+        LetterPass(self, self.turn.lock().await)
     }
 }
 
-impl<'a> Turn<'a> {
+impl<'a> LetterPass<'a> {
     /// Runs the write of a letter of this size. The turn passes on before the write if there is room, and otherwise after it.
     pub(super) async fn write(self, bytes: usize, write: impl Future<Output = Result<(), String>>) -> Result<(), String> {
         let gate = self.0;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::subscription::outcome::Outcome;
 use crate::subscription::simulation::world::{Incarnation, State};
-use crate::subscription::transport::{Call, Connector, EndpointSpec, PingError, Transport, Transports};
+use crate::subscription::transport::{Connector, EndpointSpec, Outgoing, PingError, Transport, Transports};
 
 const CALL_TIME: Duration = Duration::from_millis(5);
 /// Times are stored in milliseconds of the wall clock, so each restart can round them.
@@ -205,7 +205,7 @@ impl Connector for Consumer {
 }
 
 impl Transport for Consumer {
-    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+    fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let slices = call.bodies.upgrade().unwrap().slices.to_vec();
             call.may_free.store(true, Ordering::Release);
