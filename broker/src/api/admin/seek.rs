@@ -167,9 +167,9 @@ impl Seeks {
         }
         queue.waiters.wake_fetches(partition);
         // This commit moves nothing, and counts as stored once the seek is.
-        let barrier = worker.commit(MessageId::MIN);
+        let barrier = worker.pull_cursor().commit(MessageId::MIN);
         self.broker.checkpoints.write_now(&worker).await;
-        let is_stored = worker.is_stored(barrier) && !worker.is_closed();
+        let is_stored = worker.pull_cursor().is_stored(barrier) && !worker.is_closed();
         self.broker
             .checkpoints
             .disk_full("the seek applies, but is not stored yet")

@@ -222,7 +222,7 @@ impl Poller {
                 };
                 if is_pulled {
                     // The partition has a consumer, although it is not fetched from while it is empty.
-                    worker.note_fetch(&[]);
+                    worker.pull_cursor().note_fetch(&[]);
                 }
                 committed.last >= Some(worker.checkpoint().id.successor().max(MessageId::new(timestamp, sequence)))
             };

@@ -183,13 +183,13 @@ impl Reader {
                 if worker.checkpoint().id.successor() < committed {
                     return Ok(false);
                 }
-                worker.commit(id)
+                worker.pull_cursor().commit(id)
             };
-            if !worker.is_stored(commit) {
-                worker.note_number(commit, queue.number_after(partition, commit.id).await?);
+            if !worker.pull_cursor().is_stored(commit) {
+                worker.pull_cursor().note_number(commit, queue.number_after(partition, commit.id).await?);
                 self.broker.checkpoints.write_now(&worker).await;
             }
-            if worker.is_stored(commit) {
+            if worker.pull_cursor().is_stored(commit) {
                 return Ok(true);
             }
         }
@@ -261,9 +261,9 @@ impl Reader {
         let next = scanner.position_after(&slices);
         let damaged = scanner.damage_before(next).map(|(_, messages)| messages).sum();
         if let (Some(worker), Some(checkpoint)) = (&worker, checkpoint) {
-            worker.count_unread(checkpoint, scanner.take_missing());
+            worker.pull_cursor().count_unread(checkpoint, scanner.take_missing());
         }
-        worker.inspect(|worker| worker.note_fetch(&slices));
+        worker.inspect(|worker| worker.pull_cursor().note_fetch(&slices));
         let (next, continuity) = match check {
             Some(check) => check.finish(scanner, &slices, at_end).await?,
             None => (next, Continuity::default()),

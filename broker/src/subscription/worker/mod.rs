@@ -13,6 +13,7 @@ mod lag;
 mod letter_gate;
 mod letters;
 mod missing;
+mod pull_cursor;
 mod pulls;
 mod reader;
 mod reading;

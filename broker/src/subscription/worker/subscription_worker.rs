@@ -1,12 +1,10 @@
 //! The worker of one subscription in one partition. Every change goes through its [`Update::update`].
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{Checkpoint, Ordering, Progress, paths};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::Committed;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -15,10 +13,11 @@ use tokio::time::{Instant, sleep_until};
 use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
+use super::pull_cursor::PullCursor;
 use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
-use crate::partition::{MissingCounts, Tally, TopicFilter, Unwanted, Wake};
-use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
+use crate::partition::{Tally, TopicFilter, Unwanted, Wake};
+use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
 use crate::subscription::delivery::{Blockage, Delivery, Event, KeyStanding, Start, Token};
 use crate::subscription::flow::Lookahead;
 use crate::subscription::records::RecordHandle;
@@ -215,6 +214,10 @@ impl SubscriptionWorker {
         Commands(self)
     }
 
+    pub const fn pull_cursor(self: &Arc<Self>) -> PullCursor<'_> {
+        PullCursor(self)
+    }
+
     #[must_use]
     pub const fn partition(&self) -> i16 {
         self.partition
@@ -353,51 +356,7 @@ impl SubscriptionWorker {
         });
     }
 
-    /// Advances the checkpoint for a pulling consumer. It never moves back.
-    pub fn commit(self: &Arc<Self>, id: MessageId) -> Commit {
-        self.update(|state| {
-            if id > state.checkpoint.current().id {
-                let delivered = state.pulls.get_or_insert_default().committed(id);
-                self.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
-                self.move_to(state, Checkpoint::at(id), Mover::Commit);
-            }
-            state.checkpoint.commit(id)
-        })
-    }
-
-    #[must_use]
-    pub fn is_stored(&self, commit: Commit) -> bool {
-        self.checkpoint_state().is_stored(commit)
-    }
-
-    /// Supplies the running number of the message after a commit.
-    pub fn note_number(self: &Arc<Self>, commit: Commit, number: Option<u64>) {
-        self.renumber(Checkpoint::at(commit.id), number, 0);
-    }
-
-    /// Notes the result of a fetch, whose messages count as delivered once they are committed.
-    pub fn note_fetch(&self, slices: &[StoredSlice]) {
-        let state = &mut *self.state.lock();
-        state.pulls.get_or_insert_default().fetched(state.checkpoint.current().id, slices);
-    }
-
-    /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.
-    pub fn count_unread(self: &Arc<Self>, from: Checkpoint, missing: MissingCounts) {
-        self.renumber(from, missing.expired_to, missing.expired);
-    }
-
-    fn renumber(self: &Arc<Self>, expected: Checkpoint, number: Option<u64>, expired: u64) {
-        self.update(|state| {
-            let current = state.checkpoint.current();
-            let is_at_checkpoint = state.delivery.view().read_position().id == current.id;
-            if number.is_some() && is_at_checkpoint && (current.id, current.number) == (expected.id, expected.number) {
-                state.handle(Event::Renumbered(number));
-                state.count_missing(&self.context, self.partition, expected.id, expired, 0);
-            }
-        });
-    }
-
-    fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
+    pub(super) fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
         let from = state.checkpoint.current().id;
         if from != to.id {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });

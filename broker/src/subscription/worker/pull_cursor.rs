@@ -1,0 +1,65 @@
+//! A pull consumer's position in one partition. It shares the checkpoint with the partition's pushes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use hqueue_metadata::Checkpoint;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+
+use super::state::Update;
+use super::subscription_worker::SubscriptionWorker;
+use crate::partition::MissingCounts;
+use crate::subscription::checkpoint::{Checkpointed, Commit};
+use crate::subscription::delivery::Event;
+use crate::subscription::report::Mover;
+
+#[derive(Debug)]
+pub struct PullCursor<'a>(pub(super) &'a Arc<SubscriptionWorker>);
+
+impl PullCursor<'_> {
+    /// Advances the checkpoint. It never moves back.
+    pub fn commit(&self, id: MessageId) -> Commit {
+        let worker = self.0;
+        worker.update(|state| {
+            if id > state.checkpoint.current().id {
+                let delivered = state.pulls.get_or_insert_default().committed(id);
+                worker.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
+                worker.move_to(state, Checkpoint::at(id), Mover::Commit);
+            }
+            state.checkpoint.commit(id)
+        })
+    }
+
+    pub fn is_stored(&self, commit: Commit) -> bool {
+        self.0.checkpoint_state().is_stored(commit)
+    }
+
+    /// Supplies the running number of the message after a commit.
+    pub fn note_number(&self, commit: Commit, number: Option<u64>) {
+        self.renumber(Checkpoint::at(commit.id), number, 0);
+    }
+
+    /// Notes the result of a fetch, whose messages count as delivered once they are committed.
+    pub fn note_fetch(&self, slices: &[StoredSlice]) {
+        let state = &mut *self.0.state.lock();
+        state.pulls.get_or_insert_default().fetched(state.checkpoint.current().id, slices);
+    }
+
+    /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.
+    pub fn count_unread(&self, from: Checkpoint, missing: MissingCounts) {
+        self.renumber(from, missing.expired_to, missing.expired);
+    }
+
+    fn renumber(&self, expected: Checkpoint, number: Option<u64>, expired: u64) {
+        let worker = self.0;
+        worker.update(|state| {
+            let current = state.checkpoint.current();
+            let is_at_checkpoint = state.delivery.view().read_position().id == current.id;
+            if number.is_some() && is_at_checkpoint && (current.id, current.number) == (expected.id, expected.number) {
+                state.handle(Event::Renumbered(number));
+                state.count_missing(&worker.context, worker.partition(), expected.id, expired, 0);
+            }
+        });
+    }
+}
