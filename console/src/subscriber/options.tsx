@@ -8,6 +8,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   connections: { hint: "Connections per endpoint, or auto." },
   "call-timeout": { hint: "Timeout of one call." },
   "max-run-time": { hint: "How long an SDK consumer may work on a job." },
+  "worker-timeout": { hint: "How long a silent SDK consumer keeps its jobs." },
   "max-attempts": { hint: "Attempts before a message is poison." },
   "retry-min": { hint: "Backoff before the first retry." },
   "retry-max": { hint: "Maximum backoff." },
