@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use crate::consume_error::{BatchError, ConsumeError};
+use crate::lease::Lease;
 use crate::progress::Progress;
 
 tokio::task_local! {
@@ -31,6 +33,8 @@ pub struct Delivery {
     pub(crate) abandoned: CancellationToken,
     pub(crate) stopping: Option<Arc<AtomicBool>>,
     pub(crate) progress: Arc<Progress>,
+    /// Only a worker's pushes have one.
+    pub(crate) lease: Option<Arc<Lease>>,
 }
 
 impl Delivery {
@@ -68,10 +72,25 @@ impl Delivery {
     /// Marks the message at `index` as started, or fails if it must not be. A stop does not hold back the first one, which another
     /// listener may already have consumed.
     pub(crate) fn check(index: usize) -> Result<(), BatchError> {
-        let has_ended =
-            |current: &Self| current.is_abandoned() || (index > 0 && current.is_stopping()) || !current.progress.begin(index);
+        let has_ended = |current: &Self| current.is_abandoned() || (index > 0 && current.is_stopping()) || !current.begin(index);
         let has_ended = CURRENT.try_with(|current| current.as_ref().is_some_and(has_ended));
         if has_ended.unwrap_or(false) { Err(ConsumeError::Busy.at(index)) } else { Ok(()) }
+    }
+
+    fn begin(&self, index: usize) -> bool {
+        if self.lease.as_ref().is_some_and(|lease| !lease.is_valid(Instant::now())) && !self.progress.has_started(index) {
+            self.progress.give_back();
+            return false;
+        }
+        self.progress.begin(index)
+    }
+
+    /// Completes when the broker cancels the current job, which happens only to a worker.
+    pub(crate) async fn cancelled() {
+        match Self::current() {
+            Some(current) => current.progress.cancelled.notified().await,
+            None => std::future::pending().await,
+        }
     }
 
     pub(crate) fn scope<F: Future>(self, listeners: F) -> impl Future<Output = F::Output> {

@@ -169,6 +169,7 @@ mod delivery;
 mod error;
 mod hqueue;
 mod identity;
+mod lease;
 mod listener;
 mod message;
 mod progress;

@@ -38,8 +38,9 @@ use crate::message::Message;
 /// the [ordering](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
 ///
 /// The listener of an [attached](crate::HQueueSubscriber::attach) subscriber may run for the subscription's `max-run-time`, and any other
-/// for its call timeout. After that the job is [abandoned](Delivery::is_abandoned). Retries that reach this process are answered busy until
-/// the listener returns, and what it has consumed by then is acknowledged without running it again.
+/// for its call timeout. After that the job is [abandoned](Delivery::is_abandoned). After `max-run-time`, the listener's future is also
+/// dropped. While an abandoned listener is still running, retries that reach this process are answered busy, and what it has consumed when it
+/// returns is acknowledged without running it again.
 pub trait MessageListener: Send + Sync + 'static {
     type Error: Display;
 
@@ -150,6 +151,8 @@ pub struct Listeners {
     all: Vec<Arc<dyn AnyListener>>,
     /// Whether the messages of a push all start together.
     pub(crate) takes_batches: bool,
+    /// Whether a listener runs on a thread of its own, which dropping its future would not stop.
+    pub(crate) has_threads: bool,
 }
 
 impl fmt::Debug for Listeners {
@@ -166,12 +169,12 @@ impl Listeners {
 
     /// One listener that takes whole batches.
     pub fn batch(listener: impl BatchListener) -> Self {
-        Self { all: vec![Arc::new(listener)], takes_batches: true }
+        Self { all: vec![Arc::new(listener)], takes_batches: true, has_threads: false }
     }
 
     /// One listener that may block. Each call gets a thread, so slow calls run in parallel and do not stall the runtime.
     pub fn blocking<E: Display + 'static>(listener: impl Fn(&Message) -> Result<(), E> + Send + Sync + 'static) -> Self {
-        Self { takes_batches: false, ..Self::batch(Blocking(Arc::new(listener))) }
+        Self { takes_batches: false, has_threads: true, ..Self::batch(Blocking(Arc::new(listener))) }
     }
 
     /// Adds a listener, called after the others. With several listeners, even a batch listener gets one message at a time.

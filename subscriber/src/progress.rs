@@ -1,7 +1,9 @@
 //! How far the listeners have come in a push. Its stream reads this to take back the messages that have not started.
 
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use tokio::sync::Notify;
 
 /// Added to the count when no further message may start. It is above every count, so `fetch_max` then changes nothing.
 const CLOSED: usize = 1 << (usize::BITS - 1);
@@ -11,6 +13,9 @@ pub(crate) struct Progress {
     started: AtomicUsize,
     skipped: AtomicUsize,
     reported: AtomicUsize,
+    is_given_back: AtomicBool,
+    /// The broker has cancelled a worker's job.
+    pub(crate) cancelled: Notify,
 }
 
 impl Progress {
@@ -23,6 +28,20 @@ impl Progress {
     pub(crate) fn begin(&self, index: usize) -> bool {
         let count = self.skipped.load(Relaxed) + index + 1;
         self.started.fetch_max(count, SeqCst).checked_sub(CLOSED).is_none_or(|started| count <= started)
+    }
+
+    /// Whether the message at `index` has reached a listener.
+    pub(crate) fn has_started(&self, index: usize) -> bool {
+        self.skipped.load(Relaxed) + index < self.started.load(SeqCst) & !CLOSED
+    }
+
+    /// The messages that have not started go back to the broker, and have not failed.
+    pub(crate) fn give_back(&self) {
+        self.is_given_back.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_given_back(&self) -> bool {
+        self.is_given_back.load(Relaxed)
     }
 
     pub(crate) fn has_begun(&self) -> bool {

@@ -18,6 +18,7 @@ use super::health::Monitor;
 use super::hub::{Attempt, Connections, Hub};
 use super::owners::Owners;
 use super::stream::{self, Role};
+use super::worker::Worker;
 use crate::error::{Error, ErrorCode};
 use crate::identity::{Identity, OTHER_CLUSTER, WILDCARD, is_wildcard, unverified};
 
@@ -195,6 +196,7 @@ impl Supervisor {
         let is_patient = self.ready.borrow().is_some() && self.owners.borrow().is_last_resort(&address, &brokers.borrow());
         let within = if is_patient { FIRST_ATTACH_TIMEOUT } else { ATTACH_TIMEOUT };
         let give_up = if leave.is_cancelled() { CancellationToken::new() } else { leave.clone() };
+        let asked = Instant::now().into_std();
         let (stream, attached, registered) = match give_up.run_until_cancelled(timeout(within, self.open(&address))).await {
             Some(Ok(Ok(opened))) => opened,
             Some(Ok(Err(ended))) => return (address, ended),
@@ -215,7 +217,8 @@ impl Supervisor {
             self.owners.borrow_mut().report(&address, owners);
             self.on_change();
         };
-        let role = Role::Attached { heartbeat, registered: (attached.worker == Some(true)).then_some(registered) };
+        let worker = (attached.worker == Some(true)).then(|| Worker::new(Arc::clone(monitor), heartbeat, asked));
+        let role = Role::Attached { heartbeat, worker, registered };
         let reason = stream::serve(stream, consumer, role, leave, on_owners).await;
         (address, Error::Unknown(reason.to_string()).into())
     }

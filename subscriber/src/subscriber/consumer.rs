@@ -135,6 +135,10 @@ impl Consumer {
             return Err(ConsumeError::Busy.into());
         }
         Delivery::check(0)?;
-        self.listeners.consume(messages).await
+        tokio::select! {
+            biased;
+            result = self.listeners.consume(messages) => result,
+            () = Delivery::cancelled(), if !self.listeners.has_threads => Err(ConsumeError::Busy.into()),
+        }
     }
 }

@@ -63,6 +63,7 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
         abandoned: CancellationToken::new(),
         stopping: None,
         progress: Arc::default(),
+        lease: None,
     };
     let mut push = Push { id: 0, delivery, order: DeliveryOrder::default(), messages: Vec::new(), bytes: 0 };
     let start = *at;
@@ -138,7 +139,7 @@ impl JobName {
         TRunningJob::new(id, self.partition, ids, self.running_ms(), i32::try_from(self.attempt).unwrap_or(i32::MAX))
     }
 
-    fn running_ms(&self) -> i64 {
+    pub(super) fn running_ms(&self) -> i64 {
         millis(self.finished.unwrap_or_else(Instant::now) - self.since)
     }
 }

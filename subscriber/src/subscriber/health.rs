@@ -1,10 +1,12 @@
 //! A subscriber's state, and the reporting of its failures.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 
+use super::frames::JobName;
+use super::hung::Hung;
 use crate::background::{BackgroundError, ErrorCallback, LOG_INTERVAL};
 use crate::error::{Error, ErrorCode};
 
@@ -19,7 +21,8 @@ pub enum SubscriberState {
     Active,
     /// A broker is out of reach, or the queue is missing. The subscriber keeps trying.
     Connecting,
-    /// Its credentials or its subscription are not accepted. It keeps trying, but someone probably has to act.
+    /// Its credentials or its subscription are not accepted, or jobs that were given up fill all of its slots. It keeps trying, but
+    /// someone probably has to act.
     Refused,
     /// It is waiting for its running listeners.
     Stopping,
@@ -40,18 +43,34 @@ struct Status {
     run: u64,
     /// Until then, `start` returns the errors.
     has_connected: bool,
+    hung: Option<Arc<Hung>>,
+}
+
+impl Status {
+    fn is_blocked(&self) -> bool {
+        !matches!(self.state, SubscriberState::Stopping | SubscriberState::Stopped)
+            && self.hung.as_ref().is_some_and(|hung| hung.is_blocked())
+    }
+}
+
+fn blocked_error() -> Error {
+    Error::Unreachable(
+        "the subscriber cannot run jobs: every slot is held by a job that was given up and has not returned".to_owned(),
+    )
 }
 
 impl SubscriberHealth {
     #[must_use]
     pub fn state(&self) -> SubscriberState {
-        self.0.lock().state
+        let status = self.0.lock();
+        if status.is_blocked() { SubscriberState::Refused } else { status.state }
     }
 
-    /// The latest connection failure or refusal since the start. It is kept after a recovery.
+    /// The latest failure to connect or to run jobs since the start. It is kept after a recovery.
     #[must_use]
     pub fn last_error(&self) -> Option<Error> {
-        self.0.lock().last_error.clone()
+        let status = self.0.lock();
+        if status.is_blocked() { Some(blocked_error()) } else { status.last_error.clone() }
     }
 }
 
@@ -85,6 +104,28 @@ impl Monitor {
             change(&mut status);
         }
         is_running && status.has_connected
+    }
+
+    /// Lets hung jobs affect the state.
+    pub(super) fn watch(&self, hung: Hung) {
+        self.update(|status| status.hung = Some(Arc::new(hung)));
+    }
+
+    pub(super) fn gave_up(&self, job: &JobName) {
+        let Self { queue, subscriber, .. } = self;
+        let id = job.ids.first().map(ToString::to_string);
+        tracing::warn!(queue, subscriber, partition = job.partition, id, running_ms = job.running_ms(), "a job was given up");
+    }
+
+    /// A job that was given up has not stopped.
+    pub(super) fn hung(&self, bytes: &Weak<usize>) {
+        let Some(hung) = self.health.0.lock().hung.clone() else { return };
+        hung.add(bytes);
+        let error = blocked_error();
+        if hung.is_blocked() && self.update(|status| status.last_error = Some(error.clone())) {
+            tracing::error!(queue = self.queue, subscriber = self.subscriber, "{error}");
+            self.report(&error).print_unless_logged();
+        }
     }
 
     /// A broker has accepted the subscriber. It may still lack other owners.

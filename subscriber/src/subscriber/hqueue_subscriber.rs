@@ -11,11 +11,13 @@ use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TRegistration;
 use hqueue_protocol::rpc::AttachArgs;
 use hqueue_protocol::tls::TlsAcceptor;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::attachment::{Attachment, consumer_id};
 use super::consumer::Consumer;
 use super::health::{Monitor, SubscriberHealth};
+use super::hung::Hung;
 use super::limit::Share;
 use super::listening::ListenOptions;
 use super::reachability;
@@ -156,6 +158,9 @@ impl HQueueSubscriber {
         let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
         let consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
         let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());
+        // Any other listener that outlasts its cancellation is blocking a thread of the runtime.
+        let threads = if self.listeners.has_threads { usize::MAX } else { Handle::current().metrics().num_workers() };
+        monitor.watch(Hung::new(threads, self.hqueue.limit.clone()));
         let running = Running::new(consumer, monitor, &self.hqueue.subscribers);
         match self.register(&running).await {
             Ok(bound) => {

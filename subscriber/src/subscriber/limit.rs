@@ -19,6 +19,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::overdue::Overdue;
 use crate::admin::Admin;
 
 /// A push waits for at most the call timeout divided by this.
@@ -38,11 +39,19 @@ pub(crate) struct Limit {
     turnstile: tokio::sync::Mutex<()>,
     /// How many permits have been handed out.
     grants: AtomicU64,
+    /// The jobs that hold a permit although they were given up.
+    pub(super) hung: Overdue,
 }
 
 impl Limit {
     pub(crate) fn new(listeners: u16) -> Self {
-        Self { listeners, permits: Semaphore::new(listeners.into()).into(), turnstile: ().into(), grants: 0.into() }
+        Self {
+            listeners,
+            permits: Semaphore::new(listeners.into()).into(),
+            turnstile: ().into(),
+            grants: 0.into(),
+            hung: Overdue::default(),
+        }
     }
 }
 

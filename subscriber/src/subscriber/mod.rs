@@ -8,6 +8,7 @@ mod frames;
 mod health;
 mod hqueue_subscriber;
 mod hub;
+mod hung;
 mod limit;
 mod listening;
 mod orphans;
@@ -23,6 +24,7 @@ mod service;
 mod stream;
 mod subscription;
 mod unacknowledged;
+mod worker;
 mod zookeeper;
 
 pub use self::health::{SubscriberHealth, SubscriberState};

@@ -8,6 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::frames::{Answer, JobName};
 use super::outbox::Outbox;
+use crate::message::Message;
+use crate::progress::Progress;
 
 const KEEP_RESULT: Duration = Duration::from_secs(600);
 const MAX_RESULTS: usize = 512;
@@ -16,6 +18,7 @@ const MAX_RESULTS: usize = 512;
 pub(super) struct Orphan {
     pub(super) name: JobName,
     pub(super) abandoned: CancellationToken,
+    pub(super) progress: Arc<Progress>,
     /// The size of its push, which its task keeps alive.
     pub(super) bytes: Weak<usize>,
     pub(super) result: Option<Answer>,
@@ -93,13 +96,24 @@ impl Orphans {
         self.current().filter(|(other, _)| *other == id).for_each(|(_, job)| job.tell(id, stream, false));
     }
 
-    /// Returns the size of the job, unless it had been given up before.
-    pub(super) fn cancel(&self, origin: &Arc<Outbox>, id: i64) -> Option<Weak<usize>> {
-        let job = self.jobs.get(&id).filter(|job| !job.abandoned.is_cancelled())?;
+    /// Returns the job if it is running, unless it had been given up before.
+    pub(super) fn cancel(&self, origin: &Arc<Outbox>, id: i64) -> Option<&Orphan> {
+        let job = self.jobs.get(&id)?;
+        let was_abandoned = job.abandoned.is_cancelled();
         job.abandoned.cancel();
+        job.progress.cancelled.notify_one();
+        if was_abandoned {
+            return None;
+        }
         let others = self.streams.iter().filter(|stream| job.result.is_none() && !Arc::ptr_eq(stream, origin));
         others.for_each(|stream| stream.answer(id, &Answer::GIVEN_BACK));
-        Some(job.bytes.clone())
+        job.result.is_none().then_some(job)
+    }
+
+    /// The running jobs that have one of these messages. Their partition's owner has not adopted them.
+    pub(super) fn repeated_by(&self, messages: &[Message]) -> impl Iterator<Item = &Orphan> {
+        let running = self.jobs.values().filter(|job| job.result.is_none() && !job.abandoned.is_cancelled());
+        running.filter(|job| messages.iter().any(|each| each.partition == job.name.partition && job.name.ids.contains(&each.id)))
     }
 
     /// A push shows that its partition's owner has been told the results.

@@ -16,6 +16,12 @@ impl Overdue {
         self.0.lock().push(bytes);
     }
 
+    pub(super) fn count(&self) -> usize {
+        let mut pushes = self.0.lock();
+        pushes.retain(|push| push.strong_count() > 0);
+        pushes.len()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         let (mut pushes, mut bytes) = (self.0.lock(), 0);
         pushes.retain(|push| push.upgrade().inspect(|size| bytes += **size).is_some());

@@ -13,20 +13,19 @@ use super::consumer::{Consumer, Turn};
 use super::frames::{Answer, JobName, Push};
 use super::orphans::Orphan;
 use super::outbox::Outbox;
+use super::worker::{ALL_SLOTS, Worker};
 use crate::consume_error::{BatchError, ConsumeError};
 use crate::delivery::Delivery;
 use crate::message::Message;
 
 /// How long a worker lets a message wait for its turn, or behind the other messages of its push.
 pub(super) const SLOW: Duration = Duration::from_millis(200);
-/// With this many slots, only `connections` limits the broker.
-const ALL_SLOTS: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Pushes {
     pub(super) outbox: Arc<Outbox>,
     consumer: Arc<Consumer>,
-    is_worker: bool,
+    pub(super) worker: Option<Worker>,
     state: Mutex<State>,
 }
 
@@ -75,6 +74,9 @@ impl Job {
 
     fn answer(&self, result: Result<(), BatchError>) -> Answer {
         match result {
+            Err(BatchError { consumed, .. }) if consumed < self.end && self.delivery.progress.is_given_back() => {
+                Answer::Kept { consumed: consumed.saturating_sub(self.delivery.progress.reported()), kept: 0 }
+            }
             Err(BatchError { consumed, error }) if consumed < self.end => {
                 Answer::Failed(error.at(consumed.saturating_sub(self.delivery.progress.reported())))
             }
@@ -90,18 +92,19 @@ impl Job {
             since: self.since,
             finished: None,
         };
-        Orphan { name, abandoned: self.delivery.abandoned.clone(), bytes: self.bytes.clone(), result: None }
+        let progress = Arc::clone(&self.delivery.progress);
+        Orphan { name, abandoned: self.delivery.abandoned.clone(), progress, bytes: self.bytes.clone(), result: None }
     }
 }
 
 impl Pushes {
-    /// A worker passes the jobs that its registration named.
-    pub(super) fn new(consumer: &Arc<Consumer>, registered: Option<Vec<i64>>) -> Arc<Self> {
-        let (outbox, is_worker) = (Arc::default(), registered.is_some());
-        if let Some(registered) = registered {
+    /// `registered` has the jobs that a worker's registration named.
+    pub(super) fn new(consumer: &Arc<Consumer>, worker: Option<Worker>, registered: Vec<i64>) -> Arc<Self> {
+        let outbox = Arc::default();
+        if worker.is_some() {
             consumer.orphans.lock().introduce(&outbox, registered);
         }
-        Arc::new(Self { outbox, consumer: Arc::clone(consumer), is_worker, state: Mutex::default() })
+        Arc::new(Self { outbox, consumer: Arc::clone(consumer), worker, state: Mutex::default() })
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -121,7 +124,7 @@ impl Pushes {
 
     pub(super) fn start(self: &Arc<Self>, Push { id, mut delivery, order, messages, bytes }: Push) {
         let Some(first) = messages.first() else { return self.outbox.answer(id, &Answer::Consumed(0)) };
-        self.consumer.orphans.lock().note_push(first.partition);
+        self.note_push(first.partition, &messages);
         let mut state = self.state.lock();
         if state.is_closing {
             return self.outbox.answer(id, &Answer::Failed(ConsumeError::Busy.into()));
@@ -130,6 +133,7 @@ impl Pushes {
             return self.outbox.answer(id, &Answer::Failed(ConsumeError::Unavailable(reason).into()));
         }
         delivery.stopping = Some(Arc::clone(&self.consumer.stopping));
+        delivery.lease = self.worker.as_ref().map(|worker| Arc::clone(&worker.lease));
         let (messages, bytes, abandoned) = (Arc::new(messages), Arc::new(bytes), delivery.abandoned.clone());
         let job = Job {
             delivery: delivery.clone(),
@@ -140,7 +144,7 @@ impl Pushes {
             phase: Phase::New,
         };
         state.awaited.insert(id, job);
-        let turn = if self.is_worker { state.permit.take().map_or(Turn::Untimed, Turn::Granted) } else { Turn::Timed };
+        let turn = if self.worker.is_some() { state.permit.take().map_or(Turn::Untimed, Turn::Granted) } else { Turn::Timed };
         drop(state);
         let this = Arc::clone(self);
         self.consumer.spawn(async move {
@@ -148,6 +152,15 @@ impl Pushes {
             this.finish(id, result);
             drop(bytes);
         });
+    }
+
+    fn note_push(&self, partition: i16, messages: &[Message]) {
+        let mut orphans = self.consumer.orphans.lock();
+        orphans.note_push(partition);
+        for job in orphans.repeated_by(messages) {
+            job.abandoned.cancel();
+            self.worker.iter().for_each(|worker| worker.give_up(job));
+        }
     }
 
     fn finish(&self, id: i64, result: Result<(), BatchError>) {
@@ -172,15 +185,24 @@ impl Pushes {
         for id in cancelled {
             if let Some(job) = state.awaited.remove(id) {
                 self.abandon(&job);
-                if self.is_worker {
+                // Any other listener may finish, or one that is slower than the call timeout would never succeed.
+                if let Some(worker) = &self.worker {
+                    if job.delivery.progress.close() > 0 {
+                        worker.give_up(&job.orphan());
+                    }
+                    job.delivery.progress.cancelled.notify_one();
                     state.released.insert(*id, (job, None));
                 }
-            } else if let Some(bytes) = self.consumer.orphans.lock().cancel(&self.outbox, *id) {
-                self.consumer.overdue.add(bytes);
+            } else if let Some(job) = self.consumer.orphans.lock().cancel(&self.outbox, *id) {
+                self.consumer.overdue.add(job.bytes.clone());
+                self.worker.iter().for_each(|worker| worker.give_up(job));
             }
         }
         moved.iter().for_each(|id| self.release(&mut state, *id));
         state.unconfirmed.clear();
+        if let Some(slots) = self.worker.as_ref().and_then(Worker::note_received) {
+            self.outbox.send(|frames| frames.slots = frames.slots.or(Some(slots)));
+        }
     }
 
     /// The stream has ended.
@@ -199,7 +221,7 @@ impl Pushes {
             let orphan_id = orphans.add(job.orphan());
             orphans.finish(orphan_id, job.answer(Ok(())));
         } else if let Some(mut job) = state.awaited.remove(&id) {
-            if self.is_worker && self.drop_unstarted(&mut job) {
+            if self.worker.is_some() && self.drop_unstarted(&mut job) {
                 let orphan_id = orphans.add(job.orphan());
                 state.released.insert(id, (job, Some(orphan_id)));
             } else {

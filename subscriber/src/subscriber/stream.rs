@@ -2,8 +2,9 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -12,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::consumer::Consumer;
 use super::frames::BrokerFrame;
 use super::pushes::{Pushes, SLOW};
+use super::worker::Worker;
 
 const MAX_FRAME_BYTES: usize = 32 << 20;
 const MISSED_HEARTBEATS: u32 = 5;
@@ -23,8 +25,10 @@ const MAX_SILENCE: Duration = Duration::from_secs(2 * 3600);
 pub(super) enum Role {
     Attached {
         heartbeat: Duration,
-        /// The jobs that the registration named, or `None` if the broker does not know the worker protocol.
-        registered: Option<Vec<i64>>,
+        /// `None` if the broker does not know the worker protocol.
+        worker: Option<Worker>,
+        /// The jobs that the registration named.
+        registered: Vec<i64>,
     },
     Listening,
 }
@@ -38,12 +42,15 @@ pub(super) async fn serve(
     on_owners: impl Fn(Vec<String>),
 ) -> io::Error {
     let is_attached = matches!(role, Role::Attached { .. });
-    let (heartbeat, silence, registered) = match role {
-        Role::Attached { heartbeat, registered } => (heartbeat, heartbeat * MISSED_HEARTBEATS, registered),
-        Role::Listening => (Duration::MAX, MAX_SILENCE, None),
+    let (heartbeat, silence, pushes) = match role {
+        Role::Attached { heartbeat, worker, registered } => {
+            (heartbeat, heartbeat * MISSED_HEARTBEATS, Pushes::new(consumer, worker, registered))
+        }
+        Role::Listening => (Duration::MAX, MAX_SILENCE, Pushes::new(consumer, None, Vec::new())),
     };
-    let ((mut reader, mut writer), is_worker) = (stream.split(), registered.is_some());
-    let served = Served { pushes: Pushes::new(consumer, registered), pushed: Notify::new() };
+    let (mut reader, mut writer) = stream.split();
+    let is_worker = pushes.worker.is_some();
+    let served = Served { pushes, pushed: Notify::new() };
     let leaving = async {
         leave.cancelled().await;
         if is_attached {
@@ -70,7 +77,7 @@ struct Served {
 
 impl Served {
     async fn read(&self, reader: &mut FrameReader, silence: Duration, on_owners: impl Fn(Vec<String>)) -> io::Result<()> {
-        while let Some(bytes) = reader.read(MAX_FRAME_BYTES, silence).await? {
+        while let Some(bytes) = self.next_frame(reader, silence).await? {
             let BrokerFrame { pushes, cancelled, moved, owners, error } =
                 BrokerFrame::read(&bytes).map_err(|error| io::Error::other(format!("invalid frame: {error}")))?;
             // A retry may be in the same frame as the end of the push that it repeats.
@@ -85,6 +92,15 @@ impl Served {
             }
         }
         Ok(())
+    }
+
+    /// After a freeze, the timer can fire before the runtime has noticed the bytes that are waiting. A worker then waits once more.
+    async fn next_frame(&self, reader: &mut FrameReader, silence: Duration) -> io::Result<Option<Bytes>> {
+        let has_stalled = || self.pushes.worker.as_ref().is_some_and(|worker| !worker.lease.is_valid(Instant::now()));
+        match reader.read(MAX_FRAME_BYTES, silence).await {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut && has_stalled() => reader.read(MAX_FRAME_BYTES, silence).await,
+            read => read,
+        }
     }
 
     /// One timer serves all pushes, and it runs only while some are new.
@@ -106,8 +122,9 @@ impl Served {
                 writer.gather().await;
             }
             let is_last = self.pushes.is_drained();
-            let frames = self.pushes.outbox.take();
+            let mut frames = self.pushes.outbox.take();
             if is_due || !frames.is_empty() {
+                self.pushes.worker.iter().for_each(|worker| worker.note_sent(&mut frames));
                 for frame in frames.encode() {
                     writer.write(vec![frame], |_| false).await?;
                 }

@@ -7,6 +7,7 @@ use hqueue::{
     ConsumeError, Delivery, ErrorCode, HQueueSubscriber, Listeners, Message, MessageListener, NewMessage, Position, Queue,
     QueueChanges, SubscriberSpec, Subscription, SubscriptionStatus,
 };
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::support::{Broker, Seen, eventually};
@@ -113,12 +114,27 @@ async fn slow_partitions_hold_up_no_others_and_a_stop_waits_for_them() {
 }
 
 #[tokio::test]
-async fn an_attached_listener_that_outlasts_the_run_time_runs_once() {
+async fn an_async_listener_that_outlasts_the_run_time_is_cancelled() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    let gated = Gated::new();
+    add(&broker, "q", &[("max-run-time", "1s"), ("max-attempts", "1")]).await;
+    queue.put_batch_to(0, &["slow", "next"].map(|value| NewMessage::new("t", value))).await.unwrap();
+    let mut subscriber = start(&queue, Listeners::one(gated.clone()), true).await;
+    gated.0.wait_for(&["slow", "next"]).await;
+    subscriber.stop("test").await;
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_blocking_listener_that_outlasts_the_run_time_runs_once() {
     let mut broker = Broker::start().await;
     let (queue, gated) = (broker.queue("q", 1).await, Gated::new());
     add(&broker, "q", &[("max-run-time", "1s"), ("retry-min", "100ms"), ("retry-max", "200ms")]).await;
     queue.put_to(0, "t", "slow").await.unwrap();
-    let mut subscriber = start(&queue, Listeners::one(gated.clone()), true).await;
+    let listener = gated.clone();
+    let blocking = Listeners::blocking(move |message| Handle::current().block_on(listener.consume(message)));
+    let mut subscriber = start(&queue, blocking, true).await;
     gated.0.wait_for(&["slow"]).await;
     queue.put_to(0, "t", "next").await.unwrap();
     eventually("a timeout", || async { status(&broker, "q").await.last_error.is_some() }).await;

@@ -1,0 +1,67 @@
+//! What a worker's stream has that other streams lack: its lease, its slots, and the reports of jobs that are given up.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::frames::ConsumerFrames;
+use super::health::Monitor;
+use super::hung::HUNG_AFTER;
+use super::orphans::Orphan;
+use crate::lease::{Lease, Renewal};
+
+/// With this many slots, only `connections` limits the broker.
+pub(super) const ALL_SLOTS: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Worker {
+    pub(super) lease: Arc<Lease>,
+    monitor: Arc<Monitor>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    renewal: Renewal,
+    /// The slots that apply unless the lease is suspended.
+    slots: usize,
+}
+
+impl Worker {
+    pub(super) fn new(monitor: Arc<Monitor>, heartbeat: Duration, attached: Instant) -> Self {
+        let renewal = Renewal::new(heartbeat, attached);
+        Self { lease: Arc::clone(&renewal.lease), monitor, state: Mutex::new(State { renewal, slots: ALL_SLOTS }) }
+    }
+
+    /// Call this for frames that are about to be sent.
+    pub(super) fn note_sent(&self, frames: &mut ConsumerFrames) {
+        let mut state = self.state.lock();
+        state.renewal.note_sent(Instant::now());
+        state.slots = frames.slots.unwrap_or(state.slots);
+        if state.renewal.is_suspended() {
+            // Without slots, the broker does not push again at once what is given back.
+            frames.slots = Some(0);
+        }
+    }
+
+    /// Returns the slots to restore, if this frame ends a suspension.
+    pub(super) fn note_received(&self) -> Option<usize> {
+        let mut state = self.state.lock();
+        (state.renewal.is_suspended() && state.renewal.note_received(Instant::now())).then_some(state.slots)
+    }
+
+    /// Reports a job that was abandoned while it ran. This runs on the stream's thread, because the job may be blocking the application's.
+    pub(super) fn give_up(&self, job: &Orphan) {
+        self.monitor.gave_up(&job.name);
+        let monitor = Arc::clone(&self.monitor);
+        let bytes = job.bytes.clone();
+        tokio::spawn(async move {
+            sleep(HUNG_AFTER).await;
+            if bytes.strong_count() > 0 {
+                monitor.hung(&bytes);
+            }
+        });
+    }
+}
