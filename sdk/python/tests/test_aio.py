@@ -126,3 +126,21 @@ def test_a_slow_task_holds_up_nothing_and_learns_of_a_stop(broker: Broker) -> No
     run(broker, body)
     assert sorted(map(int, seen)) == list(range(300))
     assert subscription(broker)["lag_messages"] == 0
+
+
+def test_a_task_whose_job_is_given_up_is_cancelled(broker: Broker) -> None:
+    async def body(queue: aio.Queue) -> None:
+        async def listen(message: hqueue_sdk.Message) -> None:
+            try:
+                await asyncio.sleep(3600 if message.text() == "hung" else 0)
+            finally:
+                seen.append((message.text(), hqueue_sdk.current_job().is_abandoned))
+
+        async with queue.subscribe("s", listen, start="earliest", concurrency=1, options={"max-run-time": "1s", "max-attempts": "1"}):
+            while len(seen) < 2:
+                await asyncio.sleep(0.01)
+
+    seen: list[tuple[str, bool]] = []
+    broker.run("put", "q", "--topic", "t", "--partition", "0", "hung", "next")
+    run(broker, body)
+    assert seen == [("hung", True), ("next", False)]

@@ -1,7 +1,9 @@
 """What is particular to Python. sdk/conformance has the rules that all SDKs share."""
 
+import ctypes
 import sys
 import threading
+import time
 from datetime import timedelta
 
 import pytest
@@ -9,6 +11,7 @@ from helpers import TIMEOUT, add_subscriber, dead_letters, fill, run_python, sub
 
 import hqueue_sdk
 from hqueue_sdk._runtime import block_on
+from hqueue_sdk.testing import Broker
 
 
 def test_topics_partitions_and_start(queue):
@@ -199,3 +202,24 @@ def test_subscribe_takes_every_option(queue: hqueue_sdk.Queue) -> None:
 def test_an_invalid_retry_time_is_named(retry_after: object) -> None:
     with pytest.raises(ValueError, match="retry_after"):
         hqueue_sdk.Busy("rate limit", retry_after=retry_after)
+
+
+def test_the_rest_of_a_push_is_given_back_after_a_native_call_has_held_the_gil(broker: Broker, queue: hqueue_sdk.Queue) -> None:
+    def listen(message: hqueue_sdk.Message) -> None:
+        seen.append((message.text(), time.monotonic()))
+        if message.text() == "native":
+            # This is just over 3 heartbeat intervals.
+            ctypes.PyDLL(None).usleep(3_100_000)
+
+    seen: list[tuple[str, float]] = []
+    add_subscriber(broker, "--max-attempts", "1")
+    # The broker sends batches only to a listener that has been fast.
+    fill(queue, 200)
+    with queue.subscribe("s", listen):
+        wait(lambda: len(seen) == 200)
+        broker.run("put", "q", "--topic", "t", "--partition", "0", "native", "behind")
+        assert dead_letters(broker) == []
+    [(first, first_started), (second, second_started)] = seen[200:]
+    assert (first, second) == ("native", "behind")
+    # The worker waits for at least one more interval.
+    assert second_started - first_started > 4

@@ -52,6 +52,11 @@ class Connection(Link, asyncio.Protocol):
 
     def close_if_silent(self, seconds: float) -> None:
         if time.monotonic() - self._last_heard > seconds:
+            # This process may have been frozen. A timer runs only after the event loop has read what is waiting.
+            self._loop.call_later(0, self._close_unless_heard, self._last_heard)
+
+    def _close_unless_heard(self, last_heard: float) -> None:
+        if self._last_heard == last_heard:
             self.close("the broker has stopped sending heartbeats")
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

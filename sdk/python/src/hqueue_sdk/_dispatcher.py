@@ -4,10 +4,12 @@ import time
 from collections.abc import Callable, Iterable
 
 from . import _decode, _runtime
+from ._given_up import GivenUp
+from ._health import Health
 from ._orphans import Orphans
 from ._push import Ledger, Push
 from ._scheduler import Member, Scheduler
-from ._stream import Stream
+from ._stream import ALL_SLOTS, Stream
 
 MAX_CONCURRENCY = 256
 _SLOW_SECONDS = 0.2
@@ -15,20 +17,25 @@ _SLOW_SECONDS = 0.2
 
 
 class Dispatcher:
-    def __init__(self, scheduler: Scheduler, concurrency: int, run: Callable[[Push], None]) -> None:
+    def __init__(
+        self, scheduler: Scheduler, concurrency: int, health: Health, run: Callable[[Push], None], interrupt: Callable[[Push], None]
+    ) -> None:
         self.member = Member(concurrency, self._start, self._answer)
         self.orphans = Orphans()
         self.unfinished: dict[Push, Stream | None] = {}
         """The stream that gets each result, or None for an orphan."""
         self._scheduler = scheduler
         self._run = run
+        self._interrupt = interrupt
+        self._given_up = GivenUp(scheduler, self.member, health)
         self._ledger = Ledger()
         self._placeholders: dict[Push, Stream] = {}
         """A stream whose slots were lowered keeps an empty push in line for a thread, so that other streams cannot starve it."""
         self._is_sweep_scheduled = False
 
     def submit(self, stream: Stream, push: Push) -> None:
-        self.orphans.note_push(push)
+        push.lease = stream.lease
+        self.orphans.note_push(push, self._given_up.add)
         if not self._ledger.admit(push):
             stream.report(push.result())
             return
@@ -48,9 +55,13 @@ class Dispatcher:
     def cancel(self, stream: Stream, push_ids: Iterable[int]) -> None:
         for push_id in push_ids:
             if push_id < 0:
-                self.orphans.cancel(stream, push_id)
+                push = self.orphans.cancel(stream, push_id)
             elif push := stream.unanswered.get(push_id):
                 push.abandon()
+            # Any other listener may finish, or one that is slower than the call timeout would never succeed.
+            if push and stream.is_worker and push in self.member.running:
+                self._given_up.add(push)
+                self._interrupt(push)
 
     def move(self, stream: Stream, push_ids: Iterable[int]) -> None:
         """Handles pushes whose results this stream's broker no longer takes."""
@@ -93,7 +104,7 @@ class Dispatcher:
     def _start(self, push: Push) -> None:
         push.since = time.monotonic()
         if stream := self._placeholders.get(push):
-            stream.set_slots(MAX_CONCURRENCY)
+            stream.set_slots(ALL_SLOTS)
         else:
             push.prepare()
             self._run(push)

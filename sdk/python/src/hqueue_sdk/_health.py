@@ -7,6 +7,7 @@ import time
 
 from . import _runtime
 from ._errors import Error, is_refusal
+from ._message import Message
 
 _REPEAT_SECONDS = 30
 
@@ -19,7 +20,10 @@ class State(enum.Enum):
     CONNECTING = "CONNECTING"
     """A broker is out of reach, or the queue is missing. The subscriber keeps trying."""
     REFUSED = "REFUSED"
-    """A broker refuses its credentials or settings, or a certificate is not accepted. It keeps trying, and rereads its credential files."""
+    """A broker refuses its credentials or settings, or a certificate is not accepted. It keeps trying, and rereads its credential files.
+
+    A subscriber is also in this state while jobs that were given up fill all of its slots.
+    """
     STOPPING = "STOPPING"
     """It is finishing the calls in flight."""
     STOPPED = "STOPPED"
@@ -60,6 +64,19 @@ class Health:
     def note_fatal(self, error: Error) -> None:
         self.last_error = error
         _runtime.report(self._on_error, error)
+
+    def note_given_up(self, message: Message, seconds: float) -> None:
+        text = "%s: a job was given up after %.1f s: partition %d, id %s"
+        _runtime.log(logging.WARNING, text, self._label, seconds, message.partition, message.id)
+
+    def blocked_error(self) -> Error:
+        return Error(f"{self._label} cannot run jobs: every slot is held by a job that was given up and has not returned")
+
+    def note_blocked(self) -> None:
+        if self.state not in (State.STOPPING, State.STOPPED):
+            self.last_error = self.blocked_error()
+            _runtime.report(self._on_error, self.last_error)
+            _runtime.log(logging.ERROR, "%s", self.last_error)
 
     def warn(self, text: str) -> None:
         if self._is_due(text):

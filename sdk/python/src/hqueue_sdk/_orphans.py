@@ -1,6 +1,7 @@
 """Jobs that have lost their stream or their owner. A worker lets them run, and names them to every broker that it is attached to."""
 
 import time
+from collections.abc import Callable
 
 from . import _encode
 from ._encode import I16, I32, I64, STOP, STRUCT
@@ -89,21 +90,25 @@ class Orphans:
                 if orphan.result:
                     stream.report(orphan.result)
 
-    def cancel(self, origin: Stream, job_id: int) -> None:
+    def cancel(self, origin: Stream, job_id: int) -> Push | None:
+        """Returns the job if it is still running."""
         self._finished = [orphan for orphan in self._finished if orphan.id != job_id]
         for push in self._running:
             if push.id == job_id:
                 push.abandon()
                 for stream in self.streams - {origin}:
                     stream.report(_withdrawal(job_id))
+                return push
+        return None
 
-    def note_push(self, new: Push) -> None:
+    def note_push(self, new: Push, on_abandoned: Callable[[Push], None]) -> None:
         """A push shows that its partition's owner has been told the results. If it repeats a job, the owner has not adopted that job."""
         if self._finished and new.messages:
             self._finished = [orphan for orphan in self._finished if orphan.partition != new.partition]
         for push, orphan in self._running.items():
             if orphan.partition == new.partition and not set(orphan.ids).isdisjoint(message.id for message in new.messages):
                 push.abandon()
+                on_abandoned(push)
 
     def _current(self) -> list[_Orphan]:
         self._finished = [orphan for orphan in self._finished if time.monotonic() - orphan.finished_at < _KEEP_RESULT_SECONDS]

@@ -1,5 +1,6 @@
 """Runs a listener over one push, and keeps the order when pushes are abandoned. docs/protocol.md has the rules."""
 
+import asyncio
 import contextlib
 import inspect
 import time
@@ -10,6 +11,7 @@ from typing import Any
 from . import _decode, _encode, _job
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
+from ._lease import UNLIMITED
 from ._message import KEY_HEADER, Message, MessageId
 from ._threads import logger
 
@@ -35,8 +37,11 @@ class Push:
         self.since = time.monotonic()
         """When it arrived, and later when it got a thread."""
         self.job = _job.Job()
+        self.lease = UNLIMITED
         self.is_slow = False
         self.is_given_back = False
+        self.is_given_up = False
+        """It was abandoned while a worker ran it, and that has been logged."""
         self.must_stop = False
         """Set from the I/O thread: start no further message."""
         self._ordering = pushed.ordering
@@ -95,22 +100,31 @@ class Push:
                 if inspect.isawaitable(result):
                     await result
         except BaseException as error:
-            self._fail(error)
+            if not (self.is_given_up and isinstance(error, asyncio.CancelledError)):
+                self._fail(error)
             if not isinstance(error, Exception):
                 raise
 
     def _arguments(self) -> Iterator[Message | list[Message]]:
         """What to call the listener with. Asking for the next argument acknowledges the previous one."""
         _job.running.set(self.job)
+        # The lease is checked here, because this thread may wake from a freeze before the I/O thread does.
+        lease = self.lease
+        now = time.monotonic
         if not self._is_batch:
             message, unstarted = self.messages[self.consumed], self._unstarted
             while not self.must_stop:
+                if now() > lease.expires:
+                    self.is_given_back = True
+                    return
                 yield message
                 self.consumed += 1
                 try:
                     message = unstarted.popleft()
                 except IndexError:
                     return
+        elif now() > lease.expires:
+            self.is_given_back = True
         elif not self.must_stop:
             yield list(self.messages[self.consumed :])
             self.consumed = len(self.messages)

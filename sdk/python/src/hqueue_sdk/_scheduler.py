@@ -33,6 +33,8 @@ class Member:
         self.start = start
         self.decline = decline
         self.running: dict[Push, float] = {}
+        self.hung: set[Push] = set()
+        """The running pushes that were given up and have not stopped."""
         self.waiting: dict[Push, asyncio.TimerHandle | None] = {}
         self.last_duration = 0.0
         self.starved_since: float | None = None
@@ -46,6 +48,7 @@ class Scheduler:
     def __init__(self, limit: int | None) -> None:
         self._limit = limit
         self._free = limit or math.inf
+        self._hung = 0
         self._last_finished = -math.inf
         self._line: dict[Member, None] = {}
         self._reserved: dict[Member, asyncio.TimerHandle] = {}
@@ -78,7 +81,18 @@ class Scheduler:
         self._last_finished = time.monotonic()
         member.last_duration = self._last_finished - member.running.pop(push)
         self._free += 1
+        if push in member.hung:
+            member.hung.remove(push)
+            self._hung -= 1
         self._fill()
+
+    def note_hung(self, member: Member, push: Push) -> None:
+        member.hung.add(push)
+        self._hung += 1
+
+    def is_blocked(self, member: Member) -> bool:
+        """Returns whether hung jobs, perhaps of other members, fill every slot that it could use. Any thread may call this."""
+        return len(member.hung) >= member.concurrency or self._hung >= (self._limit or math.inf)
 
     def replace(self, member: Member, running: Push, push: Push) -> None:
         """Starts `push` in the slot of `running`, ahead of the line."""

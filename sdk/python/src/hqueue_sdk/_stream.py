@@ -4,16 +4,19 @@ from collections.abc import Callable
 
 from . import _decode, _encode, _runtime
 from ._encode import BOOL, I32, STRUCT
+from ._lease import UNLIMITED, Lease
 from ._link import Link
 from ._push import Push
 
+ALL_SLOTS = 256
+"""With this many slots, only `connections` limits the broker."""
 _SILENT_INTERVALS = 5
 _RESULTS_PER_FRAME = 512
 """With reasons of 1 KiB, these stay within a frame's limit of 1 MiB."""
 
 
 class Stream:
-    def __init__(self, connection: Link, attached: _decode.Attached) -> None:
+    def __init__(self, connection: Link, attached: _decode.Attached, asked_at: float) -> None:
         self.address = attached.address
         self.owners = attached.owners
         self.connections = attached.connections
@@ -23,9 +26,12 @@ class Stream:
         self.unconfirmed: dict[int, Push] = {}
         """The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already."""
         self.placeholder: Push | None = None
-        self._slots: int | None = None
+        self._slots = ALL_SLOTS
+        self._announced_slots = ALL_SLOTS
+        self._is_send_scheduled = False
         self._interval = max(1, attached.heartbeat_ms) / 1000
         self._results: list[bytes] = []
+        self.lease = Lease(self._interval, asked_at) if self.is_worker else UNLIMITED
 
     async def read(self, on_frame: Callable[["Stream", _decode.BrokerFrame], None]) -> None:
         """Runs until the stream ends, and raises the reason."""
@@ -37,6 +43,8 @@ class Stream:
                     self.owners = frame.owners
                 self.connections = frame.connections or self.connections
                 on_frame(self, frame)
+                if self.lease.note_received():
+                    self._send_soon()
                 self.unconfirmed.clear()
                 if frame.error is not None:
                     raise frame.error.public()
@@ -64,17 +72,24 @@ class Stream:
         self.connection.send(_encode.frame(_encode.number(2, BOOL, True)))
 
     def _send_soon(self) -> None:
-        if not self._results and self._slots is None:
+        if not self._is_send_scheduled:
+            self._is_send_scheduled = True
             _runtime.loop().call_soon(self._send)
 
     def _send(self) -> None:
+        """Sends a heartbeat if there is nothing else."""
+        self._is_send_scheduled = False
+        self.lease.note_sent()
+        # Without slots, the broker does not push again at once what a suspended worker gives back.
+        wanted = 0 if self.lease.is_suspended else self._slots
+        slots = _encode.number(4, I32, None if wanted == self._announced_slots else wanted)
+        self._announced_slots = wanted
         results, self._results = self._results, []
-        slots, self._slots = _encode.number(4, I32, self._slots), None
         for start in range(0, len(results) or 1, _RESULTS_PER_FRAME):
             self.connection.send(_encode.frame(slots, _encode.sequence(1, STRUCT, results[start : start + _RESULTS_PER_FRAME])))
 
     def _beat(self) -> None:
         self.connection.close_if_silent(_SILENT_INTERVALS * self._interval)
         if self.connection.is_open:
-            self.connection.send(_encode.frame())
+            self._send()
             _runtime.loop().call_later(0.8 * self._interval, self._beat)

@@ -94,6 +94,7 @@ class Streams:
         try:
             identity = await identify(connection, self._registration.queue, timeout)
             running = self._consumer._dispatcher.orphans.names()
+            asked_at = time.monotonic()
             attached = await self._registration.attach(connection, identity, list(running.values()), timeout)
         except Error as error:
             (connection.close if has_code(error, ErrorCode.NOT_FOUND) else connection.retire)()
@@ -107,7 +108,7 @@ class Streams:
             self._identity, self._led_to[address] = identity, attached.address
         for warning in attached.warnings:
             self._health.warn(warning)
-        stream = Stream(connection, attached)
+        stream = Stream(connection, attached, asked_at)
         self.open.add(stream)
         if stream.is_worker:
             self._consumer._dispatcher.orphans.introduce(stream, set(running))

@@ -67,7 +67,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         """In a forked child this leaves a stopped subscriber: the streams stay with the parent."""
         self._health = Health(self._registration.queue, self.name, self._client._on_error)
         self._streams = Streams(self._client._brokers, self._registration, self._health, self)
-        self._dispatcher = Dispatcher(self._client._scheduler, self._registration.connections, self._run_push)
+        self._dispatcher = Dispatcher(self._client._scheduler, self._registration.connections, self._health, self._run_push, self._interrupt)
         self._changes = Changes()
         self._fatal: Error | None = None
         self._is_out_of_time = False
@@ -79,12 +79,16 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
     def state(self) -> State:
         """The current state, for health checks. Reading it makes no call."""
         _runtime.notice_fork()
-        return self._health.state
+        return State.REFUSED if self._is_blocked() else self._health.state
 
     @property
     def last_error(self) -> Error | None:
-        """The most recent connection failure or refusal, even if the subscriber has recovered since."""
-        return self._health.last_error
+        """The most recent reason for a state other than `ACTIVE`, even if the subscriber has recovered since."""
+        return self._health.blocked_error() if self._is_blocked() else self._health.last_error
+
+    def _is_blocked(self) -> bool:
+        is_running = self._health.state not in (State.STOPPING, State.STOPPED)
+        return is_running and self._client._scheduler.is_blocked(self._dispatcher.member)
 
     def stop(self) -> None:
         """Starts draining, which ends `run`, and returns at once. It can be called from any thread, a listener or a signal handler."""
@@ -93,6 +97,9 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
     def _start(self, push: Push, on_finished: Action) -> None:
         """Has the listener run the push, away from the I/O thread."""
         raise NotImplementedError
+
+    def _interrupt(self, push: Push) -> None:
+        """Cancels the listener of a push that `_start` was given, if that is possible."""
 
     def _release(self) -> None:
         """Called after the last push."""

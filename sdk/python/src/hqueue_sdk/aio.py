@@ -4,6 +4,7 @@ What `connect`, `producer`, `subscribe`, `subscribe_batch` and `pull` return can
 """
 
 import asyncio
+import contextlib
 import contextvars
 import ssl
 from collections.abc import Callable, Coroutine, Iterable, Mapping
@@ -131,13 +132,13 @@ class Subscriber(BaseSubscriber, _Closing):
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
         self._context.run(listening.set, self)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[Push, asyncio.Task[None]] = {}
 
     def _start(self, push: Push, on_finished: Action) -> None:
         def create_task() -> None:
             task = self._loop.create_task(push.run_async(self._listener))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._tasks[push] = task
+            task.add_done_callback(lambda _: self._tasks.pop(push))
             task.add_done_callback(lambda _: on_finished())
 
         try:
@@ -145,6 +146,15 @@ class Subscriber(BaseSubscriber, _Closing):
         except RuntimeError:
             on_finished()
             self._die(ClosedError("the event loop of the listener is closed"))
+
+    def _interrupt(self, push: Push) -> None:
+        def cancel_task() -> None:
+            if task := self._tasks.get(push):
+                task.cancel()
+
+        # The application may have closed its loop.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(cancel_task)
 
 
 class Queue(BaseQueue):
