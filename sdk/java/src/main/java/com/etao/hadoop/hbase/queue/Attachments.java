@@ -88,6 +88,15 @@ final class Attachments {
     return lastError;
   }
 
+  /** Records and reports a failure that is not about a stream. */
+  synchronized void noteError(HQueueException error) {
+    if (!detached) {
+      lastError = error;
+      LOG.error("{}", error.getMessage());
+      queue.client.report(error);
+    }
+  }
+
   synchronized void detach() {
     detached = true;
     streams.forEach(PushStream::detach);

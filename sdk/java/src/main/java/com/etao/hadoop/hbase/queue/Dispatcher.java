@@ -8,6 +8,9 @@ import java.util.Iterator;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.function.LongSupplier;
 import java.util.function.Predicate;
 
@@ -18,9 +21,12 @@ final class Dispatcher {
   /** How long a message may wait for a thread, or behind the other messages of its push, if the broker can take it back. */
   private static final long SLOW_MS = 200;
   private static final long SWEEP_MS = SLOW_MS / 4;
+  /** The workers of all subscribers that wait in an application's executor. Executors can wrap each other, so they are not told apart. */
+  private static final AtomicInteger ALL_QUEUED = new AtomicInteger();
 
   /** Its monitor guards the fields below. */
   final ListenerPool pool;
+  final GivenUpJobs givenUp;
   private final Handler handler;
   private final Subscription subscription;
   private final LongSupplier waitLimitMs;
@@ -33,16 +39,25 @@ final class Dispatcher {
   private int concurrency;
   /** Each worker holds a slot of the pool. */
   private int workers;
+  /** This subscriber's part of {@link #ALL_QUEUED}. */
+  private int queued;
   private boolean isSweepScheduled;
   private boolean lacksThreads;
   private boolean draining;
 
-  Dispatcher(HQueue queue, Subscription subscription, Handler handler) {
+  Dispatcher(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<HQueueException> onBlocked) {
     this.handler = handler;
     this.subscription = subscription;
     pool = subscription.executor == null ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
     waitLimitMs = new WaitLimit(queue, subscription.name);
     concurrency = subscription.concurrency;
+    givenUp = new GivenUpJobs(label, pool, this::slots, onBlocked);
+  }
+
+  /** How many listeners can run at a time, as far as that is known. */
+  private int slots() {
+    Executor executor = subscription.executor;
+    return executor instanceof ThreadPoolExecutor ? Math.min(concurrency, ((ThreadPoolExecutor) executor).getMaximumPoolSize()) : concurrency;
   }
 
   Orphans orphans() {
@@ -66,6 +81,8 @@ final class Dispatcher {
       Push placeholder = placeholders.get(push.stream);
       if (push.messages.isEmpty() || draining || !ledger.admit(push)) {
         ledger.answer(push);
+        // A push that repeats a running job has abandoned it.
+        noteGivenUp();
         return;
       } else if (placeholder != null && placeholder.isStarted) {
         finish(placeholder);
@@ -154,7 +171,7 @@ final class Dispatcher {
   /** Raises the slots of a placeholder's stream, and briefly keeps this thread free for the push that may follow. */
   private void holdThread(Push placeholder) {
     placeholder.isStarted = true;
-    placeholder.stream.setSlots(MAX_CONCURRENCY);
+    placeholder.stream.setSlots(Replies.ALL_SLOTS);
     try {
       Threads.await(pool, () -> placeholders.get(placeholder.stream) != placeholder, Threads.nowMs() + SLOW_MS);
     } catch (InterruptedException error) {
@@ -165,12 +182,39 @@ final class Dispatcher {
 
   /** The application's executor may block, or run the task on the calling thread, so it is called on a thread of the pool. */
   void launchWorker() {
-    execute(pool.threads, subscription.executor == null ? this::work : () -> execute(subscription.executor, this::work));
+    execute(pool.threads, subscription.executor == null ? this::work : this::queueWorker);
   }
 
-  private void execute(Executor executor, Runnable worker) {
+  private void queueWorker() {
+    countQueued(1);
+    boolean isAccepted = execute(subscription.executor, () -> {
+      countQueued(-1);
+      work();
+    });
+    if (!isAccepted) {
+      countQueued(-1);
+    }
+  }
+
+  /** A subscriber that is draining has no further use for a thread, and its executor may never run its workers. */
+  private void countQueued(int change) {
+    synchronized (pool) {
+      int count = draining ? 0 : queued + change;
+      ALL_QUEUED.addAndGet(count - queued);
+      queued = count;
+    }
+  }
+
+  /** Whether another subscriber may be waiting for this thread. */
+  private boolean hasRivals() {
+    return subscription.executor == null ? pool.hasWaitersBesides(this) : ALL_QUEUED.get() > queued;
+  }
+
+  /** Returns whether the executor has accepted the worker. */
+  private boolean execute(Executor executor, Runnable worker) {
     try {
       executor.execute(worker);
+      return true;
     } catch (RuntimeException | Error error) {
       synchronized (pool) {
         if (!lacksThreads) {
@@ -183,6 +227,7 @@ final class Dispatcher {
         }
         pool.releaseToNewThread();
       }
+      return false;
     }
   }
 
@@ -196,10 +241,10 @@ final class Dispatcher {
   private Dispatcher takeTurn() {
     for (Push push = null;;) {
       synchronized (pool) {
-        boolean yields = push != null && pool.hasWaitersBesides(this);
+        boolean yields = push != null && hasRivals();
         if (push != null) {
           finish(running.remove(Thread.currentThread()));
-          // A listener that leaves the flag set must not fail the next push.
+          // The flag must not reach the thread's next push or task. The SDK sets it only under this lock, while the thread is in `running`.
           Thread.interrupted();
         }
         push = yields || workers > concurrency ? null : waiting.poll();
@@ -222,9 +267,10 @@ final class Dispatcher {
 
   private void finish(Push push) {
     if (!push.messages.isEmpty()) {
+      givenUp.remove(push);
       ledger.finish(push);
     } else if (placeholders.remove(push.stream, push) && !push.isStarted) {
-      push.stream.setSlots(MAX_CONCURRENCY);
+      push.stream.setSlots(Replies.ALL_SLOTS);
     }
     pool.notifyAll();
   }
@@ -244,7 +290,20 @@ final class Dispatcher {
     synchronized (pool) {
       ledger.update(stream, cancelled, moved);
       finishWaiting(Push::mustStop);
+      // Any other listener may finish, or one that is slower than the call timeout would never succeed.
+      if (stream.isWorker && !cancelled.isEmpty()) {
+        noteGivenUp();
+        running.forEach((thread, push) -> {
+          if (cancelled.contains(push.id) && (push.isOrphan() || push.stream == stream)) {
+            thread.interrupt();
+          }
+        });
+      }
     }
+  }
+
+  private void noteGivenUp() {
+    running.values().stream().filter(push -> push.stream.isWorker && push.job.isAbandoned).forEach(givenUp::add);
   }
 
   void lose(Replies stream) {
@@ -258,6 +317,7 @@ final class Dispatcher {
   void drain() {
     synchronized (pool) {
       draining = true;
+      countQueued(0);
       running.values().forEach(push -> push.job.isStopping = true);
       finishWaiting(push -> true);
       pool.forget(this);

@@ -21,7 +21,10 @@ public final class HQueueSubscriber implements AutoCloseable {
     ACTIVE,
     /** It has not been started, a broker is out of reach, or the queue is missing. Once started, it keeps trying. */
     CONNECTING,
-    /** Its credentials or settings are rejected, or it does not trust the broker. It keeps trying, and rereads its credential files. */
+    /**
+     * Its credentials or settings are rejected, or it does not trust the broker. It keeps trying, and rereads its credential files. A
+     * subscriber is also in this state while jobs that were given up fill all of its slots.
+     */
     REFUSED,
     /** It is draining. */
     STOPPING,
@@ -47,8 +50,12 @@ public final class HQueueSubscriber implements AutoCloseable {
     this.queue = queue;
     subscription = settings.copy();
     label = "subscriber " + subscription.name + " of " + queue.name;
-    dispatcher = new Dispatcher(queue, subscription, handler);
+    dispatcher = new Dispatcher(queue, subscription, handler, label, this::noteBlocked);
     attachments = new Attachments(queue, subscription, label, dispatcher);
+  }
+
+  private void noteBlocked(HQueueException error) {
+    attachments.noteError(error);
   }
 
   /**
@@ -91,12 +98,16 @@ public final class HQueueSubscriber implements AutoCloseable {
 
   /** Returns at once, without calling a broker. */
   public State getState() {
-    return stopped.getCount() == 0 ? State.STOPPED : stopping ? State.STOPPING : attachments.state();
+    return stopped.getCount() == 0 ? State.STOPPED : stopping ? State.STOPPING : isBlocked() ? State.REFUSED : attachments.state();
   }
 
-  /** The last failure to attach or stay attached, even if the subscriber has recovered since. Null if there has been none. */
+  private boolean isBlocked() {
+    return supervisor != null && !stopping && dispatcher.givenUp.isBlocked();
+  }
+
+  /** The last failure to attach, stay attached or run jobs, even if the subscriber has recovered since. Null if there has been none. */
   public HQueueException getLastError() {
-    return crash == null ? attachments.lastError() : crash;
+    return crash != null ? crash : isBlocked() ? dispatcher.givenUp.blockedError() : attachments.lastError();
   }
 
   /**

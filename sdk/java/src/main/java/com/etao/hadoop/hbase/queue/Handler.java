@@ -21,7 +21,7 @@ final class Handler {
   static Handler ofListeners(List<MessageListener> listeners) {
     return new Handler(false, push -> {
       try {
-        for (boolean hasMore = true; hasMore && !push.mustStop(); hasMore = push.advance()) {
+        for (boolean hasMore = true; hasMore && !push.mustStop() && push.checkLease(); hasMore = push.advance()) {
           for (MessageListener listener : listeners) {
             listener.onMessage(push.messages.get(push.consumed));
           }
@@ -34,6 +34,9 @@ final class Handler {
 
   static Handler ofBatches(BatchListener listener) {
     return new Handler(true, push -> {
+      if (!push.checkLease()) {
+        return;
+      }
       List<Message> batch = Collections.unmodifiableList(push.messages.subList(push.consumed, push.messages.size()));
       try {
         listener.onMessages(batch);

@@ -30,6 +30,8 @@ final class ListenerPool {
   private final Set<Dispatcher> claims = new HashSet<>();
   private long releasedMs = Long.MIN_VALUE;
   private int free;
+  /** How many slots are held by jobs that were given up and have not stopped. */
+  int hung;
 
   ListenerPool(int size) {
     this.size = size;

@@ -74,6 +74,11 @@ final class Push {
     return messages.subList(reported, end);
   }
 
+  /** The message that its listener is running, or the first of a batch. */
+  Message current() {
+    return messages.get(Math.min(consumed, end - 1));
+  }
+
   boolean isConsumed() {
     return consumed == end;
   }
@@ -89,6 +94,19 @@ final class Push {
 
   boolean mustStop() {
     return job.isAbandoned || job.isStopping;
+  }
+
+  /**
+   * Gives back the unconsumed messages if the worker may have lost them. The listener's thread calls this before each message, because it may
+   * wake from a freeze before the stream's threads do.
+   */
+  boolean checkLease() {
+    Lease lease = stream.lease;
+    if (lease != null && !lease.isValid()) {
+      isGivenBack = true;
+      return false;
+    }
+    return true;
   }
 
   /** Counts the current message as consumed. Returns whether there is another, which then counts as started. */
@@ -138,7 +156,7 @@ final class Push {
     try {
       String text = String.valueOf(failure == FAILED ? error.toString() : error.getMessage());
       reason = text.substring(0, Math.min(text.length(), MAX_REASON_CHARS));
-      if (failure != BUSY) {
+      if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
         LOG.warn("the listener failed on partition {}, id {}", partition, messages.get(consumed).getId(), error);
       }
     } catch (RuntimeException | Error unprintable) {

@@ -25,6 +25,8 @@ final class PushStream implements AutoCloseable {
   private final Replies replies = new Replies();
   /** The jobs that the registration named. */
   private final Set<Long> registered;
+  /** The attach is sent after this time. */
+  private final long createdMs = Threads.nowMs();
 
   PushStream(Carrier carrier, String dialed, Identity identity, Set<Long> registered) {
     this.carrier = carrier;
@@ -46,6 +48,7 @@ final class PushStream implements AutoCloseable {
         default: in.skip();
       }
     }
+    replies.lease = replies.isWorker ? new Lease(heartbeatMs, createdMs) : null;
     carrier.beginStream(heartbeatMs);
     return this;
   }
@@ -99,6 +102,7 @@ final class PushStream implements AutoCloseable {
       }
     }
     dispatcher.update(replies, cancelled, moved);
+    replies.noteReceived();
     pushes.removeIf(push -> cancelled.contains(push.id) || moved.contains(push.id));
     return farewell == null ? pushes : Collections.emptyList();
   }

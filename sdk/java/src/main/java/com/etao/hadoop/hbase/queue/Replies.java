@@ -8,14 +8,19 @@ import java.util.List;
 
 /** What a consumer has yet to send on one stream. Thread-safe. */
 final class Replies {
+  /** With this many slots, only the subscriber's {@code connections} limit the broker. */
+  static final int ALL_SLOTS = 256;
   /** Keeps a frame under 1 MiB even if every result has the longest reason. */
   private static final int MAX_RESULTS = 256;
 
   /** Whether the broker knows the worker protocol. It is set before the stream is shared. */
   boolean isWorker;
+  /** Null unless this is a worker's stream. It is set before the stream is served. */
+  volatile Lease lease;
   private final Deque<Encoder.Fields> names = new ArrayDeque<>();
   private final Deque<Encoder.Fields> results = new ArrayDeque<>();
-  private Integer slotsDue;
+  private int slots = ALL_SLOTS;
+  private int announcedSlots = ALL_SLOTS;
   private boolean detachDue;
   private boolean isClosed;
   private Runnable onDue = this::notifyAll;
@@ -33,7 +38,18 @@ final class Replies {
   }
 
   private boolean isDue() {
-    return !names.isEmpty() || !results.isEmpty() || slotsDue != null || detachDue;
+    return !names.isEmpty() || !results.isEmpty() || wantedSlots() != announcedSlots || detachDue;
+  }
+
+  /** Without slots, the broker does not push again at once what a suspended worker gives back. */
+  private int wantedSlots() {
+    return lease != null && lease.isSuspended() ? 0 : slots;
+  }
+
+  synchronized void noteReceived() {
+    if (lease != null && lease.noteReceived()) {
+      signalIfDue();
+    }
   }
 
   synchronized void name(Encoder.Fields job) {
@@ -46,9 +62,9 @@ final class Replies {
     onDue.run();
   }
 
-  synchronized void setSlots(int slots) {
-    slotsDue = slots;
-    onDue.run();
+  synchronized void setSlots(int count) {
+    slots = count;
+    signalIfDue();
   }
 
   synchronized void detach() {
@@ -70,6 +86,9 @@ final class Replies {
 
   /** Returns a heartbeat if there is nothing to send. */
   synchronized Encoder.Fields nextFrame() {
+    if (lease != null) {
+      lease.noteSent();
+    }
     // A job must be named before its result, and may have enough ids to fill a frame.
     if (!names.isEmpty()) {
       List<Encoder.Fields> job = Collections.singletonList(names.remove());
@@ -80,9 +99,10 @@ final class Replies {
       ready.add(results.remove());
     }
     boolean detach = detachDue;
-    Integer slots = slotsDue;
+    int wanted = wantedSlots();
+    boolean announces = wanted != announcedSlots;
     detachDue = false;
-    slotsDue = null;
+    announcedSlots = wanted;
     return out -> {
       if (!ready.isEmpty()) {
         out.structs(1, ready, fields -> fields);
@@ -90,8 +110,8 @@ final class Replies {
       if (detach) {
         out.bool(2, true);
       }
-      if (slots != null) {
-        out.i32(4, slots);
+      if (announces) {
+        out.i32(4, wanted);
       }
     };
   }

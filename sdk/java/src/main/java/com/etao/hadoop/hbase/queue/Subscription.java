@@ -93,7 +93,7 @@ public final class Subscription {
     return this;
   }
 
-  /** Runs the listeners on this executor instead of the client's threads. The subscriber does not shut it down. */
+  /** Runs the listeners on this executor instead of the client's threads. Subscribers that share it take turns, and none shuts it down. */
   public Subscription setExecutor(Executor listenerExecutor) {
     executor = listenerExecutor;
     return this;

@@ -20,6 +20,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -93,6 +94,44 @@ class SubscriberTest {
     }
     assertEquals(Collections.nCopies(4, "mine"), seen);
     assertTrue(executor.shutdownNow().isEmpty());
+  }
+
+  @Test
+  void subscribersTakeTurnsOnASharedExecutor() throws Exception {
+    Queue bulk = BROKER.createQueue("bulk", 4);
+    Queue quiet = BROKER.createQueue("quiet", 1);
+    ExecutorService executor = Executors.newSingleThreadExecutor();
+    // This is more work than the thread can do before the wait below times out.
+    for (int partition = 0; partition < 4; partition++) {
+      putWords(bulk, partition, "work ".repeat(3000).trim());
+    }
+    try (HQueueSubscriber first = quiet.subscribe(quick().setExecutor(executor), this::script);
+        HQueueSubscriber second = bulk.subscribe(quick().setExecutor(executor), message -> {
+          script(message);
+          Thread.sleep(10);
+        })) {
+      await(() -> seen.size() > 10);
+      putWords(quiet, 0, "urgent");
+      await(() -> seen.contains("urgent#1"));
+    }
+    executor.shutdown();
+  }
+
+  @Test
+  void aJobThatIsGivenUpIsInterruptedAndTheNextIsNot() throws Exception {
+    Queue queue = BROKER.createQueue("overrun", 1);
+    putWords(queue, 0, "hung next");
+    Subscription subscription = quick().setOption("max-run-time", "1s").setOption("max-attempts", "1").setConcurrency(1);
+    try (HQueueSubscriber subscriber = queue.subscribe(subscription, message -> {
+      // Unlike a sleep, this leaves the flag set.
+      while (message.getText().equals("hung") && !Thread.currentThread().isInterrupted()) {
+        LockSupport.park();
+      }
+      seen.add(message.getText() + " " + Thread.currentThread().isInterrupted());
+    })) {
+      await(() -> seen.size() == 2);
+    }
+    assertEquals(List.of("hung true", "next false"), seen);
   }
 
   @Test
@@ -187,8 +226,8 @@ class SubscriberTest {
   @Test
   void aSlotIsReservedOnlyIfNoneCameFreeDuringTheWait() throws Exception {
     HQueue queue = (HQueue) BROKER.createQueue("slots", 1);
-    Dispatcher busy = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()));
-    Dispatcher starved = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()));
+    Dispatcher busy = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()), "busy", error -> { });
+    Dispatcher starved = new Dispatcher(queue, quick(), Handler.ofListeners(List.of()), "starved", error -> { });
     for (boolean cameFree : new boolean[] {true, false}) {
       ListenerPool pool = new ListenerPool(1);
       synchronized (pool) {

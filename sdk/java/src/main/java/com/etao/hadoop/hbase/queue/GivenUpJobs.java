@@ -1,0 +1,68 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.util.HashSet;
+import java.util.Set;
+import java.util.function.Consumer;
+import java.util.function.IntSupplier;
+
+/** A worker's jobs that were given up while their listeners ran, and that have not returned. The pool's monitor guards it. */
+final class GivenUpJobs {
+  private static final Log LOG = new Log(HQueueSubscriber.class);
+  /** A listener gets this long to return before it counts as hung, so that one that stops promptly fails no health check. */
+  private static final long HUNG_MS = 1000;
+
+  private final String label;
+  private final ListenerPool pool;
+  private final IntSupplier slots;
+  /** It is called without the lock. */
+  private final Consumer<HQueueException> onBlocked;
+  private final Set<Push> running = new HashSet<>();
+  private final Set<Push> hung = new HashSet<>();
+
+  GivenUpJobs(String label, ListenerPool pool, IntSupplier slots, Consumer<HQueueException> onBlocked) {
+    this.label = label;
+    this.pool = pool;
+    this.slots = slots;
+    this.onBlocked = onBlocked;
+  }
+
+  void add(Push push) {
+    if (running.add(push)) {
+      long runningMs = Threads.nowMs() - push.sinceMs;
+      LOG.warn("{}: a job was given up after {} ms: partition {}, id {}", label, runningMs, push.partition, push.current().getId());
+      Threads.after(HUNG_MS, () -> check(push));
+    }
+  }
+
+  void remove(Push push) {
+    if (running.remove(push) && hung.remove(push)) {
+      pool.hung--;
+    }
+  }
+
+  /** Whether hung jobs, perhaps of other subscribers, fill every slot that this one could use. */
+  boolean isBlocked() {
+    synchronized (pool) {
+      return hung.size() >= slots.getAsInt() || pool.hung >= pool.size;
+    }
+  }
+
+  HQueueException blockedError() {
+    return new HQueueException(Code.TIMEOUT, label + " cannot run jobs: every slot is held by a job that was given up and has not returned");
+  }
+
+  private void check(Push push) {
+    synchronized (pool) {
+      if (!running.contains(push)) {
+        return;
+      }
+      hung.add(push);
+      pool.hung++;
+      if (!isBlocked()) {
+        return;
+      }
+    }
+    onBlocked.accept(blockedError());
+  }
+}
