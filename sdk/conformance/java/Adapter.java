@@ -36,6 +36,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 
 /** Drives the Java SDK for the conformance suite, as ../README.md specifies. */
@@ -250,19 +251,27 @@ public class Adapter {
       case "busy":
         throw parts.length == 1 ? new BusyException("busy") : new BusyException("busy " + script[0], Duration.ofMillis(Long.parseLong(parts[1])));
       case "until": awaitGate(message, parts[1]); break;
+      case "hang": hang(parts[1]); break;
       case "reject": throw new RejectException("rejected " + script[0]);
       default: Thread.sleep(Long.parseLong(parts[1]));
     }
     print("done", value);
   }
 
-  private static void awaitGate(Message message, String gate) throws InterruptedException {
+  private static void awaitGate(Message message, String gate) {
     while (!new File(System.getenv("GATES"), gate).exists()) {
       if (message.isAbandoned() || message.isStopping()) {
         print(message.isAbandoned() ? "abandoned" : "stopping", message.getText());
         throw new BusyException("interrupted");
       }
-      Thread.sleep(20);
+      LockSupport.parkNanos(20_000_000);
+    }
+  }
+
+  private static void hang(String gate) {
+    while (!new File(System.getenv("GATES"), gate).exists()) {
+      Thread.interrupted();
+      LockSupport.parkNanos(20_000_000);
     }
   }
 

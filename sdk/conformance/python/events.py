@@ -52,6 +52,8 @@ def handle(message: Message) -> None:
                 say("abandoned" if job.is_abandoned else "stopping", value)
                 raise hqueue_sdk.Busy
             time.sleep(0.02)
+    while step.startswith("hang") and not os.path.exists(os.path.join(os.environ["GATES"], step.removeprefix("hang"))):
+        time.sleep(0.02)
     if step == "reject":
         raise hqueue_sdk.Reject(f"rejected {name}")
     if step.startswith("sleep"):

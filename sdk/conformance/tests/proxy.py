@@ -6,6 +6,8 @@ import threading
 
 CALL_HEADER = b"\x80\x01\x00\x01"
 WORKER_ID, UNKNOWN_FIELD = b"\x0b\x00\x0e\x00\x00\x00", b"\x0b\x7f\x0e\x00\x00\x00"
+DETACH = b"\x02\x00\x02\x01\x00"
+"""The end of a frame that has `detach` and no later field."""
 
 
 def with_length(data: bytes) -> bytes:
@@ -40,6 +42,7 @@ class Proxy:
         self.calls: list[tuple[str, str]] = []
         """The target and the method of each call."""
         self.accepted = 0
+        self.detaches = 0
         self.reply_sizes: list[int] = []
         self._sockets: list[socket.socket] = []
         self._forgotten: set[socket.socket] = set()
@@ -78,6 +81,8 @@ class Proxy:
                     self.calls.append((target, method))
                     if self.hides_workers:
                         frame = frame.replace(WORKER_ID, UNKNOWN_FIELD)
+                elif frame.endswith(DETACH):
+                    self.detaches += 1
                 sink.sendall(with_length(replace_strings(frame, self.in_replies if is_reply else self.in_requests)))
         if source not in self._forgotten:
             with contextlib.suppress(OSError):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from application import Launch
 from proxy import Proxy
-from support import Adapter, Broker, Own, Start, wait
+from support import Adapter, Broker, Own, Start, frozen, wait
 
 
 @pytest.fixture
@@ -115,6 +115,59 @@ def test_a_listener_learns_that_its_job_was_given_up(broker: Broker, work: Start
     broker.wait_until_consumed()
     assert worker.finish().values("begin") == ["before", "hung/until1/until1", "after"]
     assert [letter["value"] for letter in broker.rows("dlq", "list", "q", "s")] == ["hung/until1/until1"]
+    [message_id] = [words[2] for words in worker.said("begin") if words[0] == "hung/until1/until1"]
+    assert len(worker.logged("a job was given up", message_id)) == 1
+
+
+def test_the_health_check_fails_while_jobs_that_were_given_up_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
+    for queue in ("q", "idle"):
+        broker.create_queue(queue)
+    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1")
+    app = launch(broker.url, 1, GATES=tmp_path)
+    app.call("subscribe q s")
+    app.call("subscribe idle other")
+    broker.put("hung/hang1")
+    app.wait_for_state("REFUSED", "CLIENT")
+    app.wait_for("callback", "CLIENT")
+    assert app.call("state other") == ["REFUSED", "CLIENT"]
+    (tmp_path / "1").touch()
+    app.wait_for_state("ACTIVE", "CLIENT")
+    assert app.call("state other") == ["ACTIVE", "-"]
+    broker.put("next")
+    app.wait_for("done", "next")
+
+
+def test_a_worker_that_was_frozen_keeps_its_job_and_waits_before_it_starts_another(broker: Broker, work: Start, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", "none", "--max-attempts", "1")
+    worker = work(broker.url)
+    broker.put("running/until1")
+    worker.wait_for("begin")
+    with frozen(worker):
+        # This is longer than the worker waits for a heartbeat, and shorter than the broker does.
+        thaw_at = time.monotonic() + 5.2
+        broker.put("buffered")
+        time.sleep(max(0, thaw_at - time.monotonic()))
+    worker.wait_for("begin", "buffered")
+    assert time.monotonic() - thaw_at >= 0.99
+    (tmp_path / "1").touch()
+    broker.wait_until_consumed()
+    assert [(words[0], words[4]) for words in worker.finish().said("begin")] == [("running/until1", "1"), ("buffered", "1")]
+    assert worker.logged("trying") == []
+
+
+def test_a_draining_worker_detaches_on_every_stream_that_carries_its_job(broker: Broker, work: Start, own: Own) -> None:
+    broker.create_queue("q")
+    proxy = own(Proxy(broker.address))
+    # Otherwise the worker could attach again at the broker's own address.
+    proxy.in_replies[broker.address] = proxy.address
+    worker = work(proxy.url)
+    broker.put("job/sleep600000")
+    worker.wait_for("begin")
+    worker.process.stdin.close()
+    wait("the detach", lambda: proxy.detaches == 1)
+    proxy.cut()
+    wait("the detach on the new stream", lambda: proxy.detaches == 2)
 
 
 def test_slow_jobs_leave_their_batch_and_learn_of_a_stop(broker: Broker, work: Start) -> None:

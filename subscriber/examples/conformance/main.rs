@@ -3,6 +3,7 @@
 mod calls;
 
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,6 +152,7 @@ impl MessageListener for Script {
                 return Err(ConsumeError::retry_after(format!("busy {name}"), Duration::from_millis(millis)));
             }
             Some(step) if step.starts_with("until") => await_gate(step.trim_start_matches("until"), &value).await?,
+            Some(step) if step.starts_with("hang") => hang(&gate_path(step.trim_start_matches("hang"))?),
             Some(step) => {
                 let millis = step.trim_start_matches("sleep").parse().map_err(ConsumeError::rejected)?;
                 tokio::time::sleep(Duration::from_millis(millis)).await;
@@ -162,11 +164,38 @@ impl MessageListener for Script {
     }
 }
 
+fn gate_path(gate: &str) -> Result<PathBuf, ConsumeError> {
+    Ok(Path::new(&std::env::var("GATES").map_err(ConsumeError::rejected)?).join(gate))
+}
+
+/// Never yields, so the SDK cannot cancel it.
+fn hang(gate: &Path) {
+    tokio::task::block_in_place(|| {
+        while !gate.exists() {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    });
+}
+
+/// Prints `abandoned` when a listener ends after its job was given up, whether it returns or is dropped.
+struct Abandonment<'a>(Option<Delivery>, &'a str);
+
+impl Drop for Abandonment<'_> {
+    fn drop(&mut self) {
+        if self.0.as_ref().is_some_and(Delivery::is_abandoned) {
+            println!("abandoned {}", self.1);
+        }
+    }
+}
+
 async fn await_gate(gate: &str, value: &str) -> Result<(), ConsumeError> {
-    let path = std::path::Path::new(&std::env::var("GATES").map_err(ConsumeError::rejected)?).join(gate);
+    let path = gate_path(gate)?;
+    let _abandonment = Abandonment(Delivery::current(), value);
     while !path.exists() {
         if let Some(delivery) = Delivery::current().filter(|delivery| delivery.is_abandoned() || delivery.is_stopping()) {
-            println!("{} {value}", if delivery.is_abandoned() { "abandoned" } else { "stopping" });
+            if !delivery.is_abandoned() {
+                println!("stopping {value}");
+            }
             return Err(ConsumeError::Busy);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
