@@ -40,7 +40,8 @@ use crate::message::Message;
 /// The listener of an [attached](crate::HQueueSubscriber::attach) subscriber may run for the subscription's `max-run-time`, and any other
 /// for its call timeout. After that the job is [abandoned](Delivery::is_abandoned). After `max-run-time`, the listener's future is also
 /// dropped. While an abandoned listener is still running, retries that reach this process are answered busy, and what it has consumed when it
-/// returns is acknowledged without running it again.
+/// returns is acknowledged without running it again. An attached listener that is still running 1 s later is hung: the retries of its message
+/// then fail, and it holds up no other message.
 pub trait MessageListener: Send + Sync + 'static {
     type Error: Display;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use hqueue_protocol::id::MessageId;
 use tokio_util::sync::CancellationToken;
 
 use super::frames::{Answer, JobName};
@@ -25,6 +26,14 @@ pub(super) struct Orphan {
 }
 
 impl Orphan {
+    /// The message that its listener is running. A batch of several has none.
+    pub(super) fn running_message(&self, is_batch: bool) -> Option<MessageId> {
+        if is_batch && self.name.ids.len() > 1 {
+            return None;
+        }
+        self.name.ids.iter().take(self.progress.close().saturating_sub(self.progress.reported())).next_back().copied()
+    }
+
     fn tell(&self, id: i64, stream: &Outbox, is_named: bool) {
         stream.send(|frames| {
             if !is_named {

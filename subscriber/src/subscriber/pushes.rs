@@ -128,6 +128,10 @@ impl Pushes {
         let mut state = self.state.lock();
         if state.is_closing {
             return self.outbox.answer(id, &Answer::Failed(ConsumeError::Busy.into()));
+        } else if self.consumer.sequencer.retries_hung(first, delivery.attempt) {
+            // This cannot wait for the push's task, because the hung job may be blocking the application's runtime.
+            let error = ConsumeError::failed("an earlier run of this job was given up and has not returned");
+            return self.outbox.answer(id, &Answer::Failed(error.into()));
         } else if self.consumer.overdue.is_full() {
             let reason = "too many of its listeners are still running after their jobs were given up".to_owned();
             return self.outbox.answer(id, &Answer::Failed(ConsumeError::Unavailable(reason).into()));
@@ -159,7 +163,7 @@ impl Pushes {
         orphans.note_push(partition);
         for job in orphans.repeated_by(messages) {
             job.abandoned.cancel();
-            self.worker.iter().for_each(|worker| worker.give_up(job));
+            self.worker.iter().for_each(|worker| worker.give_up(job, &self.consumer));
         }
     }
 
@@ -188,14 +192,14 @@ impl Pushes {
                 // Any other listener may finish, or one that is slower than the call timeout would never succeed.
                 if let Some(worker) = &self.worker {
                     if job.delivery.progress.close() > 0 {
-                        worker.give_up(&job.orphan());
+                        worker.give_up(&job.orphan(), &self.consumer);
                     }
                     job.delivery.progress.cancelled.notify_one();
                     state.released.insert(*id, (job, None));
                 }
             } else if let Some(job) = self.consumer.orphans.lock().cancel(&self.outbox, *id) {
                 self.consumer.overdue.add(job.bytes.clone());
-                self.worker.iter().for_each(|worker| worker.give_up(job));
+                self.worker.iter().for_each(|worker| worker.give_up(job, &self.consumer));
             }
         }
         moved.iter().for_each(|id| self.release(&mut state, *id));

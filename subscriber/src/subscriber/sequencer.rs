@@ -2,6 +2,7 @@
 //!
 //! A broker closes the connection of a call that times out, and sends the messages again while the listener may still be working on
 //! them. Such a call is *abandoned*. Calls that would repeat it or wait for it are answered busy, which costs no attempt.
+//! A worker's job that is *hung* holds up only its own message, and later attempts at that message fail.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ struct Claims {
     ids: Vec<MessageId>,
     /// Sorted. Calls of one partition that share a lane run one after the other.
     lanes: Vec<u64>,
+    /// The attempt of a call that is hung.
+    hung_attempt: Option<u32>,
 }
 
 impl Claims {
@@ -60,7 +63,7 @@ impl Claims {
             DeliveryOrder::None => Vec::new(),
         };
         let ids = sorted(messages.iter().map(|message| message.id));
-        Self { order, ids, lanes }
+        Self { order, ids, lanes, hung_attempt: None }
     }
 }
 
@@ -117,6 +120,23 @@ impl Sequencer {
         if let Some((claims, _)) = calls.find(|(claims, _)| claims.ids.binary_search(&first.id).is_ok()) {
             *claims = Claims::new(claims.order, kept);
         }
+    }
+
+    /// From now on, the call that was admitted with `abandoned` holds up nothing but `message`.
+    pub(super) fn note_hung(&self, partition: i16, abandoned: &CancellationToken, message: Option<MessageId>, attempt: u32) {
+        let mut calls = self.calls.lock();
+        if let Some((claims, _)) = calls.get_mut(&partition).into_iter().flatten().find(|(_, call)| call.abandoned == *abandoned)
+        {
+            claims.ids = Vec::from_iter(message);
+            claims.lanes.clear();
+            claims.hung_attempt = Some(attempt);
+        }
+    }
+
+    /// Whether an earlier attempt at `message` is hung.
+    pub(super) fn retries_hung(&self, message: &Message, attempt: u32) -> bool {
+        let is_earlier = |claims: &Claims| claims.hung_attempt.is_some_and(|hung| hung < attempt) && claims.ids == [message.id];
+        self.calls.lock().get(&message.partition).into_iter().flatten().any(|(claims, _)| is_earlier(claims))
     }
 
     /// Returns the calls to wait for, or `None` if an unfinished call has one of the same messages.
@@ -226,6 +246,25 @@ mod tests {
                 |call: Vec<Message>| sequencer.admit(order, &call, &CancellationToken::new()).now_or_never().unwrap().is_some();
             assert_eq!([batch(1, "b"), batch(2, "a"), batch(3, "c")].map(admit), admitted, "{order:?}");
             assert!(abandoned.is_cancelled());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_hung_call_holds_up_only_its_message_and_fails_only_later_attempts() {
+        let messages = batch(0, "aa");
+        for held in [Some(messages[1].id), None] {
+            let (order, sequencer, abandoned) = (DeliveryOrder::Partition, Sequencer::default(), CancellationToken::new());
+            let running = sequencer.admit(order, &messages, &abandoned).await.unwrap();
+            abandoned.cancel();
+            assert!(!sequencer.retries_hung(&messages[1], 3));
+            sequencer.note_hung(0, &abandoned, held, 2);
+            let admit =
+                |call: Vec<Message>| sequencer.admit(order, &call, &CancellationToken::new()).now_or_never().unwrap().is_some();
+            assert_eq!([batch(0, "a"), batch(0, "aa"), batch(2, "a")].map(admit), [true, held.is_none(), true]);
+            assert_eq!([1, 2, 3].map(|attempt| sequencer.retries_hung(&messages[1], attempt)), [false, false, held.is_some()]);
+            assert!(!sequencer.retries_hung(&messages[0], 3));
+            drop(running);
+            assert!(!sequencer.retries_hung(&messages[1], 3));
         }
     }
 

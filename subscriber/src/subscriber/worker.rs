@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::frames::ConsumerFrames;
+use super::consumer::Consumer;
+use super::frames::{ConsumerFrames, JobName};
 use super::health::Monitor;
 use super::hung::HUNG_AFTER;
 use super::orphans::Orphan;
@@ -53,13 +54,18 @@ impl Worker {
     }
 
     /// Reports a job that was abandoned while it ran. This runs on the stream's thread, because the job may be blocking the application's.
-    pub(super) fn give_up(&self, job: &Orphan) {
+    pub(super) fn give_up(&self, job: &Orphan, consumer: &Arc<Consumer>) {
         self.monitor.gave_up(&job.name);
         let monitor = Arc::clone(&self.monitor);
         let bytes = job.bytes.clone();
+        let abandoned = job.abandoned.clone();
+        let JobName { partition, attempt, .. } = job.name;
+        let message = job.running_message(consumer.takes_batches());
+        let consumer = Arc::downgrade(consumer);
         tokio::spawn(async move {
             sleep(HUNG_AFTER).await;
-            if bytes.strong_count() > 0 {
+            if let Some(consumer) = consumer.upgrade().filter(|_| bytes.strong_count() > 0) {
+                consumer.sequencer.note_hung(partition, &abandoned, message, attempt);
                 monitor.hung(&bytes);
             }
         });
