@@ -20,11 +20,12 @@ class GivenUp:
     def add(self, push: Push) -> None:
         if not push.is_given_up:
             push.is_given_up = True
-            self._health.note_given_up(push.messages[min(push.consumed, push.end - 1)], time.monotonic() - push.since)
+            self._health.note_given_up(push.current(), time.monotonic() - push.since)
             _runtime.loop().call_later(_HUNG_SECONDS, self._check, push)
 
     def _check(self, push: Push) -> None:
         if push in self._member.running:
+            push.note_hung()
             self._scheduler.note_hung(self._member, push)
             if self._scheduler.is_blocked(self._member):
                 self._health.note_blocked()

@@ -46,6 +46,8 @@ class Push:
         """Set from the I/O thread: start no further message."""
         self._ordering = pushed.ordering
         self._keys: set[bytes | MessageId] = set()
+        self._hung_attempts: dict[MessageId, int] | None = None
+        """Once it is hung: the message that it still holds up, if any, and the attempt of this run."""
         self._is_batch = is_batch
         self._unstarted: deque[Message]
         self._retry_after_ms: int | None = None
@@ -57,8 +59,18 @@ class Push:
     def abandon(self) -> None:
         self.job.is_abandoned = self.must_stop = True
 
-    def decline(self, reason: str) -> None:
+    def decline(self, reason: str, failure: int = _BUSY) -> None:
         self._reason = reason
+        self._failure = failure
+
+    def current(self) -> Message:
+        """Returns the message that its listener is running, or the first of a batch."""
+        return self.messages[min(self.consumed, self.end - 1)]
+
+    def note_hung(self) -> None:
+        """From now on it holds up only its running message. A batch of several holds up none, so that the broker can split it."""
+        message = self.current()
+        self._hung_attempts = {} if self._is_batch and len(self.messages) > 1 else {message.id: message.attempt}
 
     def held(self) -> Sequence[Message]:
         """Returns the messages that the next result is about."""
@@ -158,7 +170,14 @@ class Push:
             fields += _encode.number(3, I32, self._failure) + _encode.string(4, reason or None) + _encode.number(5, I64, self._retry_after_ms)
         return fields + STOP
 
+    def retries_hung(self, other: "Push") -> bool:
+        """Returns whether `other` is hung, and this push is a later attempt at its message."""
+        first = self.messages[0]
+        return other._hung_attempts is not None and first.attempt > other._hung_attempts.get(first.id, first.attempt)
+
     def conflicts_with(self, other: "Push") -> bool:
+        if other._hung_attempts is not None:
+            return any(each.id in other._hung_attempts for each in self.messages)
         if self._ordering not in ("key", "none") or self._ordering != other._ordering:
             return True
         return not self._ordered_by().isdisjoint(other._ordered_by())
@@ -181,7 +200,11 @@ class Ledger:
         """Returns whether the push needs the listener. Otherwise its result is ready."""
         if not push.messages:
             return False
-        if any(push.conflicts_with(other) for other in self.unfinished.get(push.partition, ())):
+        others = self.unfinished.get(push.partition, ())
+        if any(push.retries_hung(other) for other in others):
+            push.decline("an earlier run of this job was given up and has not returned", _FAILED)
+            return False
+        if any(push.conflicts_with(other) for other in others):
             push.decline("the listener is still handling an earlier push")
             return False
         if self._consumed.get(push.partition):
