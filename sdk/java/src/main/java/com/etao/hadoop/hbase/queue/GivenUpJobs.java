@@ -57,6 +57,7 @@ final class GivenUpJobs {
       if (!running.contains(push)) {
         return;
       }
+      push.noteHung();
       hung.add(push);
       pool.hung++;
       if (!isBlocked()) {

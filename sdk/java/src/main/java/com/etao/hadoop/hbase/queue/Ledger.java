@@ -22,10 +22,15 @@ final class Ledger {
     return unfinished.isEmpty();
   }
 
-  /** Returns false if the push conflicts with an unfinished one. */
+  /** Returns false if the push must not run because of an unfinished one. Its result is then ready. */
   boolean admit(Push push) {
     orphans.notePush(push);
-    if (unfinished.getOrDefault(push.partition, Collections.emptyList()).stream().anyMatch(push::conflictsWith)) {
+    List<Push> others = unfinished.getOrDefault(push.partition, Collections.emptyList());
+    if (others.stream().anyMatch(push::retriesHung)) {
+      push.failUnstarted("an earlier run of this job was given up and has not returned");
+      return false;
+    }
+    if (others.stream().anyMatch(push::conflictsWith)) {
       return false;
     }
     return unfinished.computeIfAbsent(push.partition, absent -> new ArrayList<>()).add(push);

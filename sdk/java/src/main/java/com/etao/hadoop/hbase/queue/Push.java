@@ -4,6 +4,7 @@ import java.nio.ByteBuffer;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import org.apache.thrift.TException;
 import org.slf4j.Logger;
@@ -38,6 +39,8 @@ final class Push {
   private volatile int end;
   private String ordering = "";
   private Set<Object> claims;
+  /** Null until it is hung. Then the message that it still holds up, if any, and the attempt of this run. */
+  private Map<MessageID, Integer> hungAttempts;
   /** Applies if a message is left, so a push that is never run is answered busy. */
   private int failure = BUSY;
   private String reason;
@@ -131,8 +134,23 @@ final class Push {
     }
   }
 
+  /** From now on it holds up only its running message. A batch of several holds up none, so that the broker can split it. */
+  void noteHung() {
+    Message message = current();
+    hungAttempts = isBatch && messages.size() > 1 ? Collections.emptyMap() : Collections.singletonMap(message.getId(), message.getAttempt());
+  }
+
+  /** Whether another push of its partition is hung, and this one is a later attempt at that message. */
+  boolean retriesHung(Push other) {
+    Message first = messages.get(0);
+    return other.hungAttempts != null && first.getAttempt() > other.hungAttempts.getOrDefault(first.getId(), Integer.MAX_VALUE);
+  }
+
   /** Whether this push and another one of its partition must not run at the same time. */
   boolean conflictsWith(Push other) {
+    if (other.hungAttempts != null) {
+      return messages.stream().map(Message::getId).anyMatch(other.hungAttempts::containsKey);
+    }
     boolean allowsParallel = ordering.equals(other.ordering) && (ordering.equals("key") || ordering.equals("none"));
     return !allowsParallel || !Collections.disjoint(other.claims(), claims());
   }
@@ -147,6 +165,12 @@ final class Push {
       }
     }
     return claims;
+  }
+
+  /** Costs the first message an attempt, although no listener has run. */
+  void failUnstarted(String text) {
+    failure = FAILED;
+    reason = text;
   }
 
   /** Records why the first unconsumed message failed. */
