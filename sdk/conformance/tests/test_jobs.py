@@ -119,6 +119,35 @@ def test_a_listener_learns_that_its_job_was_given_up(broker: Broker, work: Start
     assert len(worker.logged("a job was given up", message_id)) == 1
 
 
+@pytest.mark.parametrize("ordering", ["partition", "key"])
+def test_a_hung_job_becomes_a_dead_letter_and_the_next_message_runs(broker: Broker, work: Start, tmp_path: Path, ordering: str) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", ordering, "--max-run-time", "1s", "--max-attempts", "3")
+    worker = work(broker.url)
+    broker.put("hung/hang1", "next", flags=("--key", "k"))
+    broker.wait_until_consumed()
+    [letter] = broker.rows("dlq", "list", "q", "s")
+    assert letter["value"] == "hung/hang1"
+    assert "an earlier run of this job was given up and has not returned" in str(letter)
+    (tmp_path / "1").touch()
+    worker.wait_for("done", "hung/hang1")
+    broker.put("last", flags=("--key", "k"))
+    broker.wait_until_consumed()
+    assert worker.finish().values("begin") == ["hung/hang1", "next", "last"]
+
+
+def test_a_hung_batch_holds_up_none_of_its_messages(broker: Broker, work: Start, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--max-run-time", "1s")
+    worker = work(broker.url, command="listen-batch")
+    warm_up(broker, worker)
+    broker.put("before", "hung/hang1", "after")
+    broker.wait_until_consumed()
+    worker.wait_for("done", "after")
+    assert worker.values("done") == ["before", "before", "hung/hang1", "after"]
+    (tmp_path / "1").touch()
+
+
 def test_the_health_check_fails_while_jobs_that_were_given_up_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
     for queue in ("q", "idle"):
         broker.create_queue(queue)
