@@ -19,7 +19,7 @@ pub struct Batch {
     pub first: MessageId,
     pub attempts: u32,
     pub suspicion: Suspicion,
-    /// Its messages were finished before, so they count neither as delivered nor toward the dead letters in a row.
+    /// Its messages were finished before. Only its source acts on that.
     pub is_redelivery: bool,
     pub exchange: Exchange,
     bodies: Option<Arc<Bodies>>,

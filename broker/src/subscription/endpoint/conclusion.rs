@@ -23,10 +23,10 @@ pub async fn conclude(
     let (group, partition) = (&context.group, source.partition());
     context.reporter.counters.record_call(outcome, ticket.trial.started.elapsed());
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
-    if let Outcome::Consumed(count) = outcome {
-        group.on_consumed(endpoint, ticket, &batch, *count);
+    if matches!(outcome, Outcome::Consumed(_)) {
+        group.on_consumed(endpoint, ticket);
     } else if acknowledged > 0 {
-        group.on_consumed(endpoint, ticket, &batch, acknowledged);
+        group.on_consumed(endpoint, ticket);
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
     let reply = group.judge(endpoint, partition, ticket, &batch, outcome);
@@ -48,7 +48,6 @@ async fn inquire<'a>(
     outcome: &Outcome,
 ) -> Option<Claim<'a>> {
     let may_count = match outcome {
-        _ if batch.is_redelivery => false,
         Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
         _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
     };

@@ -27,7 +27,7 @@ impl Flight<'_> {
         let messages = self.batch.messages as usize;
         self.rooms.iter_mut().for_each(|room| room.fit(kept, room.bytes() / messages * kept as usize));
         if consumed > 0 {
-            self.context.group.on_consumed(self.endpoint, self.ticket, self.batch, consumed);
+            self.context.group.on_consumed(self.endpoint, self.ticket);
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }
         if kept < self.batch.messages {

@@ -212,11 +212,8 @@ impl EndpointGroup {
     }
 
     /// Records that a call has consumed messages, and wakes the partitions that were waiting for that.
-    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, ticket: &Ticket, batch: &Batch, count: u32) {
-        let Reporter { queue, name: subscriber, counters, .. } = &*self.reporter;
-        if !batch.is_redelivery {
-            counters.delivered.fetch_add(count.into(), std::sync::atomic::Ordering::Relaxed);
-        }
+    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, ticket: &Ticket) {
+        let Reporter { queue, name: subscriber, .. } = &*self.reporter;
         let (mut inner, mut scheduler) = (self.inner.lock(), endpoint.scheduler());
         let was_reported = std::mem::take(&mut scheduler.is_reported);
         scheduler.health.on_consumed(ticket.trial);
@@ -245,7 +242,7 @@ impl EndpointGroup {
             trial: ticket.trial,
             outcome,
             messages: batch.messages,
-            first: (!batch.is_redelivery).then_some((partition, batch.first)),
+            first: (partition, batch.first),
             suspicion: batch.suspicion,
             was_apart: ticket.is_apart,
             has_substitute,

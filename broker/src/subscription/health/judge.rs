@@ -30,6 +30,6 @@ pub fn judge(case: Case<'_>, health: &mut Health, ledger: &mut Ledger, now: Inst
     let is_crash = case.outcome.is_crash();
     // A message of another queue or broker may have caused the crash, unless this one was kept apart from all suspects.
     let may_count = !is_excused && (case.was_apart || !is_crash);
-    let is_attempt = may_count && case.first.is_some_and(|place| has_evidence || (is_own_error && ledger.charge(place, now)));
+    let is_attempt = may_count && (has_evidence || (is_own_error && ledger.charge(case.first, now)));
     Reply::Failed(Failure { is_attempt, has_evidence, is_outage: !is_attempt && ledger.is_failing(), is_crash })
 }

@@ -54,8 +54,7 @@ pub struct Case<'a> {
     pub trial: Trial,
     pub outcome: &'a Outcome,
     pub messages: u32,
-    /// The first message, unless it is a redriven dead letter.
-    pub first: Option<Place>,
+    pub first: Place,
     pub suspicion: Suspicion,
     /// No other message that is suspected of crashing the consumer was running there.
     pub was_apart: bool,
@@ -260,7 +259,7 @@ impl Health {
             Finding::Evidence
         } else {
             // The same job failing again says nothing new about a worker.
-            let is_repeated = std::mem::replace(&mut self.last_failed, case.first) == case.first;
+            let is_repeated = self.last_failed.replace(case.first) == Some(case.first);
             if !(self.is_worker && is_repeated) {
                 self.fail(trial, 1, now);
             }

@@ -1,6 +1,7 @@
 //! A worker as its endpoint's senders see it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
@@ -62,6 +63,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
+        count_delivered(&self, batch, count);
         let (call, exchange, ids) = (batch.call, batch.exchange.clone(), batch.free_bodies());
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
@@ -103,6 +105,10 @@ impl Source for SubscriptionWorker {
         let Batch { first, call, is_redelivery, .. } = batch;
         let (reporter, partition) = (&self.context.reporter, self.partition());
         let exchange = std::mem::take(&mut batch.exchange);
+        if let Outcome::Consumed(count) = outcome {
+            count_delivered(&self, &batch, *count);
+        }
+        let may_be_charged = matches!(reply, Reply::Failed(_));
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
         let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
@@ -128,7 +134,7 @@ impl Source for SubscriptionWorker {
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let effect = state.handle(Event::Completed { call, reply, error, time_left });
-            if matches!(reply, Reply::Failed(_)) {
+            if may_be_charged {
                 state.letters.in_a_row.get_or_insert(0);
             }
             if effect == Some(Effect::Poison) && !state.is_closed {
@@ -152,6 +158,13 @@ impl Source for SubscriptionWorker {
 
     fn notify(self: Arc<Self>, event: Event<'_>) {
         self.handle(event);
+    }
+}
+
+/// A message that is sent once more has been counted before.
+fn count_delivered(worker: &SubscriptionWorker, batch: &Batch, count: u32) {
+    if !batch.is_redelivery {
+        worker.context.reporter.counters.delivered.fetch_add(count.into(), Relaxed);
     }
 }
 
