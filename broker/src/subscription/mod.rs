@@ -61,7 +61,7 @@ pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, LogEntry, Mover, Standing, What,
 };
 pub use resumes::ResumeVia;
-pub use status::SubscriptionState;
+pub use status::{Status, SubscriptionState};
 pub use subscription::Subscription;
 pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,

@@ -1,12 +1,12 @@
 //! What `status`, `explain` and the metrics report about a running subscription.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::delivery::MessageState;
+use super::delivery::{Blockage, MessageState};
 use super::endpoint::EndpointGroup;
 use super::warnings;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
@@ -58,12 +58,14 @@ pub(super) struct Conditions {
     is_near_expiry: AtomicBool,
 }
 
-/// A view of a subscription. Each answer is computed when it is asked for.
+/// A view of a subscription. The answers about its partitions come from one snapshot, so they agree.
 #[derive(Debug)]
 pub struct Status<'a> {
     pub(super) context: &'a WorkerContext,
     pub(super) workers: &'a RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
     pub(super) conditions: &'a Conditions,
+    /// It is taken when it is first needed.
+    pub(super) snapshot: OnceLock<Vec<(i16, Summary)>>,
 }
 
 impl Status<'_> {
@@ -92,13 +94,13 @@ impl Status<'_> {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let partitions = self.summaries();
-        let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, &partitions);
+        let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, partitions);
         let reporter = &self.context.reporter;
         let notices = [reporter.stored_notice.get(), reporter.passed_notice.get(), reporter.pull_notice.get()];
         let notices = notices.into_iter().flatten();
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
-        let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
+        let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(partitions)) };
         let filter = warnings::of_topics(self.context.filter().exact_topics(), &self.context.reporter);
         stored.chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
     }
@@ -108,8 +110,17 @@ impl Status<'_> {
         unserved.map(|(partition, _)| *partition)
     }
 
-    fn summaries(&self) -> Vec<(i16, Summary)> {
-        self.workers().iter().map(|worker| (worker.partition(), worker.summary())).collect()
+    fn summaries(&self) -> &[(i16, Summary)] {
+        self.snapshot.get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.summary())).collect())
+    }
+
+    /// The messages in calls.
+    pub fn in_flight(&self) -> u64 {
+        self.summaries().iter().map(|(_, summary)| summary.in_flight).sum()
+    }
+
+    pub fn blocked_partitions(&self) -> impl Iterator<Item = (i16, &Blockage)> {
+        self.summaries().iter().filter_map(|(partition, summary)| Some((*partition, summary.blockage.as_ref()?)))
     }
 
     /// Dead-lettering is suspended until a message is consumed.
@@ -151,10 +162,10 @@ impl Status<'_> {
     /// Under key ordering, keys whose oldest message has failed.
     #[must_use]
     pub fn blocked_keys(&self) -> Vec<Vec<u8>> {
-        let failed = self.workers().into_iter().flat_map(|worker| worker.summary().obstacles);
+        let failed = self.summaries().iter().flat_map(|(_, summary)| &summary.obstacles);
         let failed =
             failed.filter(|obstacle| obstacle.attempts + obstacle.uncounted > 0 && obstacle.state != MessageState::DeadLettering);
-        failed.filter_map(|obstacle| obstacle.key.map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
+        failed.filter_map(|obstacle| obstacle.key.as_deref().map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
     }
 
     pub fn has_faults(&self) -> bool {
@@ -165,14 +176,14 @@ impl Status<'_> {
     pub fn state(&self) -> SubscriptionState {
         let (partitions, endpoints) = (self.summaries(), self.group().endpoints());
         let workers = || partitions.iter().map(|(_, summary)| summary);
-        let has_unserved = || self.unserved(&partitions).next().is_some();
+        let has_unserved = || self.unserved(partitions).next().is_some();
         if self.context.gate.is_disabled() || self.context.gate.is_paused() {
             SubscriptionState::Paused
         } else if self.has_faults() {
             SubscriptionState::Broken
         } else if self.context.gate.is_held() {
             SubscriptionState::Held
-        } else if workers().any(|worker| worker.is_blocked) {
+        } else if self.blocked_partitions().next().is_some() {
             SubscriptionState::Blocked
         } else if self.is_failing() {
             SubscriptionState::Failing

@@ -1,8 +1,8 @@
 //! The lifecycle of a running subscription: its workers, endpoints and options.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -284,7 +284,7 @@ impl Subscription {
 
     #[must_use]
     pub fn status(&self) -> Status<'_> {
-        Status { context: &self.context, workers: &self.workers, conditions: &self.conditions }
+        Status { context: &self.context, workers: &self.workers, conditions: &self.conditions, snapshot: OnceLock::new() }
     }
 
     /// The memory of one connection to each endpoint, which is always allowed.

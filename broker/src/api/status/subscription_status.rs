@@ -12,7 +12,7 @@ use hqueue_storage::store::StoreError;
 use super::keys;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
-use crate::subscription::{Subscription, SubscriptionWorker};
+use crate::subscription::{Status, Subscription, SubscriptionWorker};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -42,25 +42,27 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
 
 /// One subscription, as `status` and `list_subscribers` show it.
 pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
-    TSubscriptionStatus {
-        keys: Some(keys::of_subscription(subscription)),
-        blocked_partitions: Some(subscription.workers().iter().filter_map(|worker| blocked_partition(worker)).collect()),
-        ..with_lag(subscription, lag)
-    }
-}
-
-fn blocked_partition(worker: &SubscriptionWorker) -> Option<TBlockedPartition> {
-    worker.blockage().map(|blockage| TBlockedPartition {
-        partition: Some(worker.partition()),
+    let status = subscription.status();
+    let blocked = status.blocked_partitions().map(|(partition, blockage)| TBlockedPartition {
+        partition: Some(partition),
         id: Some(blockage.id.to_string()),
         attempts: Some(to_i32(blockage.attempts)),
-        cause: Some(blockage.cause),
+        cause: Some(blockage.cause.clone()),
         messages: Some(to_i64(blockage.messages)),
-    })
+    });
+    TSubscriptionStatus {
+        keys: Some(keys::of_subscription(subscription)),
+        blocked_partitions: Some(blocked.collect()),
+        ..to_wire(subscription, &status, lag)
+    }
 }
 
 /// The same without the lists of keys and blocked partitions.
 pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+    to_wire(subscription, &subscription.status(), lag)
+}
+
+fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubscriptionStatus {
     let reporter = subscription.reporter();
     let counters = &reporter.counters;
     let read = |counter: &std::sync::atomic::AtomicU64| Some(to_i64(counter.load(Ordering::Relaxed)));
@@ -72,15 +74,15 @@ pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let last_error = reporter.last_error();
     TSubscriptionStatus {
         name: Some(reporter.name.as_bytes().to_vec()),
-        state: Some(subscription.status().state().name().to_owned()),
-        endpoints: Some(subscription.status().endpoint_addresses()),
+        state: Some(status.state().name().to_owned()),
+        endpoints: Some(status.endpoint_addresses()),
         topics: Some(filter.store_topics().to_vec()),
         exact_topics: (!filter.conditions().topic_prefixes.is_empty()).then(|| filter.exact_topics().to_vec()),
         filter: filter.conditions().to_wire(),
         lag_messages: Some(to_i64(lag.messages)),
         lag_exact: Some(lag.exact),
         lag_seconds: Some(lag.seconds().into()),
-        in_flight: Some(to_i64(workers.iter().map(|w| w.in_flight()).sum::<u64>())),
+        in_flight: Some(to_i64(status.in_flight())),
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
         delivered: read(&counters.delivered),
         failed: read(&counters.failed),
@@ -89,11 +91,11 @@ pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),
         checkpoints: Some(checkpoints),
-        warnings: Some(subscription.status().warnings()),
-        blocked_keys: Some(subscription.status().blocked_keys()),
+        warnings: Some(status.warnings()),
+        blocked_keys: Some(status.blocked_keys()),
         keys: None,
         blocked_partitions: None,
-        connections: subscription.status().connections().try_into().ok(),
+        connections: status.connections().try_into().ok(),
         options: Some(subscription.options().texts()),
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
         addresses: Some(subscription.record().addresses),

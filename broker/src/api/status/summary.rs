@@ -68,10 +68,11 @@ fn letter_summaries(registry: &QueueRegistry, queue: &[u8]) -> Vec<LetterSummary
 }
 
 fn needs_attention(subscription: &Subscription, lag: &Lag) -> bool {
-    let is_stalled = match subscription.status().state() {
+    let status = subscription.status();
+    let is_stalled = match status.state() {
         SubscriptionState::Active | SubscriptionState::Held => false,
         SubscriptionState::Waiting | SubscriptionState::Paused => lag.messages > 0,
         _ => true,
     };
-    is_stalled || !subscription.status().warnings().is_empty() || !subscription.status().blocked_keys().is_empty()
+    is_stalled || !status.warnings().is_empty() || !status.blocked_keys().is_empty()
 }

@@ -102,7 +102,7 @@ impl Commands<'_> {
             Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
             Ok(Err(_)) if self.standing(id, None).await.is_finished => return Err(Unskippable::NothingBlocks),
             Ok(Err(_)) => "another command or a handover came in between",
-            Err(_) if worker.in_flight() > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
+            Err(_) if worker.summary().in_flight > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
             Err(_) => "the dead-letter queue is slow; the broker keeps trying",
         };
         Err(Unskippable::NotStored(reason.to_owned()))

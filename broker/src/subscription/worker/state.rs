@@ -15,7 +15,7 @@ use super::reading::Reading;
 use super::timers::Timers;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
-use crate::subscription::delivery::{CallId, Delivery, Effect, Event, Obstacle, Request};
+use crate::subscription::delivery::{Blockage, CallId, Delivery, Effect, Event, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::report::{InFlightCall, Standing};
@@ -39,7 +39,9 @@ pub struct Summary {
     /// A message that will expire before its wait ends.
     pub outlasting: Option<Obstacle>,
     pub is_retrying: bool,
-    pub is_blocked: bool,
+    pub blockage: Option<Blockage>,
+    /// The messages in calls.
+    pub in_flight: u64,
     /// There are unread messages beyond `--max-span`.
     pub is_span_full: bool,
     /// Why the record of waiting messages cannot be read or written.
@@ -157,7 +159,8 @@ impl WorkerState {
             is_retrying: self.timers.suspended_until.is_some()
                 || self.checkpoint.current().attempts > 0
                 || self.delivery.waiting().has_failures(now),
-            is_blocked: self.delivery.waiting().blockage().is_some(),
+            blockage: self.delivery.waiting().blockage(),
+            in_flight: self.calls.iter().map(|(_, call)| u64::from(call.messages)).sum(),
             is_span_full: self.reading.has_unread && view.is_span_full(),
             record_failure: self.keeping.failure().map(str::to_owned),
             is_memory_full: self.reading.has_unread && view.is_cramped(),

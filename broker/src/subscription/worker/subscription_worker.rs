@@ -18,7 +18,7 @@ use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
 use crate::partition::{Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
-use crate::subscription::delivery::{Blockage, Delivery, Event, KeyStanding, Start, Token};
+use crate::subscription::delivery::{Delivery, Event, KeyStanding, Start, Token};
 use crate::subscription::flow::Lookahead;
 use crate::subscription::records::RecordHandle;
 use crate::subscription::report::{Mover, What};
@@ -169,7 +169,7 @@ impl SubscriptionWorker {
         if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
             Box::pin(expiry::drop_expired(&self.context, self.partition, self, true)).await;
         }
-        self.blockage().inspect(|blockage| self.report_blocked(blockage.id, &blockage.cause));
+        self.summary().blockage.inspect(|blockage| self.report_blocked(blockage.id, &blockage.cause));
     }
 
     pub(super) fn report_blocked(&self, id: MessageId, cause: &str) {
@@ -375,11 +375,6 @@ impl SubscriptionWorker {
         self.state.lock().is_closed
     }
 
-    #[must_use]
-    pub fn in_flight(&self) -> u64 {
-        self.state.lock().calls.iter().map(|(_, call)| u64::from(call.messages)).sum()
-    }
-
     /// A new ordering or filter is being applied.
     pub fn is_changing(&self) -> bool {
         self.state.lock().delivery.view().is_changing()
@@ -388,10 +383,6 @@ impl SubscriptionWorker {
     pub fn keys(&self) -> Vec<KeyStanding> {
         let state = self.state.lock();
         state.delivery.waiting().keys(LISTED_KEYS, state.reading.has_unread || state.reading.is_reading, Instant::now())
-    }
-
-    pub fn blockage(&self) -> Option<Blockage> {
-        self.state.lock().delivery.waiting().blockage()
     }
 
     pub fn summary(&self) -> Summary {
