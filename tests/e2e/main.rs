@@ -85,6 +85,7 @@ mod untrusted_text;
 mod update_subscriber;
 mod waiting_table;
 mod waits_survive;
+mod webhook_hangs;
 mod webhook_headers;
 mod webhook_outages;
 mod webhook_requests;

@@ -67,6 +67,8 @@ pub(super) struct Wait {
     pub(super) since: Option<Moment>,
     /// The key that is blocked, under key ordering.
     pub(super) key: Option<Box<[u8]>>,
+    /// That message may be what crashes its consumer.
+    pub(super) is_kept_apart: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,13 +205,20 @@ fn passed(facts: &Facts, past: &Past) -> Option<Verdict> {
 impl Wait {
     /// What has nothing to do with single messages.
     const fn for_all(reason: Reason) -> Self {
-        Self { reason, behind: None, attempts: None, wait: None, endpoint: None, since: None, key: None }
+        Self { reason, behind: None, attempts: None, wait: None, endpoint: None, since: None, key: None, is_kept_apart: false }
     }
 
     /// The message `id` is the obstacle, or is ordered after it.
     fn because_of(obstacle: &Obstacle, reason: Reason, id: MessageId) -> Self {
         let (behind, attempts) = (Some(obstacle.id).filter(|first| *first < id), Some(obstacle.attempts).filter(|n| *n > 0));
-        Self { behind, attempts, wait: obstacle.wait, key: obstacle.key.clone(), ..Self::for_all(reason) }
+        Self {
+            behind,
+            attempts,
+            wait: obstacle.wait,
+            key: obstacle.key.clone(),
+            is_kept_apart: obstacle.is_kept_apart,
+            ..Self::for_all(reason)
+        }
     }
 }
 

@@ -41,6 +41,7 @@ fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
         uncounted: 0,
         is_deferred: attempts == 0,
         is_postponed: false,
+        is_kept_apart: false,
         wait: Some(Duration::from_secs(9)),
         key: None,
         cause: None,

@@ -299,6 +299,9 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
         (Reason::Failing, Some(id)) => {
             format!("waits behind {id}: the subscriber fails on every message; {tries} of that one so far, {again}")
         }
+        (Reason::Retrying, None) if wait.is_kept_apart => {
+            format!("may be what crashes its consumer, and takes turns with other such messages: {tries} so far, {again}")
+        }
         (Reason::Retrying, None) => format!("its batch has failed: {tries} so far, {again}"),
         (Reason::Retrying, Some(id)) => format!("waits behind {id}, whose batch has failed: {tries} so far, {again}"),
         (Reason::Busy, _) => format!("waits: the subscriber is busy (-2), {}", soon(wait.wait, "retrying")),

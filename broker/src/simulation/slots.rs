@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_coordination::{Coordinator, Observed};
+use hqueue_metadata::paths::SUSPECTS;
 use hqueue_protocol::generated::TPushFailure;
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
@@ -19,6 +21,9 @@ use super::seeds::{seeds, simulate};
 use super::world::host::{Host, millis};
 
 const KEYS: u8 = 120;
+/// Every job of the first key crashes its worker. The second key's jobs are healthy, and take longer than the time between two crashes.
+const CRASHING_KEY: u8 = 200;
+const LONG_KEY: u8 = 201;
 /// A slot may be free this long. That covers a few round trips on a slow link, and a worker that gives back what it cannot start.
 const MAX_IDLE: Duration = Duration::from_millis(1500);
 /// The pushes that were on their way to a crashed worker are not ready for this long.
@@ -31,6 +36,7 @@ const HANG: Duration = Duration::from_secs(12);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Healthy,
+    Long,
     Bad,
     Hanging,
     Crashing,
@@ -39,6 +45,8 @@ enum Kind {
 impl Kind {
     const fn of(label: Label) -> Self {
         match (label.key % 40, label.number) {
+            _ if label.key == CRASHING_KEY => Self::Crashing,
+            _ if label.key == LONG_KEY => Self::Long,
             (3 | 11 | 12 | 30, 1) => Self::Bad,
             (17, 1) => Self::Hanging,
             (5, 1) => Self::Crashing,
@@ -68,6 +76,7 @@ impl Process {
             move |label| {
                 let (time, failure) = match Kind::of(label) {
                     Kind::Healthy => (millis(10..1500), None),
+                    Kind::Long => (millis(6000..7000), None),
                     Kind::Bad => (millis(1..300), Some(TPushFailure::FAILED)),
                     Kind::Hanging => (HANG, Some(TPushFailure::FAILED)),
                     Kind::Crashing => {
@@ -100,7 +109,7 @@ struct Scene {
     cluster: Cluster,
     history: SharedHistory,
     ordering: &'static str,
-    _brokers: Vec<Broker>,
+    brokers: Vec<Broker>,
 }
 
 impl Scene {
@@ -115,7 +124,7 @@ impl Scene {
                 producer.put_with_retries().await;
             }
         }
-        Self { cluster, history, ordering, _brokers: brokers }
+        Self { cluster, history, ordering, brokers }
     }
 
     /// The jobs that have not begun, and wait for no other.
@@ -128,13 +137,19 @@ impl Scene {
         history.sent.keys().filter(|label| !history.begun.contains_key(label) && is_first(label)).count()
     }
 
-    /// Runs workers until every job has ended. Returns the longest time for which a slot was free while a job was ready.
+    /// Runs workers until every job has ended. Returns the longest time for which a slot was free while a job was ready,
+    /// apart from the time in which a suspect's last attempt had the worker to itself.
     async fn run(&self) -> Duration {
         let mut workers: Vec<_> = (10..fastrand::u8(12..15)).map(|host| Process::start(self, host, fastrand::u8(1..5))).collect();
         let drained = self.cluster.drained_within("q", Duration::from_secs(600));
         let mut longest = Duration::ZERO;
         let watch = async {
             let mut recovered_at = Instant::now();
+            let suspects = self.brokers[0].session.watch_children(SUSPECTS);
+            let is_reserved = |host: &Host| {
+                let Observed::Seen(Some(names)) = &*suspects.borrow() else { return false };
+                names.iter().any(|name| name.starts_with(&format!("{}-", host.ip)) && name.ends_with(",alone"))
+            };
             loop {
                 let since = Instant::now();
                 sleep(Duration::from_millis(50)).await;
@@ -144,7 +159,7 @@ impl Scene {
                 }
                 let is_any_ready = self.ready() > if since < recovered_at { PUSHED_AHEAD } else { 0 };
                 for worker in &mut workers {
-                    if !(worker.was_free(since) && is_any_ready) {
+                    if !(worker.was_free(since) && is_any_ready) || is_reserved(&worker.host) {
                         worker.idle_since = Instant::now();
                     }
                     longest = longest.max(worker.idle_since.elapsed());
@@ -182,5 +197,31 @@ fn a_planted_limit_on_the_calls_leaves_slots_free() {
     simulate(seeds(1), async || {
         let scene = Scene::new("none", &[("calls", "1")]).await;
         assert!(scene.run().await >= MAX_IDLE);
+    });
+}
+
+#[test]
+fn a_long_job_survives_a_stream_of_jobs_that_crash_its_worker() {
+    simulate(seeds(2), async || {
+        let (cluster, brokers) = Cluster::start().await;
+        cluster.create("q", 3, &[("ordering", "none"), ("max-attempts", "1"), ("max-dead-in-a-row", "1000")]).await;
+        let scene = Scene { cluster, history: SharedHistory::default(), ordering: "none", brokers };
+        Producer::new(&scene.cluster, "q", &scene.history, LONG_KEY, 0).put_with_retries().await;
+        let mut crashing = Producer::new(&scene.cluster, "q", &scene.history, CRASHING_KEY, 0);
+        let mut worker = Process::start(&scene, 10, 8);
+        let long = Label { key: LONG_KEY, number: 1 };
+        for step in 0..6000 {
+            if step % 40 == 0 && step < 600 {
+                crashing.put_with_retries().await;
+            }
+            sleep(Duration::from_millis(100)).await;
+            if worker.host.crashed.is_cancelled() {
+                worker = Process::start(&scene, 10, 8);
+            }
+            if scene.history.lock().consumed.contains_key(&long) {
+                return assert!(scene.history.lock().begun[&long].len() > 2);
+            }
+        }
+        panic!("the long job has not finished after {} runs", scene.history.lock().begun[&long].len());
     });
 }

@@ -71,6 +71,7 @@ pub(super) fn assemble(
         gate: Arc::clone(&gate),
         reporter: Arc::clone(&reporter),
         metadata: broker.metadata.clone(),
+        is_watching_suspects: Arc::default(),
         scope: broker.scope.clone(),
     };
     Arc::new(WorkerContext {

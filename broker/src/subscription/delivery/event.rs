@@ -142,17 +142,23 @@ pub struct Suspicion {
     pub failures: u32,
     /// When it first failed, or last failed with evidence.
     pub since: Option<Instant>,
-    /// The workers that it has lost, up to [`REPEATED_LOSSES`].
+    /// How often its consumer has crashed with it, up to [`MAX_LOSSES`].
     pub losses: u8,
 }
 
 /// Every job of a worker that is killed has one loss, so only the second one suggests that the job is the cause.
 pub const REPEATED_LOSSES: u8 = 2;
+/// One more says that its latest failure was a crash while it was kept apart, and that this did not count.
+pub const MAX_LOSSES: u8 = REPEATED_LOSSES + 1;
 
 impl Suspicion {
     /// Whether it may be what crashes its consumer, and must not run beside another such message.
     pub const fn is_kept_apart(self) -> bool {
         self.losses >= REPEATED_LOSSES
+    }
+
+    pub const fn has_crashed_apart(self) -> bool {
+        self.losses >= MAX_LOSSES
     }
 }
 
@@ -175,6 +181,8 @@ pub struct Capacity {
     pub bytes: usize,
     /// The number of connections that this partition could use.
     pub connections: u32,
+    /// Other calls are late, so the oldest messages may be ones that hang.
+    pub prefers_newest: bool,
 }
 
 #[derive(Debug)]

@@ -231,7 +231,9 @@ impl Delivery {
             return None;
         }
         self.call_bytes = capacity.bytes;
-        let head = self.selector.next_head(&self.lanes, self.view().is_flood());
+        let newest = capacity.prefers_newest.then(|| self.selector.newest_head(&self.lanes)).flatten();
+        let is_flood = self.view().is_flood();
+        let head = newest.or_else(|| self.selector.next_head(&self.lanes, is_flood));
         let wanted = if can_read { self.wanted(head, capacity) } else { 0 };
         let id = self.calls.next_id();
         if let Some(redriven) =
@@ -264,7 +266,7 @@ impl Delivery {
     /// Whether `poll` would return an action.
     pub fn has_work(&mut self, can_read: bool, now: Instant) -> bool {
         self.advance(now);
-        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1 };
+        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1, prefers_newest: false };
         self.view().can_call()
             && (!self.selector.ready(&self.lanes).is_empty()
                 || (can_read && self.wanted(None, smallest) > 0)

@@ -14,7 +14,7 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-use super::event::{CallId, Failure, REPEATED_LOSSES};
+use super::event::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
 use super::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
 use crate::subscription::outcome::MAX_OUTAGE_DELAY;
 
@@ -190,9 +190,11 @@ impl RetryState {
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
         trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
         trouble.deferrals = 0;
-        if failure.is_crash {
-            trouble.suspicion.losses = REPEATED_LOSSES;
-        }
+        trouble.suspicion.losses = match failure {
+            Failure { is_crash: true, is_attempt: false, .. } if trouble.suspicion.is_kept_apart() => MAX_LOSSES,
+            Failure { is_crash: true, .. } => REPEATED_LOSSES,
+            Failure { is_crash: false, .. } => trouble.suspicion.losses.min(REPEATED_LOSSES),
+        };
         self.miss();
         note_evidence(trouble, failure.has_evidence, now);
         let is_first = trouble.suspicion.failures == 1;

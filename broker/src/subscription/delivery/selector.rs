@@ -100,6 +100,14 @@ impl Selector {
         Some(Head { id, lane: lanes.get(id)?, overtakes: class != oldest, company })
     }
 
+    /// The newest lane that is ready and has not failed. It is the least likely to hang.
+    pub fn newest_head<'a>(&self, lanes: &'a Lanes) -> Option<Head<'a>> {
+        let newest = self.ready(lanes).iter().filter_map(|class| lanes.index().filed(class, 0).next_back());
+        let newest = newest.filter_map(|(order, id)| Some((order, id, lanes.get(id)?)));
+        let (_, id, lane) = newest.filter(|(.., lane)| lane.history() != History::Suspect).max_by_key(|(order, ..)| *order)?;
+        Some(Head { id, lane, overtakes: true, company: Classes::default().with(lane.class) })
+    }
+
     /// The most messages of one key in a call.
     pub fn messages_per_key(&self) -> u32 {
         self.pacer.as_ref().map_or(u32::MAX, |pacer| pacer.group())
@@ -160,7 +168,7 @@ impl Selector {
     pub fn start(&mut self, call: &OpenCall, overtakes: bool, lanes: &mut Lanes) {
         let class = lanes.get(call.leader).map_or(Class::FIRST, |lane| lane.class);
         self.retry.on_call(class, call.id, call.began);
-        self.overtakes = if overtakes { self.overtakes + 1 } else { 0 };
+        self.overtakes = if overtakes { self.overtakes.saturating_add(1) } else { 0 };
         take_off(call, lanes);
     }
 

@@ -42,6 +42,8 @@ pub struct Obstacle {
     pub is_deferred: bool,
     /// The handler chose the time of its next call.
     pub is_postponed: bool,
+    /// It may be what crashes its consumer.
+    pub is_kept_apart: bool,
     /// The remaining backoff.
     pub wait: Option<Duration>,
     /// Its key, under key ordering.
@@ -238,6 +240,7 @@ impl<'a> Waiting<'a> {
             uncounted: trouble.uncounted,
             is_deferred,
             is_postponed: trouble.is_postponed,
+            is_kept_apart: trouble.suspicion.is_kept_apart(),
             wait: until.map(|until| until - now),
             key: None,
             cause: None,

@@ -1,6 +1,7 @@
 //! What the senders of one subscription share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use hqueue_metadata::{MetadataStore, SubscriptionConfig};
 use parking_lot::RwLock;
@@ -31,6 +32,8 @@ pub struct SenderContext {
     pub attached: Arc<AttachedConsumers>,
     pub transports: Arc<dyn Transports>,
     pub metadata: MetadataStore,
+    /// A task is watching the reservations of consumers.
+    pub is_watching_suspects: Arc<AtomicBool>,
     pub scope: TaskScope,
 }
 

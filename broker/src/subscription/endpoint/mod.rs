@@ -8,7 +8,8 @@
 //! (`sharing`), and a `Supervisor` follows each push for as long as the consumer holds it. A new owner holds the partition back
 //! briefly (`worker::hold`), and turns the jobs that consumers name into calls in flight (`adoption`).
 //!
-//! A message that may be crashing its consumer runs in `quarantine`, and only a crash there counts as its attempt.
+//! A message that may be crashing its consumer runs in `quarantine`, and only a crash there counts as its attempt. Its last attempt
+//! also keeps all other messages away (`reservations`).
 
 mod adoption;
 mod batch;
@@ -23,6 +24,7 @@ mod inquiry;
 mod pause;
 mod quarantine;
 mod ready;
+mod reservations;
 mod routes;
 mod scheduler;
 mod sender;

@@ -11,12 +11,15 @@ use tokio::time::{sleep, timeout};
 
 use super::context::SenderContext;
 use super::server::Endpoint;
+use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
 
 /// The partition waits for the metadata store meanwhile.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that stays behind would keep other suspects waiting for as long as the broker's session lasts.
 const REMOVAL_RETRY: Duration = Duration::from_secs(1);
+/// Ends the name of a node whose call has the consumer to itself.
+pub(super) const ALONE: &str = ",alone";
 
 /// Another suspect is running on the consumer.
 #[derive(Debug)]
@@ -32,16 +35,18 @@ pub struct Quarantine {
 
 impl Quarantine {
     /// Returns `None` if the metadata store fails. The message is then sent anyway, and a crash does not count against it.
-    pub async fn enter(context: &SenderContext, endpoint: &Endpoint) -> Result<Option<Self>, Occupied> {
-        match timeout(ENTRY_TIMEOUT, Self::try_enter(context, endpoint)).await {
+    ///
+    /// `is_alone`: the node also reserves the consumer.
+    pub async fn enter(context: &SenderContext, endpoint: &Endpoint, is_alone: bool) -> Result<Option<Self>, Occupied> {
+        match timeout(ENTRY_TIMEOUT, Self::try_enter(context, endpoint, is_alone)).await {
             Ok(Ok(entered)) => entered.map(Some).ok_or(Occupied),
             Ok(Err(_)) | Err(_) => Ok(None),
         }
     }
 
-    async fn try_enter(context: &SenderContext, endpoint: &Endpoint) -> Result<Option<Self>, CoordinationError> {
+    async fn try_enter(context: &SenderContext, endpoint: &Endpoint, is_alone: bool) -> Result<Option<Self>, CoordinationError> {
         let coordinator = context.metadata.coordinator();
-        let name = node_name(context, endpoint);
+        let name = node_name(&context.reporter, endpoint) + if is_alone { ALONE } else { "" };
         let has_rival = |others: Vec<String>| others.iter().any(|other| are_rivals(&name, other));
         match coordinator.children(SUSPECTS).await?.map(has_rival) {
             Some(true) => return Ok(None),
@@ -68,17 +73,17 @@ impl Drop for Quarantine {
     }
 }
 
-/// `PLACE,QUEUE,SUBSCRIBER,WORKER,RANDOM`. A worker has another id for each subscriber, so only its host identifies it across them.
-fn node_name(context: &SenderContext, endpoint: &Endpoint) -> String {
+/// `PLACE,QUEUE,SUBSCRIBER,WORKER,RANDOM`.
+pub(super) fn node_name(reporter: &Reporter, endpoint: &Endpoint) -> String {
     let worker = endpoint.worker.as_ref().and_then(|link| link.worker());
-    let place = worker.map_or_else(|| endpoint.address.to_string(), |worker| worker.host.to_string());
+    let place = worker.map_or_else(|| endpoint.address.to_string(), |worker| worker.process.clone());
     let place = place.replace(|letter: char| !(letter.is_ascii_alphanumeric() || ".:-".contains(letter)), "_");
     let worker = worker.map_or(0, |worker| worker.id);
-    format!("{place},{},{},{worker:x},{:x}", context.reporter.queue, context.reporter.name, fastrand::u64(..))
+    format!("{place},{},{},{worker:x},{:x}", reporter.queue, reporter.name, fastrand::u64(..))
 }
 
 /// Whether the calls of two nodes may run in the same process.
-fn are_rivals(own: &str, other: &str) -> bool {
+pub(super) fn are_rivals(own: &str, other: &str) -> bool {
     let mut differences = own.split(',').zip(other.split(',')).map(|(own, other)| own != other);
     let first_difference = differences.position(|differs| differs);
     // Two workers of one subscriber are two processes.

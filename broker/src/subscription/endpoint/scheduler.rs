@@ -43,10 +43,18 @@ pub enum Task {
 pub struct Ticket {
     pub trial: Trial,
     pub call: Measured,
-    /// It is on a new connection that was not probed.
-    pub is_unprobed: bool,
-    /// It runs in quarantine.
+    /// It runs in quarantine, and as far apart from other calls as its attempt needs.
     pub is_apart: bool,
+}
+
+impl Ticket {
+    /// Leaves the time until now out of the call's duration.
+    pub fn restart(&mut self) {
+        let now = Instant::now();
+        self.trial.started = now;
+        self.call.started = now;
+        self.call.progressed = now;
+    }
 }
 
 /// What a worker knows about the queue that it shares with others.
@@ -62,13 +70,13 @@ pub struct Scheduler {
     pub health: Health,
     /// The log says that the endpoint is unhealthy.
     pub is_reported: bool,
+    /// A suspect's last attempt has the consumer to itself.
+    pub is_reserved: bool,
     reviewed_state: State,
     pub ready: ReadyQueue,
     pub connections: ConnectionSet,
     /// Senders that are serving a source.
     serving: u32,
-    /// Overdue calls on unprobed connections. The server may have no thread for them until we close another connection.
-    starved: u32,
     pub tuning: Tuning,
     pub shared: Shared,
     worker: Option<Arc<Link>>,
@@ -84,11 +92,11 @@ impl Scheduler {
         Self {
             health: Health::new(options, worker.is_some()).expecting_ping(is_stream),
             is_reported: false,
+            is_reserved: false,
             reviewed_state: State::Healthy,
             ready: ReadyQueue::default(),
             connections: ConnectionSet::new(is_stream, memory),
             serving: 0,
-            starved: 0,
             tuning,
             shared: Shared::default(),
             worker,
@@ -98,9 +106,13 @@ impl Scheduler {
         }
     }
 
-    /// A silent worker counts as down, although it keeps its jobs.
+    /// A silent or reserved consumer counts as down, although it keeps its jobs.
     pub fn state(&self, now: Instant) -> State {
-        if self.worker.as_ref().is_some_and(|link| link.is_silent()) { State::Down } else { self.health.state(now) }
+        if self.is_reserved || self.worker.as_ref().is_some_and(|link| link.is_silent()) {
+            State::Down
+        } else {
+            self.health.state(now)
+        }
     }
 
     /// Its state as a substitute. A worker without a free slot is no better than one that is failing.
@@ -152,13 +164,13 @@ impl Scheduler {
         if self.connections.can_lend() {
             return Some(Start::Sender(self.connections.lend()));
         }
-        let may_grow = self.health.has_answered() || self.tuning.has_overdue() || !self.tuning.concurrency.is_auto();
+        let may_grow = self.health.has_answered() || !self.tuning.overdue.is_empty() || !self.tuning.concurrency.is_auto();
         (may_grow && self.begin_probe()).then_some(Start::Probe)
     }
 
     /// Takes back the connection and returns `None` if the sender should exit.
     pub fn next_task(&mut self, mut connection: Connection) -> Option<(Task, Connection)> {
-        if self.starved > 0 {
+        if self.tuning.overdue.is_any_starved() {
             connection.transport.make_room();
         }
         let is_usable = !self.is_closed && self.connections.is_usable(&mut connection, self.health.needs_ping());
@@ -187,7 +199,8 @@ impl Scheduler {
         self.serving += 1;
         let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
         let brief_messages = self.tuning.brief_batch(self.serving, allowed.saturating_sub(self.ready.count()));
-        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections } })
+        let prefers_newest = self.tuning.is_extra(self.serving - 1);
+        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections, prefers_newest } })
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.
@@ -210,13 +223,12 @@ impl Scheduler {
     }
 
     fn ticket(&mut self, messages: u32, bytes: usize, now: Instant) -> Ticket {
-        let call = Measured { started: now, progressed: now, messages, bytes, others: self.health.calls(), is_overdue: false };
-        Ticket { trial: self.health.begin(now), call, is_unprobed: false, is_apart: false }
+        let call = Measured::new(messages, bytes, self.health.calls(), now);
+        Ticket { trial: self.health.begin(now), call, is_apart: false }
     }
 
     pub fn check_overdue(&mut self, ticket: &mut Ticket) {
-        if self.tuning.check_overdue(&mut ticket.call) && ticket.is_unprobed {
-            self.starved += 1;
+        if self.tuning.check_overdue(&mut ticket.call) && self.tuning.overdue.is_any_starved() {
             self.connections.shrink_to(0);
         }
     }
@@ -233,7 +245,6 @@ impl Scheduler {
 
     /// Adapts the batch size and the number of connections.
     pub fn end_call(&mut self, ticket: &Ticket, outcome: &Outcome, hosts: u32) {
-        self.starved -= u32::from(ticket.call.is_overdue && ticket.is_unprobed);
         self.tuning.hosts = hosts;
         self.tuning.end_call(&ticket.call, outcome, self.health.calls(), self.waiting() + self.shared.waiting);
         match *outcome {
@@ -302,9 +313,10 @@ impl Scheduler {
     }
 
     fn limit(&self, may_burst: bool) -> u32 {
-        let calls = self.tuning.calls(may_burst);
+        let calls = self.tuning.calls(may_burst, self.health.calls());
         let limit = if calls == 1 || self.health.is_serial(Instant::now()) { 1 } else { calls.min(self.ceiling(Instant::now())) };
         match &self.worker {
+            _ if self.is_reserved && !self.health.needs_ping() => 0,
             // A ping needs none of the worker's threads.
             Some(link) if !self.health.needs_ping() => limit.min(calls.saturating_sub(link.adopted())).min(link.slots()),
             _ => limit,

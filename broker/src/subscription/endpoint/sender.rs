@@ -15,6 +15,7 @@ use super::context::{SenderContext, Settings};
 use super::flight::Flight;
 use super::pause::pause;
 use super::quarantine::Quarantine;
+use super::reservations;
 use super::server::Endpoint;
 use super::source::Source;
 use super::supervisor::Supervisor;
@@ -28,6 +29,8 @@ use crate::trace;
 const SLOW_CALL: Duration = Duration::from_millis(100);
 /// Otherwise it may keep its batch this long: for the next request of a sequential call, or to replace a connection that was closed.
 const KEEP_BODIES: Duration = Duration::from_secs(1);
+/// A call that has freed its batch is checked less and less often. Each check can start a call beside it.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection, lent to one source for one call.
 pub struct MessageSender<'a> {
@@ -48,8 +51,10 @@ impl MessageSender<'_> {
             return source.end_turn();
         };
         let is_suspect = batch.suspicion.is_kept_apart() && !endpoint.is_webhook();
-        let Ok(quarantine) = (if is_suspect { Box::pin(Quarantine::enter(self.context, endpoint)).await } else { Ok(None) })
-        else {
+        let is_last_attempt = batch.attempts.saturating_add(1) >= settings.options.max_attempts;
+        let is_alone = is_last_attempt && batch.suspicion.has_crashed_apart();
+        let entered = if is_suspect { Box::pin(Quarantine::enter(self.context, endpoint, is_alone)).await } else { Ok(None) };
+        let Ok(quarantine) = entered else {
             endpoint.scheduler().end_task();
             Arc::clone(&source).keep_apart(batch);
             return source.end_turn();
@@ -63,7 +68,7 @@ impl MessageSender<'_> {
             Arc::clone(&source).cancel(batch, None);
             return source.end_turn();
         };
-        ticket.is_apart = quarantine.is_some();
+        ticket.is_apart = quarantine.is_some() && (is_alone || !is_last_attempt);
         Arc::clone(&source).end_turn();
         if ticket.trial.is_probe {
             // Only one partition waits for the result of a probe.
@@ -71,6 +76,10 @@ impl MessageSender<'_> {
         }
         let next = endpoint.scheduler().ready.front().cloned();
         next.unwrap_or_else(|| Arc::clone(&source)).prefetch(capacity);
+        if is_alone && quarantine.is_some() {
+            Box::pin(reservations::settle(self.context, endpoint, partition)).await;
+            ticket.restart();
+        }
 
         gate.ownership.add_traffic(partition, batch.messages.into(), batch.bytes as u64);
         trace::pushed(&reporter.queue, &reporter.name, &endpoint.address, batch.slices());
@@ -120,7 +129,7 @@ impl MessageSender<'_> {
             acknowledged: 0.into(),
             exchange: Default::default(),
         };
-        flight.ticket.is_unprobed = self.transport.is_unproven();
+        flight.ticket.call.is_unproven = self.transport.is_unproven();
         let progress = self.transport.write_progress();
         let mut sending = self.transport.send(&call);
         let mut interval = SLOW_CALL;
@@ -147,7 +156,7 @@ impl MessageSender<'_> {
                 flight.ticket.call.started = flight.ticket.call.progressed;
             }
             if call.bodies.strong_count() == 0 {
-                interval *= 2;
+                interval = MAX_CHECK_INTERVAL.min(interval * 2);
             } else if !is_freed && call.may_free.load(Ordering::Acquire) {
                 is_freed = flight.ticket.trial.started.elapsed() >= KEEP_BODIES || budget.is_contended();
                 if is_freed {
@@ -164,6 +173,12 @@ impl MessageSender<'_> {
                 }
             }
             endpoint.scheduler().check_overdue(flight.ticket);
+            // After a seek or a change of settings, the whole partition would wait for this request to time out.
+            let is_hanging = may_overtake && endpoint.scheduler().tuning.overdue.is_hanging(&flight.ticket.call);
+            let is_staying = !gate.is_leaving(partition) && !scope.stop.is_cancelled();
+            if is_hanging && is_staying && flight.source.is_obsolete(flight.batch) {
+                break Outcome::GivenBack;
+            }
             (self.dispatch)();
         };
         turn.set_slow(flight.ticket.trial.started.elapsed() >= SLOW_CALL);

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connections::Connection;
 use super::scheduler::Scheduler;
-use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, DeliveryBudget, Tuning, Window};
+use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, Consumer, DeliveryBudget, Tuning, Window};
 use crate::subscription::health::State;
 use crate::subscription::transport::{Connector, EndpointSpec, Link, Reach};
 
@@ -169,6 +169,10 @@ fn tuning(spec: &EndpointSpec, connector: &dyn Connector, options: &Subscription
         None => (calls, options.ordering == Ordering::Key),
     };
     let concurrency = ConcurrencyLimit::new(limit, is_auto, Instant::now());
-    let is_eager = connector.worker().is_some() || matches!(spec.reach, Reach::Webhook(_));
-    Tuning::new(concurrency, connector.multiplexing(), options.call_timeout, is_eager)
+    let consumer = match spec.reach {
+        Reach::Webhook(_) => Consumer::Webhook,
+        _ if connector.worker().is_some() => Consumer::Worker,
+        _ => Consumer::Server,
+    };
+    Tuning::new(concurrency, connector.multiplexing(), options.call_timeout, consumer)
 }

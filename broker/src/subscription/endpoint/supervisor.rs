@@ -74,9 +74,7 @@ impl Supervisor<'_> {
     }
 
     fn note(&self, job: &Job) {
-        if let Some(worker) = job.handle.link().worker() {
-            self.0.source.clone().note_job(self.0.batch, worker.id);
-        }
+        self.0.source.clone().note_job(self.0.batch, job.handle.link().worker().map(|worker| worker.id));
     }
 
     fn is_unwanted(&self) -> bool {
@@ -89,7 +87,11 @@ impl Supervisor<'_> {
         let partition = self.0.source.partition();
         let worker = job.handle.link().worker().map_or(0, |worker| worker.id);
         let mut deadline = match lost.ending {
-            Ending::Closed | Ending::Left => Instant::now() + JOB_GRACE,
+            Ending::Closed | Ending::Left => {
+                // The next owner must not wait longer for this worker than we would.
+                self.0.source.clone().note_job(self.0.batch, None);
+                Instant::now() + JOB_GRACE
+            }
             Ending::OutOfReach { since } => since + self.0.context.options().worker_timeout(),
         };
         loop {

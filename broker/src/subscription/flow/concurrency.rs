@@ -94,10 +94,29 @@ impl Round {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Requests {
+    timeout: Duration,
+    fastest: Duration,
+    latest: Duration,
+}
+
+impl Requests {
+    /// Whether they could time out in the server's queue if there were `factor` times as many.
+    fn may_time_out(self, round: Round, factor: u32) -> bool {
+        let time = self.latest.max(round.time / round.messages.max(1));
+        let is_queueing = time > self.fastest.saturating_add(self.fastest / 2);
+        // The queue may still be growing, and the times vary.
+        is_queueing && time * 2 * factor > self.timeout
+    }
+}
+
 #[derive(Debug)]
 pub struct ConcurrencyLimit {
     is_auto: bool,
     min_message_time: Duration,
+    /// Set if each message is a request of its own.
+    requests: Option<Requests>,
     limit: u32,
     round: Round,
     round_started: Instant,
@@ -118,6 +137,7 @@ impl ConcurrencyLimit {
         Self {
             is_auto,
             min_message_time: MIN_MESSAGE_TIME,
+            requests: None,
             limit,
             round: Round::default(),
             round_started: now,
@@ -132,8 +152,19 @@ impl ConcurrencyLimit {
     }
 
     /// Each message costs a round trip, so even a fast handler can gain from more connections.
-    pub const fn for_round_trips(self) -> Self {
-        Self { min_message_time: Duration::ZERO, ..self }
+    pub const fn for_round_trips(self, timeout: Duration) -> Self {
+        Self {
+            min_message_time: Duration::ZERO,
+            requests: Some(Requests { timeout, fastest: Duration::MAX, latest: Duration::ZERO }),
+            ..self
+        }
+    }
+
+    /// Starts from a number of calls that are in flight already.
+    pub fn start_from(&mut self, calls: u32) {
+        if self.is_auto {
+            self.limit = self.limit.max(calls);
+        }
     }
 
     pub fn for_stream(self) -> Self {
@@ -160,6 +191,10 @@ impl ConcurrencyLimit {
 
     pub fn record(&mut self, sample: Sample, now: Instant) {
         self.overload.on_success();
+        if let Some(requests) = &mut self.requests {
+            requests.latest = (now - sample.started) / sample.messages.max(1);
+            requests.fastest = requests.fastest.min(requests.latest);
+        }
         if !self.is_auto || sample.started < self.round_started {
             return;
         }
@@ -182,12 +217,26 @@ impl ConcurrencyLimit {
             && started >= self.lowered
             && let Some(limit) = self.overload.on_refused(others, self.limit, settled, now)
         {
-            // One overload can take several steps, which count as one failed trial.
-            self.failed_trials += u32::from(now >= self.next_trial);
-            self.next_trial = now + TRIAL_BACKOFF.delay(self.failed_trials);
-            (self.limit, self.baseline, self.lowered) = (limit, None, now);
-            (self.round, self.round_started) = (Round::default(), now);
+            self.lower(limit, now);
         }
+    }
+
+    /// A request has timed out that no other had overtaken, so it may have waited in the server's queue.
+    pub fn on_timed_out(&mut self, started: Instant, now: Instant) {
+        if self.is_auto && self.requests.is_some() && started >= self.lowered && self.limit > 1 {
+            self.lower(self.baseline.map_or(self.limit / 2, |(limit, _)| limit), now);
+        }
+    }
+
+    fn lower(&mut self, limit: u32, now: Instant) {
+        // One overload can take several steps, which count as one failed trial.
+        self.failed_trials += u32::from(now >= self.next_trial);
+        self.next_trial = now + TRIAL_BACKOFF.delay(self.failed_trials);
+        self.limit = limit;
+        self.baseline = None;
+        self.lowered = now;
+        self.round = Round::default();
+        self.round_started = now;
     }
 
     /// The server did not serve another connection beside `open` others. `auto` then leaves one of those to other clients.
@@ -214,9 +263,12 @@ impl ConcurrencyLimit {
             }
             None => {}
         }
-        if round.is_worth_scaling(self.min_message_time) && now >= self.next_trial && self.limit < self.ceiling(now) {
+        let factors: &[u32] = if self.failed_trials == 0 { &[4, 2] } else { &[2] };
+        let factor = factors.iter().find(|factor| !self.requests.is_some_and(|requests| requests.may_time_out(round, **factor)));
+        let is_due = round.is_worth_scaling(self.min_message_time) && now >= self.next_trial && self.limit < self.ceiling(now);
+        if let Some(factor) = factor.filter(|_| is_due) {
             self.baseline = Some((self.limit, round));
-            self.limit = (self.limit * if self.failed_trials == 0 { 4 } else { 2 }).min(MAX_CONNECTIONS.into());
+            self.limit = (self.limit * factor).min(MAX_CONNECTIONS.into());
         } else if round.was_saturated && round.is_backlog() {
             self.limit = self.limit.max(BACKLOG_CONNECTIONS);
         }
@@ -225,7 +277,52 @@ impl ConcurrencyLimit {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
     use super::*;
+
+    /// The longest request to a server with this many threads, which serves a backlog in the order of arrival.
+    fn longest_request(threads: usize, time: Duration, timeout: Duration) -> Duration {
+        let mut now = Instant::now();
+        let mut limit = ConcurrencyLimit::new(1, true, now).for_round_trips(timeout);
+        let mut free_at = VecDeque::from(vec![now; threads]);
+        let mut requests = VecDeque::new();
+        let mut longest = Duration::ZERO;
+        for _ in 0..5000 {
+            while requests.len() < limit.limit() as usize {
+                let end = free_at.pop_front().unwrap().max(now) + time;
+                free_at.push_back(end);
+                requests.push_back((now, end));
+            }
+            let in_flight = requests.len().try_into().unwrap();
+            let (started, end) = requests.pop_front().unwrap();
+            now = end;
+            longest = longest.max(end - started);
+            limit.record(Sample { started, messages: 1, in_flight, waiting: 1 }, now);
+        }
+        longest
+    }
+
+    #[test]
+    fn requests_do_not_time_out_in_the_queue_of_a_thread_pool() {
+        for (threads, millis, timeout) in [(8, 500, 5), (4, 1000, 5), (4, 1000, 30), (1, 2000, 30), (32, 3000, 30)] {
+            let timeout = Duration::from_secs(timeout);
+            let longest = longest_request(threads, Duration::from_millis(millis), timeout);
+            assert!(longest < timeout, "{threads} threads of {millis} ms: {longest:?}");
+        }
+    }
+
+    #[test]
+    fn timeouts_halve_the_limit_once_per_round() {
+        let start = Instant::now();
+        let later = |seconds| start + Duration::from_secs(seconds);
+        let mut limit = ConcurrencyLimit::new(28, true, start).for_round_trips(Duration::from_secs(5));
+        limit.on_timed_out(start, later(5));
+        limit.on_timed_out(later(1), later(6));
+        assert_eq!(limit.limit(), 14);
+        limit.on_timed_out(later(5), later(10));
+        assert_eq!(limit.limit(), 7);
+    }
 
     /// The median number of calls in flight to a server with this many threads.
     fn settles_at(threads: u32, partitions: u32, call_time: Duration, messages: u32) -> u32 {

@@ -7,9 +7,10 @@ use tokio::time::Instant;
 use super::batch_size::BatchSizer;
 use super::burst::Burst;
 use super::concurrency::{ConcurrencyLimit, Sample};
+use super::overdue::{Consumer, Overdue};
 use crate::subscription::outcome::Outcome;
 
-/// A call is overdue after this long without progress, or after four times the usual time.
+/// A call is late after this long without progress at the earliest.
 const MIN_OVERDUE: Duration = Duration::from_millis(500);
 /// The same for a request with a single message, which has no batch to work through.
 const MIN_OVERDUE_REQUEST: Duration = Duration::from_millis(100);
@@ -35,7 +36,16 @@ pub struct Measured {
     pub bytes: usize,
     /// The other calls that were in flight when it started.
     pub others: u32,
-    pub is_overdue: bool,
+    /// It is on a new connection that was not probed.
+    pub is_unproven: bool,
+    /// Its place among the late calls.
+    pub(super) late: Option<u64>,
+}
+
+impl Measured {
+    pub const fn new(messages: u32, bytes: usize, others: u32, now: Instant) -> Self {
+        Self { started: now, progressed: now, messages, bytes, others, is_unproven: false, late: None }
+    }
 }
 
 #[derive(Debug)]
@@ -46,33 +56,28 @@ pub struct Tuning {
     multiplexing: Multiplexing,
     sizer: BatchSizer,
     burst: Burst,
-    /// The time of a successful request. It rises slowly, so that one slow customer does not hide the next one that hangs.
-    usual_time: Option<Duration>,
-    overdue: u32,
+    pub overdue: Overdue,
 }
 
 impl Tuning {
-    /// `is_eager`: a call can be overdue before any has succeeded. A worker gives back what it has no thread for, and a webhook's
-    /// oldest messages may be the ones that hang.
-    pub fn new(concurrency: ConcurrencyLimit, multiplexing: Multiplexing, call_timeout: Duration, is_eager: bool) -> Self {
+    pub fn new(concurrency: ConcurrencyLimit, multiplexing: Multiplexing, call_timeout: Duration, consumer: Consumer) -> Self {
         Self {
             concurrency: match multiplexing {
                 Multiplexing::None => concurrency,
-                Multiplexing::Sequential => concurrency.for_round_trips(),
+                Multiplexing::Sequential => concurrency.for_round_trips(call_timeout),
                 Multiplexing::Stream => concurrency.for_stream(),
             },
             hosts: 1,
             multiplexing,
             sizer: BatchSizer::new(call_timeout),
             burst: Burst::default(),
-            usual_time: is_eager.then_some(Duration::ZERO),
-            overdue: 0,
+            overdue: Overdue::new(consumer),
         }
     }
 
     /// Starts learning again with new options. The calls in flight still count.
-    pub const fn restart(&mut self, fresh: Self) {
-        *self = Self { usual_time: self.usual_time, overdue: self.overdue, ..fresh };
+    pub fn restart(&mut self, fresh: Self) {
+        self.overdue = std::mem::replace(self, fresh).overdue;
     }
 
     pub fn is_stream(&self) -> bool {
@@ -92,27 +97,26 @@ impl Tuning {
     }
 
     /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
-    pub fn calls(&self, may_burst: bool) -> u32 {
-        let limit = self.concurrency.limit();
-        if !self.concurrency.is_auto() {
-            return limit;
+    pub fn calls(&self, may_burst: bool, in_flight: u32) -> u32 {
+        if self.concurrency.is_auto() {
+            self.overdue.calls(self.limit(may_burst), in_flight, self.min_overdue())
+        } else {
+            self.concurrency.limit()
         }
-        // Two for each request, so that a hundred customers that hang are passed in seven rounds.
-        let replaced = self.overdue * if self.multiplexing == Multiplexing::Sequential { 2 } else { 1 };
-        limit.max(self.hosts).max(if may_burst { self.burst.size() } else { 0 }) + replaced
     }
 
-    /// Returns true if the call has just become overdue.
+    /// See [`Overdue::is_extra`].
+    pub fn is_extra(&self, in_flight: u32) -> bool {
+        self.overdue.is_extra(self.limit(true), in_flight)
+    }
+
+    fn limit(&self, may_burst: bool) -> u32 {
+        self.concurrency.limit().max(self.hosts).max(if may_burst { self.burst.size() } else { 0 })
+    }
+
+    /// Returns true if the call has just become late.
     pub fn check_overdue(&mut self, call: &mut Measured) -> bool {
-        let is_late = |usual: Duration| call.progressed.elapsed() >= self.min_overdue().max(usual * 4);
-        let is_new = !call.is_overdue && self.usual_time.is_some_and(is_late);
-        call.is_overdue |= is_new;
-        self.overdue += u32::from(is_new);
-        is_new
-    }
-
-    pub const fn has_overdue(&self) -> bool {
-        self.overdue > 0
+        self.overdue.check(call, self.min_overdue())
     }
 
     fn min_overdue(&self) -> Duration {
@@ -127,10 +131,14 @@ impl Tuning {
     /// `in_flight` includes this call, and `waiting` counts the sources that have no connection.
     pub fn end_call(&mut self, call: &Measured, outcome: &Outcome, in_flight: u32, waiting: u32) {
         let (now, started) = (Instant::now(), call.started);
-        self.overdue -= u32::from(call.is_overdue);
+        let is_hanging = self.overdue.is_hanging(call);
+        let working = (in_flight + u32::from(is_hanging)).saturating_sub(self.overdue.hanging()).max(1);
         match *outcome {
             Outcome::Consumed(messages) => {
-                self.concurrency.record(Sample { started, messages, in_flight, waiting }, now);
+                if self.overdue.is_slow_for_all(call) {
+                    self.concurrency.start_from(working);
+                }
+                self.concurrency.record(Sample { started, messages, in_flight: working, waiting }, now);
                 if self.is_stream() {
                     self.burst.record(now - started, in_flight, waiting > 0);
                 }
@@ -139,42 +147,23 @@ impl Tuning {
                     self.sizer.on_success(messages, now - started);
                 }
                 let requests = if self.multiplexing == Multiplexing::Sequential { messages.max(1) } else { 1 };
-                let ceiling = self.usual_time.map_or(Duration::MAX, |usual| self.min_overdue().max(usual * 2));
-                self.usual_time = Some(ceiling.min((now - started) / requests));
+                let time = (now - started) / requests;
+                self.overdue.on_success(time, self.min_overdue());
+                self.overdue.on_answer(call, time, now);
+            }
+            Outcome::Failed(_) | Outcome::Rejected(_) | Outcome::Deferred { .. } => {
+                self.overdue.on_answer(call, now - call.progressed, now);
             }
             Outcome::Doubtful { doubt, .. } if doubt.may_be_too_large => self.sizer.on_too_large(call.messages),
+            Outcome::Doubtful { doubt, .. } if doubt.has_timed_out && !is_hanging => self.concurrency.on_timed_out(started, now),
             Outcome::Overrun(_) => self.sizer.on_too_large(call.messages),
             Outcome::TooLarge(_) => self.sizer.on_size_rejected(call.bytes),
-            Outcome::Busy { .. } if !self.is_stream() => self.concurrency.on_refused(started, call.others, now),
+            Outcome::Busy { .. } if !self.is_stream() => {
+                self.concurrency.on_refused(started, call.others, now);
+                self.overdue.on_refusal(now);
+            }
             _ => {}
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_hundred_requests_that_hang_are_passed_quickly_even_after_a_slow_success() {
-        for slow_success in [None, Some(Duration::from_secs(20))] {
-            let concurrency = ConcurrencyLimit::new(1, true, Instant::now());
-            let mut tuning = Tuning::new(concurrency, Multiplexing::Sequential, Duration::from_secs(30), true);
-            let call = |now| Measured { started: now, progressed: now, messages: 1, bytes: 1, others: 0, is_overdue: false };
-            if let Some(time) = slow_success {
-                let slow = call(Instant::now());
-                tokio::time::advance(time).await;
-                tuning.end_call(&slow, &Outcome::Consumed(1), 1, 0);
-            }
-            let started = Instant::now();
-            let mut hanging = Vec::new();
-            while hanging.len() <= 100 {
-                tokio::time::advance(Duration::from_millis(100)).await;
-                hanging.iter_mut().for_each(|call| _ = tuning.check_overdue(call));
-                hanging.resize_with(tuning.calls(true) as usize, || call(Instant::now()));
-            }
-            let limit = Duration::from_secs(if slow_success.is_some() { 3 } else { 1 });
-            assert!(started.elapsed() < limit, "{:?}", started.elapsed());
-        }
+        self.overdue.end(call);
     }
 }

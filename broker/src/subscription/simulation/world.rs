@@ -262,7 +262,7 @@ pub(super) struct Incarnation {
     session: watch::Receiver<SessionState>,
     pub(super) busy_lanes: Arc<Mutex<HashSet<Lane>>>,
     /// The names of its ephemeral nodes.
-    suspects: Arc<Mutex<BTreeSet<String>>>,
+    suspects: watch::Sender<Observed<Option<Vec<String>>>>,
 }
 
 impl Incarnation {
@@ -273,14 +273,17 @@ impl Incarnation {
             lives: Arc::new(AtomicBool::new(true)),
             session,
             busy_lanes: Arc::default(),
-            suspects: Arc::default(),
+            suspects: watch::Sender::new(Observed::Seen(None)),
         }
     }
 
     /// A request that fails is applied all the same.
     async fn with_suspects<T>(&self, request: impl FnOnce(&mut BTreeSet<String>) -> T) -> Result<T, CoordinationError> {
         let fails = self.delay().await;
-        let answer = request(&mut self.suspects.lock().unwrap());
+        let Observed::Seen(before) = self.suspects.borrow().clone() else { unreachable!("it starts as seen") };
+        let mut names = before.into_iter().flatten().collect();
+        let answer = request(&mut names);
+        self.suspects.send_replace(Observed::Seen(Some(names.into_iter().collect())));
         if fails { Err(CoordinationError::Away("no answer".to_owned())) } else { Ok(answer) }
     }
 
@@ -389,7 +392,7 @@ impl Coordinator for Incarnation {
         })
     }
 
-    /// A subscription creates, deletes and lists only the nodes of its suspects.
+    /// A subscription creates, deletes, lists and watches only the nodes of its suspects.
     fn create<'a>(&'a self, path: &'a str, _: &'a [u8], _: NodeKind) -> BoxFuture<'a, Result<Created, CoordinationError>> {
         Box::pin(self.with_suspects(move |suspects| {
             suspects.insert(path.rsplit('/').next().unwrap().to_owned());
@@ -406,11 +409,11 @@ impl Coordinator for Incarnation {
     }
 
     fn watch_node(&self, _: &str) -> watch::Receiver<Observed<Option<Node>>> {
-        unreachable!("a subscription watches nothing")
+        unreachable!("a subscription watches no node")
     }
 
     fn watch_children(&self, _: &str) -> watch::Receiver<Observed<Option<Vec<String>>>> {
-        unreachable!("a subscription watches nothing")
+        self.suspects.subscribe()
     }
 
     fn session(&self) -> watch::Receiver<SessionState> {

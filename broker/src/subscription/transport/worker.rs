@@ -1,7 +1,7 @@
 //! The identity of a worker, and the watch on its heartbeats.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,25 +19,23 @@ const SILENT_AFTER: u32 = 3;
 pub struct Worker {
     /// A hash of the id that it has on all its streams. Checkpoints store it.
     pub id: u64,
-    pub host: IpAddr,
+    /// What all workers of its process have in common. Those of other processes on its host may share it too.
+    pub process: String,
     timeout: Mutex<Duration>,
     is_silent: AtomicBool,
 }
 
 impl Worker {
-    pub fn new(id: &str, host: IpAddr) -> Self {
+    pub fn new(id: &str, consumer_id: &str, host: IpAddr) -> Self {
         // FNV-1a, which is the same in every release.
         let id = id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-        Self { host, ..Self::absent(id) }
+        // The SDKs name a consumer HOST-PID-RANDOM.
+        let process = consumer_id.rsplit_once('-').map_or(consumer_id, |(process, _)| process);
+        Self { process: format!("{host}-{process}"), ..Self::absent(id) }
     }
 
     pub(super) const fn absent(id: u64) -> Self {
-        Self {
-            id,
-            host: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-            timeout: Mutex::new(Duration::MAX),
-            is_silent: AtomicBool::new(false),
-        }
+        Self { id, process: String::new(), timeout: Mutex::new(Duration::MAX), is_silent: AtomicBool::new(false) }
     }
 
     /// Sets the silence after which its stream ends.

@@ -37,7 +37,16 @@ impl<'a> BatchReader<'a> {
     }
 
     pub(super) const fn without_sender(worker: &'a Arc<SubscriptionWorker>) -> Self {
-        Self::new(worker, Capacity { messages: u32::MAX, brief_messages: u32::MAX, bytes: OWN_READ_BYTES, connections: 1 })
+        Self::new(
+            worker,
+            Capacity {
+                messages: u32::MAX,
+                brief_messages: u32::MAX,
+                bytes: OWN_READ_BYTES,
+                connections: 1,
+                prefers_newest: false,
+            },
+        )
     }
 
     /// Waits for the memory of one read.

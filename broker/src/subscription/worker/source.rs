@@ -56,10 +56,11 @@ impl Source for SubscriptionWorker {
         });
     }
 
-    fn note_job(self: Arc<Self>, batch: &Batch, worker: u64) {
-        if !batch.is_redelivery {
-            self.update(|state| state.hold.note_job(batch.call, worker, Some(batch.first).filter(|_| batch.messages == 1)));
-        }
+    fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {
+        self.update(|state| match worker.filter(|_| !batch.is_redelivery) {
+            Some(worker) => state.hold.note_job(batch.call, worker, Some(batch.first).filter(|_| batch.messages == 1)),
+            None => state.hold.end_call(batch.call, false),
+        });
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {

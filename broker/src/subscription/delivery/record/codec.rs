@@ -21,8 +21,9 @@ const IS_POSTPONED: u64 = 2;
 const IS_ISOLATED: u64 = 4;
 const IS_BLOCKED: u64 = 8;
 const OUTLASTS_MESSAGE: u64 = 16;
-const HAS_LOSS: u64 = 32;
-const HAS_SECOND_LOSS: u64 = 64;
+/// The two bits of the number of losses.
+const LOSSES_1: u64 = 32;
+const LOSSES_2: u64 = 64;
 
 #[derive(Default)]
 struct Writer(Vec<u8>);
@@ -66,8 +67,8 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
             (IS_ISOLATED, trouble.is_isolated),
             (IS_BLOCKED, setback.is_blocked),
             (OUTLASTS_MESSAGE, setback.wait.is_some_and(|wait| wait.outlasts_message)),
-            (HAS_LOSS, trouble.suspicion.losses > 0),
-            (HAS_SECOND_LOSS, trouble.suspicion.losses > 1),
+            (LOSSES_1, trouble.suspicion.losses & 1 != 0),
+            (LOSSES_2, trouble.suspicion.losses & 2 != 0),
         ];
         writer.number(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum());
         writer.numbers([setback.deferred_to, setback.suspect_to, setback.dead_to].map(|to| to.saturating_sub(head.first)));
@@ -196,7 +197,7 @@ impl<'a> Reader<'a> {
         let dead_to = first.checked_add(self.number()?)?;
         let until = self.time(timeline)?;
         let wake = Wake::from_bits(self.small()?);
-        let losses = u8::from(flags & HAS_LOSS != 0) + u8::from(flags & HAS_SECOND_LOSS != 0);
+        let losses = u8::from(flags & LOSSES_1 != 0) + 2 * u8::from(flags & LOSSES_2 != 0);
         let trouble = Trouble {
             attempts: self.small()?,
             suspicion: Suspicion { failures: self.small()?, since: self.time(timeline)?, losses },

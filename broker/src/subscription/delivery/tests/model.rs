@@ -271,7 +271,13 @@ impl Model {
 
     fn start_call(&mut self) -> bool {
         let brief_messages = self.connections.max(40);
-        let capacity = Capacity { messages: 1000, brief_messages, bytes: self.call_bytes, connections: self.connections };
+        let capacity = Capacity {
+            messages: 1000,
+            brief_messages,
+            bytes: self.call_bytes,
+            connections: self.connections,
+            prefers_newest: false,
+        };
         for _ in 0..1_000_000 {
             self.keep();
             let has_work = self.delivery.has_work(self.has_unread(), self.now);
