@@ -36,7 +36,7 @@ class Registration:
         self._common = _encode.string(1, name) + _encode.topics(3, wanted.topics) + _encode.partitions(4, partitions)
         self._start = position_text(start)
         self._options = {option: _option_text(option, value) for option, value in options.items()}
-        self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.urandom(6).hex()}"
+        self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
         self._worker_id = os.urandom(16).hex()
         self._queue_id: str | None = None
         self._created_ms: int | None = None

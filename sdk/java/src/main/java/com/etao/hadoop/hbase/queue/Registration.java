@@ -5,6 +5,9 @@ import java.util.UUID;
 
 /** Opens the streams of one consumer, and remembers which cluster and which queue of that name they belong to. Thread-safe. */
 final class Registration {
+  /** It stands for the process id, which Java 8 can tell only after a lookup of the host's name. */
+  private static final String PROCESS = Integer.toHexString(UUID.randomUUID().hashCode());
+
   private final HQueue queue;
   private final int maxConcurrency;
   private final String consumerId = newConsumerId();
@@ -26,7 +29,8 @@ final class Registration {
   /** Starts with the host's name, if that is known without a lookup, which may block. */
   private static String newConsumerId() {
     String host = System.getenv().getOrDefault("HOSTNAME", "");
-    return (host.matches("\\w[\\w.-]{0,99}") ? host : "java") + "-" + Long.toHexString(UUID.randomUUID().getLeastSignificantBits());
+    String suffix = Long.toHexString(UUID.randomUUID().getLeastSignificantBits());
+    return (host.matches("\\w[\\w.-]{0,99}") ? host : "java") + "-" + PROCESS + "-" + suffix;
   }
 
   /** Creating a subscriber of many partitions is slow, so an attempt that is the last chance gets the time of an ordinary call. */
