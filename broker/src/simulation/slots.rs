@@ -63,7 +63,7 @@ struct Process {
     ends: Arc<Mutex<Vec<Instant>>>,
     /// Since when it has had a free slot while a job was ready.
     idle_since: Instant,
-    _task: AbortOnDropHandle<()>,
+    _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Process {
@@ -93,8 +93,9 @@ impl Process {
             }
         };
         let consumer = Consumer { queue: "q", history: Arc::clone(&scene.history), handler: Arc::new(handler) };
-        let task = Worker::start(&consumer, slots, &scene.cluster, &host);
-        Self { host, slots, ends, idle_since: Instant::now(), _task: task }
+        let start = |queue: &&'static str| Worker::start(&Consumer { queue, ..consumer.clone() }, slots, &scene.cluster, &host);
+        let tasks = scene.queues.iter().map(start).collect();
+        Self { host, slots, ends, idle_since: Instant::now(), _tasks: tasks }
     }
 
     /// Whether a slot has been free at every moment from `since` until now.
@@ -109,13 +110,22 @@ struct Scene {
     cluster: Cluster,
     history: SharedHistory,
     ordering: &'static str,
+    /// Each process has a worker for each of them.
+    queues: &'static [&'static str],
     brokers: Vec<Broker>,
 }
 
 impl Scene {
     async fn new(ordering: &'static str, extra: &[(&str, &str)]) -> Self {
         let (cluster, brokers) = Cluster::start().await;
-        let options = [("ordering", ordering), ("max-attempts", "3"), ("max-run-time", "8s"), ("retry-max", "2s")];
+        // Only bad jobs are left at the end, which would otherwise look like an outage.
+        let options = [
+            ("ordering", ordering),
+            ("max-attempts", "3"),
+            ("max-dead-in-a-row", "1000"),
+            ("max-run-time", "8s"),
+            ("retry-max", "2s"),
+        ];
         cluster.create("q", fastrand::i32(1..4), &[&options, extra].concat()).await;
         let history = SharedHistory::default();
         let mut producers: Vec<_> = (0..KEYS).map(|key| Producer::new(&cluster, "q", &history, key, 0)).collect();
@@ -124,7 +134,7 @@ impl Scene {
                 producer.put_with_retries().await;
             }
         }
-        Self { cluster, history, ordering, brokers }
+        Self { cluster, history, ordering, queues: &["q"], brokers }
     }
 
     /// The jobs that have not begun, and wait for no other.
@@ -201,18 +211,21 @@ fn a_planted_limit_on_the_calls_leaves_slots_free() {
 }
 
 #[test]
-fn a_long_job_survives_a_stream_of_jobs_that_crash_its_worker() {
+fn a_long_job_survives_a_stream_of_jobs_that_crash_its_worker_from_two_queues() {
     simulate(seeds(2), async || {
         let (cluster, brokers) = Cluster::start().await;
-        cluster.create("q", 3, &[("ordering", "none"), ("max-attempts", "1"), ("max-dead-in-a-row", "1000")]).await;
-        let scene = Scene { cluster, history: SharedHistory::default(), ordering: "none", brokers };
+        let queues = &["q", "other"];
+        for queue in queues {
+            cluster.create(queue, 3, &[("ordering", "none"), ("max-attempts", "1"), ("max-dead-in-a-row", "1000")]).await;
+        }
+        let scene = Scene { cluster, history: SharedHistory::default(), ordering: "none", queues, brokers };
         Producer::new(&scene.cluster, "q", &scene.history, LONG_KEY, 0).put_with_retries().await;
-        let mut crashing = Producer::new(&scene.cluster, "q", &scene.history, CRASHING_KEY, 0);
+        let mut crashing = queues.map(|queue| Producer::new(&scene.cluster, queue, &scene.history, CRASHING_KEY, 0));
         let mut worker = Process::start(&scene, 10, 8);
         let long = Label { key: LONG_KEY, number: 1 };
         for step in 0..6000 {
             if step % 40 == 0 && step < 600 {
-                crashing.put_with_retries().await;
+                crashing[fastrand::usize(..2)].put_with_retries().await;
             }
             sleep(Duration::from_millis(100)).await;
             if worker.host.crashed.is_cancelled() {

@@ -20,7 +20,7 @@ use crate::memory::{MemoryBudgets, Use};
 use crate::peer::{OtherOwners, Router};
 use crate::placement::Placement;
 use crate::reconcile::Reconciler;
-use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network};
+use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network, Reservations};
 use crate::tasks::TaskScope;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
@@ -76,6 +76,7 @@ impl Services {
             calls: Arc::clone(&calls),
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
+            reservations: Reservations::start(Arc::clone(metadata.coordinator()), scope),
             hold_delivery,
             scope: scope.clone(),
         };

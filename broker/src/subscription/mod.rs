@@ -51,7 +51,7 @@ mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 pub use delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use endpoint::Owners;
+pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;

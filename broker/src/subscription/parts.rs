@@ -7,7 +7,7 @@ use hqueue_metadata::{MetadataStore, SubscriptionConfig};
 use hqueue_storage::store::QueueStore;
 
 use super::checkpoint::{CheckpointUpdater, Unread};
-use super::endpoint::{Dispatcher, EndpointGroup, Inquiry, Owners, SenderContext, Settings};
+use super::endpoint::{Dispatcher, EndpointGroup, Inquiry, Owners, Reservations, SenderContext, Settings};
 use super::flow::{CacheAccount, DeliveryBudget, LookaheadShare, TransitTurn, Window};
 use super::gate::Gate;
 use super::letter::SharedDeadLetterBox;
@@ -29,6 +29,7 @@ pub struct BrokerParts {
     pub calls: Arc<CallLog>,
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,
+    pub reservations: Arc<Reservations>,
     pub hold_delivery: bool,
     /// Set in a cluster.
     pub owners: Option<Arc<dyn Owners>>,
@@ -71,7 +72,7 @@ pub(super) fn assemble(
         gate: Arc::clone(&gate),
         reporter: Arc::clone(&reporter),
         metadata: broker.metadata.clone(),
-        is_watching_suspects: Arc::default(),
+        reservations: Arc::clone(&broker.reservations),
         scope: broker.scope.clone(),
     };
     Arc::new(WorkerContext {

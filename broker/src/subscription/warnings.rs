@@ -33,10 +33,17 @@ pub fn hide_warned_key(warning: &mut String) {
 
 pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<String> {
     let has_healthy = endpoints.iter().any(|endpoint| endpoint.state() == State::Healthy);
-    let unhealthy = endpoints.iter().filter(|endpoint| has_healthy && endpoint.state() >= State::Suspect);
-    unhealthy
-        .map(|endpoint| format!("endpoint {} is unhealthy, and gets no partitions that others can take", endpoint.address))
-        .collect()
+    let warning = |endpoint: &Arc<Endpoint>| {
+        let problem = if endpoint.is_reserved() {
+            "is kept free for the last attempt of a message that may crash it"
+        } else if has_healthy && endpoint.state() >= State::Suspect {
+            "is unhealthy, and gets no partitions that others can take"
+        } else {
+            return None;
+        };
+        Some(format!("endpoint {} {problem}", endpoint.address))
+    };
+    endpoints.iter().filter_map(warning).collect()
 }
 
 /// Partitions that none of the subscription's endpoints takes.

@@ -74,7 +74,7 @@ pub async fn await_workers(
         for id in ids {
             let job = NamedJob { id: -1, partition, ids: [*id].into(), named_at: Instant::now(), age: Duration::ZERO };
             let link = Arc::new(Link::absent(*worker, job.clone(), since));
-            let endpoint = Arc::new(context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0)));
+            let endpoint = context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0));
             adopt(dispatcher, &endpoint, &link, Arc::clone(source), job).await;
         }
     }

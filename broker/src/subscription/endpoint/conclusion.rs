@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::batch::Batch;
 use super::context::SenderContext;
 use super::inquiry::Claim;
-use super::reservations;
 use super::scheduler::Ticket;
 use super::server::Endpoint;
 use super::source::Source;
@@ -36,9 +35,6 @@ pub async fn conclude(
     if !matches!(outcome, Outcome::Consumed(_) | Outcome::Deferred { .. } | Outcome::GivenBack | Outcome::Moved) {
         group.on_failed(endpoint, source);
         context.watch_owners();
-    }
-    if outcome.is_crash() && !endpoint.is_webhook() {
-        reservations::watch(context);
     }
     group.review(endpoint);
 }

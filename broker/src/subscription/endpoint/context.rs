@@ -1,7 +1,6 @@
 //! What the senders of one subscription share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use hqueue_metadata::{MetadataStore, SubscriptionConfig};
 use parking_lot::RwLock;
@@ -10,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::EndpointGroup;
 use super::inquiry::Inquiry;
+use super::reservations::Reservations;
 use super::server::Endpoint;
 use crate::subscription::flow::{DeliveryBudget, Limits, TransitTurn, Window};
 use crate::subscription::gate::Gate;
@@ -32,8 +32,7 @@ pub struct SenderContext {
     pub attached: Arc<AttachedConsumers>,
     pub transports: Arc<dyn Transports>,
     pub metadata: MetadataStore,
-    /// A task is watching the reservations of consumers.
-    pub is_watching_suspects: Arc<AtomicBool>,
+    pub reservations: Arc<Reservations>,
     pub scope: TaskScope,
 }
 
@@ -44,10 +43,15 @@ impl SenderContext {
     }
 
     /// A new endpoint with the current options.
-    pub(super) fn endpoint(&self, spec: EndpointSpec) -> Endpoint {
+    pub(super) fn endpoint(&self, spec: EndpointSpec) -> Arc<Endpoint> {
         let options = self.options();
         let connector = self.transports.connector(&spec, &options, &self.reporter.queue, &self.reporter.name);
-        Endpoint::new(spec, connector, &options, Arc::clone(&self.budget), self.scope.stop.child_token())
+        let endpoint =
+            Arc::new(Endpoint::new(spec, connector, &options, Arc::clone(&self.budget), self.scope.stop.child_token()));
+        if !endpoint.is_webhook() {
+            self.reservations.add(self, &endpoint);
+        }
+        endpoint
     }
 
     pub fn settings(&self) -> Arc<Settings> {

@@ -168,7 +168,7 @@ impl EndpointGroup {
         &self,
         specs: Vec<(EndpointSpec, Takes)>,
         partitions: i16,
-        create: impl Fn(EndpointSpec) -> Endpoint,
+        create: impl Fn(EndpointSpec) -> Arc<Endpoint>,
     ) -> Option<Vec<Arc<Endpoint>>> {
         let Inner { routes, serial_calls, .. } = &mut *self.inner.lock();
         routes.update(specs, partitions, |spec| {

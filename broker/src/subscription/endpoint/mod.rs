@@ -41,6 +41,7 @@ pub use context::{SenderContext, Settings};
 pub use dispatcher::Dispatcher;
 pub use group::EndpointGroup;
 pub use inquiry::{Inquiry, Owners};
+pub use reservations::Reservations;
 pub use server::Endpoint;
 pub use set::EndpointSet;
 pub use source::Source;

@@ -34,6 +34,19 @@ pub struct Quarantine {
 }
 
 impl Quarantine {
+    /// The caller then creates the node. This comes first, because a failed or cancelled request may still create it.
+    pub(super) fn named(name: &str, coordinator: &SharedCoordinator, scope: &TaskScope) -> Self {
+        Self { path: format!("{SUSPECTS}/{name}"), coordinator: coordinator.clone(), scope: scope.clone() }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub(super) fn name(&self) -> &str {
+        self.path.rsplit('/').next().unwrap_or_default()
+    }
+
     /// Returns `None` if the metadata store fails. The message is then sent anyway, and a crash does not count against it.
     ///
     /// `is_alone`: the node also reserves the consumer.
@@ -53,8 +66,7 @@ impl Quarantine {
             Some(false) => {}
             None => create_all(&**coordinator, SUSPECTS).await?,
         }
-        // It exists before the node, because a failed or cancelled request may still create that.
-        let entered = Self { path: format!("{SUSPECTS}/{name}"), coordinator: coordinator.clone(), scope: context.scope.clone() };
+        let entered = Self::named(&name, coordinator, &context.scope);
         coordinator.create(&entered.path, &[], NodeKind::Ephemeral).await?;
         let is_occupied = coordinator.children(SUSPECTS).await?.is_some_and(has_rival);
         Ok((!is_occupied).then_some(entered))

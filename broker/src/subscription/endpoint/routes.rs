@@ -35,7 +35,7 @@ impl Routes {
         &mut self,
         mut specs: Vec<(EndpointSpec, Takes)>,
         partitions: i16,
-        mut create: impl FnMut(EndpointSpec) -> Endpoint,
+        mut create: impl FnMut(EndpointSpec) -> Arc<Endpoint>,
     ) -> Option<Vec<Arc<Endpoint>>> {
         specs.sort();
         specs.dedup_by(|a, b| a.0 == b.0);
@@ -48,7 +48,7 @@ impl Routes {
         let mut removed: Vec<_> = self.endpoints.drain(..).map(|(endpoint, _)| endpoint).collect();
         for (spec, takes) in specs {
             let existing = removed.iter().position(|endpoint| endpoint.spec == spec);
-            self.endpoints.push((existing.map_or_else(|| Arc::new(create(spec)), |index| removed.swap_remove(index)), takes));
+            self.endpoints.push((existing.map_or_else(|| create(spec), |index| removed.swap_remove(index)), takes));
         }
         let names: Vec<&str> = self.endpoints().map(|endpoint| &*endpoint.address).collect();
         let takes = |index: usize, partition| self.endpoints.get(index).is_some_and(|(_, takes)| accepts(takes, partition));

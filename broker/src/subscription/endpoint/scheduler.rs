@@ -72,6 +72,8 @@ pub struct Scheduler {
     pub is_reported: bool,
     /// A suspect's last attempt has the consumer to itself.
     pub is_reserved: bool,
+    /// That attempt is one of its calls, and waits for the others to end.
+    pub is_settling: bool,
     reviewed_state: State,
     pub ready: ReadyQueue,
     pub connections: ConnectionSet,
@@ -93,6 +95,7 @@ impl Scheduler {
             health: Health::new(options, worker.is_some()).expecting_ping(is_stream),
             is_reported: false,
             is_reserved: false,
+            is_settling: false,
             reviewed_state: State::Healthy,
             ready: ReadyQueue::default(),
             connections: ConnectionSet::new(is_stream, memory),

@@ -76,8 +76,9 @@ impl MessageSender<'_> {
         }
         let next = endpoint.scheduler().ready.front().cloned();
         next.unwrap_or_else(|| Arc::clone(&source)).prefetch(capacity);
-        if is_alone && quarantine.is_some() {
-            Box::pin(reservations::settle(self.context, endpoint, partition)).await;
+        let mut can_call = true;
+        if let Some(reservation) = quarantine.as_ref().filter(|_| is_alone) {
+            can_call = Box::pin(reservations::settle(self.context, endpoint, partition, reservation)).await;
             ticket.restart();
         }
 
@@ -86,7 +87,9 @@ impl MessageSender<'_> {
         let Self { context, dispatch, .. } = self;
         let mut flight =
             Flight { context, endpoint, source: &source, batch: &mut batch, ticket: &mut ticket, rooms: &mut rooms, dispatch };
-        let (mut outcome, mut acknowledged) = self.call(&mut flight, settings.options.ordering != Order::Partition).await;
+        let may_overtake = settings.options.ordering != Order::Partition;
+        let (mut outcome, mut acknowledged) =
+            if can_call { self.call(&mut flight, may_overtake).await } else { (Outcome::GivenBack, 0) };
         if let Some(job) = self.transport.take_job() {
             let age = flight.ticket.trial.started.elapsed();
             (outcome, acknowledged) = Box::pin(Supervisor(flight).follow(*job, age)).await;

@@ -97,6 +97,10 @@ impl Endpoint {
         self.scheduler().state(Instant::now())
     }
 
+    pub fn is_reserved(&self) -> bool {
+        self.scheduler().is_reserved
+    }
+
     pub(super) fn state_as_substitute(&self) -> State {
         self.scheduler().state_as_substitute(Instant::now())
     }

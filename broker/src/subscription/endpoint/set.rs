@@ -41,7 +41,7 @@ impl EndpointSet {
 
     /// Takes over a job that a worker has named. It gets an endpoint of its own, since the worker may not be registered yet, or any more.
     pub async fn adopt(&self, spec: EndpointSpec, link: &Arc<Link>, source: Arc<dyn Source>, job: NamedJob) {
-        let endpoint = Arc::new(self.dispatcher.context.endpoint(spec));
+        let endpoint = self.dispatcher.context.endpoint(spec);
         adopt(&self.dispatcher, &endpoint, link, source, job).await;
         let mut draining = self.draining.lock();
         draining.push(endpoint);

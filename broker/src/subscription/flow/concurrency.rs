@@ -105,7 +105,7 @@ impl Requests {
     /// Whether they could time out in the server's queue if there were `factor` times as many.
     fn may_time_out(self, round: Round, factor: u32) -> bool {
         let time = self.latest.max(round.time / round.messages.max(1));
-        let is_queueing = time > self.fastest.saturating_add(self.fastest / 2);
+        let is_queueing = time > self.fastest.saturating_add(self.fastest / 4);
         // The queue may still be growing, and the times vary.
         is_queueing && time * 2 * factor > self.timeout
     }

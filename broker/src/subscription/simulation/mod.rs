@@ -151,6 +151,7 @@ impl Simulation {
                 None => Arc::new(incarnation.clone()),
             },
             attached: Arc::default(),
+            reservations: super::Reservations::start(Arc::new(incarnation.clone()), &scope),
             owners: None,
             scope: scope.clone(),
         };
