@@ -47,7 +47,8 @@ fn auto_keeps_the_handlers_busy_and_releases_idle_connections() {
             assert_eq!(simulation.world.lock().threads.available_permits(), threads - 1);
             sleep(Duration::from_secs(30)).await;
             assert_eq!(simulation.world.lock().threads.available_permits(), threads);
-            assert_eq!((simulation.broker().scope.tasks.len(), simulation.budget.used()), (0, 0));
+            // The one task is the broker's watch on reservations, which all subscriptions share.
+            assert_eq!((simulation.broker().scope.tasks.len(), simulation.budget.used()), (1, 0));
         });
     }
 }
