@@ -178,14 +178,15 @@ fn trouble_outlives_a_broker() {
     let mut cluster = Cluster::start(2);
     cluster.brokers[0].create("q", 2);
     let partition = cluster.partition_of("q", 1);
-    let consumer = Consumer::answering(failing_at(is_bad, Answer::Value(-1)));
+    // It is busy after three failures, because all attempts could otherwise be used up between two checkpoints.
+    let mut failures = [-1; 3].into_iter();
+    let consumer = Consumer::answering(move |_| Answer::Value(failures.next().unwrap_or(-2)));
     let options = [QUICK.as_slice(), &[("max-attempts", "8"), ("retry-max", "200ms"), ("on-poison", "block")]].concat();
     cluster.brokers[0].subscribe("q", "s", &consumer.address(), &options);
     let path = format!("/queues/q/{partition}/s");
     cluster.brokers[0].put("q", partition, &["bad"]);
     wait("attempts are stored", PATIENCE, || cluster.hand.json(&path)["attempts"].as_i64() >= Some(3));
     let (calls, stored) = (consumer.call_count(), cluster.hand.json(&path)["attempts"].as_i64().unwrap());
-    consumer.answer_with(|_| Answer::Value(-2));
     cluster.brokers[1].kill();
     cluster.brokers[1].restart();
     cluster.wait_until_complete();
