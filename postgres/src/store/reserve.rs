@@ -16,7 +16,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long `status` shows a full disk after a put has found it.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 
-const LACKING: &str = "SELECT pg_relation_size('nodes') < 1000000, pg_relation_size('ballast') < 1000000";
+/// The size is null if a restore has dropped the table meanwhile.
+const LACKING: &str =
+    "SELECT coalesce(pg_relation_size('nodes'), 0) < 1000000, coalesce(pg_relation_size('ballast'), 0) < 1000000";
 
 /// Rows that are rolled back leave their pages behind. The keys differ between brokers, so that none waits for another.
 const PAD: &str = "
