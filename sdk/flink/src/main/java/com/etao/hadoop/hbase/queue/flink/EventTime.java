@@ -4,6 +4,8 @@ import com.etao.hadoop.hbase.queue.Fetched;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import org.apache.flink.api.common.eventtime.Watermark;
 import org.apache.flink.api.connector.source.ReaderOutput;
@@ -23,6 +25,8 @@ import org.apache.flink.api.connector.source.ReaderOutput;
  */
 final class EventTime {
   static final long NOT_READY = Long.MAX_VALUE;
+  /** More than twice Flink's default interval between watermarks, and half of the time that {@link Settlement} allows. */
+  private static final long PAUSE_MS = 500;
 
   /** Null if the watermarks come from the job's own strategy. */
   private final Duration delay;
@@ -39,6 +43,8 @@ final class EventTime {
   /** How long the reader's watermark may need to reach the job's. */
   private long readyInMs;
   private long answeredMs = NOT_READY;
+  /** Completes when the reader may emit records again. Null if it has not paused. */
+  private CompletableFuture<Void> pause;
 
   /** {@code splits} is a view of the reader's splits. */
   EventTime(Duration delay, Collection<? extends SplitEmitter<?>> splits, Consumer<ReaderReady> enumerator) {
@@ -111,6 +117,22 @@ final class EventTime {
     }
   }
 
+  /**
+   * Whether the reader has to leave its thread free. Flink generates the watermarks of the job's strategy on that thread, between records, so a
+   * slow record would hold back the watermark that the reader has just promised.
+   */
+  boolean isPaused() {
+    if (pause != null && pause.isDone()) {
+      pause = null;
+    }
+    return pause != null;
+  }
+
+  /** The end of the pause that {@link #isPaused} has reported, or null. */
+  CompletableFuture<Void> endOfPause() {
+    return pause;
+  }
+
   private boolean emitsWatermarks() {
     return delay != null && hold == null;
   }
@@ -139,6 +161,9 @@ final class EventTime {
     if (waitMs < answeredMs) {
       answeredMs = waitMs;
       enumerator.accept(new ReaderReady(assigned.count, waitMs));
+      if (delay == null) {
+        pause = new CompletableFuture<Void>().completeOnTimeout(null, PAUSE_MS, TimeUnit.MILLISECONDS);
+      }
     }
   }
 }

@@ -14,6 +14,7 @@ import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Collectors;
@@ -77,6 +78,9 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
       hasNewAssignment = false;
       createOutputs(output);
       eventTime.update(output);
+    }
+    if (eventTime.isPaused()) {
+      return InputStatus.NOTHING_AVAILABLE;
     }
     if (current == null) {
       return beginReply(output);
@@ -155,7 +159,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
 
   @Override
   public CompletableFuture<Void> isAvailable() {
-    return prefetcher.available();
+    return Objects.requireNonNullElseGet(eventTime.endOfPause(), prefetcher::available);
   }
 
   @Override

@@ -93,24 +93,29 @@ class EventTimeTest extends JobFixture {
     assertEquals(List.of(), texts(out).stream().filter(text -> text.endsWith("late")).toList());
   }
 
-  private void checkPartitionAddedForIdleReader(HQueueSource.Builder source, WatermarkStrategy<String> strategy) throws Exception {
+  private void checkPartitionAddedForIdleReader(HQueueSource.Builder source, WatermarkStrategy<String> strategy, String first) throws Exception {
     Queue in = broker.createQueue("in", 1);
     Queue out = broker.createQueue("out", 1);
     startTwoReaders(in, out, source, strategy);
     broker.run("alter", "in", "--yes", "--partitions", "2");
-    put(in, 1, "slow 1", "slow 2", "last");
+    put(in, 1, first, "slow 2", "last");
     awaitWhileTicking(in, out, 2, 4);
   }
 
   @Test
   void idWatermarksWaitForAPartitionThatIsAddedForAnIdleReader() throws Exception {
-    checkPartitionAddedForIdleReader(source().idWatermarks(DELAY), WatermarkStrategy.noWatermarks());
+    checkPartitionAddedForIdleReader(source().idWatermarks(DELAY), WatermarkStrategy.noWatermarks(), "slow 1");
   }
 
   @Test
   @Tag(EVERY_VERSION)
   void aStrategyOfTheJobWaitsForAPartitionThatIsAddedForAnIdleReader() throws Exception {
-    checkPartitionAddedForIdleReader(source(), WatermarkStrategy.forMonotonousTimestamps());
+    checkPartitionAddedForIdleReader(source(), WatermarkStrategy.forMonotonousTimestamps(), "slow 1");
+  }
+
+  @Test
+  void aSlowRecordDoesNotHoldBackTheFirstWatermarkOfAReaderThatWasIdle() throws Exception {
+    checkPartitionAddedForIdleReader(source(), WatermarkStrategy.forMonotonousTimestamps(), "quick");
   }
 
   /** Alignment pauses the reader that is ahead, so the others must not wait for it to read. */
