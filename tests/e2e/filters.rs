@@ -140,3 +140,22 @@ fn the_status_of_one_subscriber_omits_the_others() {
     let count = |name: &str| broker.admin().subscriber_status("q".into(), name.into()).unwrap().subscriptions.unwrap().len();
     assert_eq!((count("s"), count("missing")), (1, 0));
 }
+
+#[test]
+fn a_filter_applies_as_soon_as_its_subscriber_has_been_added() {
+    let broker = start();
+    put_samples(&broker, 1);
+    std::thread::scope(|threads| {
+        for thread in 0..4 {
+            let api = Http::new(&broker);
+            threads.spawn(move || {
+                for number in 0..40 {
+                    let name = format!("s-{thread}-{number}");
+                    let subscriber = json!({"name": name, "topic_prefixes": ["refund"], "from": "earliest"});
+                    api.post("queues/q/subscribers", &subscriber);
+                    assert_eq!(values(&api.get(&format!("queues/q/subscribers/{name}/messages"))), ["refund/eu", "refunds/eu"]);
+                }
+            });
+        }
+    });
+}

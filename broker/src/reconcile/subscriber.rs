@@ -144,13 +144,13 @@ impl<'a> Subscriber<'a> {
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);
-        subscription.set_record_stored(is_stored);
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
         subscription.resume(ResumeVia::Record, last_resume);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
-        let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
+        let (retain, warning) = self.apply_topics(&subscription, &record, &members, retained.clone());
+        subscription.set_record(record.clone(), is_stored);
         self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
         let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
@@ -178,10 +178,11 @@ impl<'a> Subscriber<'a> {
     fn apply_topics(
         &mut self,
         subscription: &Arc<Subscription>,
+        record: &SubscriptionRecord,
         members: &Members,
         retained: Option<TopicsRecord>,
     ) -> (Option<TopicsRecord>, Option<String>) {
-        let SubscriptionRecord { topics: stored, options, .. } = subscription.record();
+        let SubscriptionRecord { topics: stored, options, .. } = record.clone();
         // Members do not choose the topics of a subscriber that has a filter.
         if !options.filter.is_empty() {
             (self.topics, self.had_topics) = (TopicSelector::default(), true);
@@ -288,13 +289,13 @@ impl<'a> Subscriber<'a> {
         Ok(parsed.and_then(|parsed| parsed.map_err(|fault| self.faults.insert(path, fault)).ok()))
     }
 
-    /// Creates the subscription, or applies the record to the running one.
+    /// Creates the subscription, or applies the record's options to the running one.
     fn subscription_for(&self, record: &SubscriptionRecord) -> Arc<Subscription> {
         let (queue, name, broker) = (&self.queue, &*self.name, &self.parent.subscriptions);
         let filter = || queue.filter(record.topics.clone(), record.options.filter.clone());
         let create = |_| Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), filter()));
         let subscription = queue.subscription(name).unwrap_or_else(create);
-        if subscription.set_record(record.clone()) && self.is_configured {
+        if subscription.set_options(&record.options) && self.is_configured {
             tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
         }
         queue.insert_subscription(name, Arc::clone(&subscription));

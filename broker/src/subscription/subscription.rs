@@ -81,23 +81,24 @@ impl Subscription {
     }
 
     /// New options apply to the calls that start from now on. Returns true if they have changed.
-    pub fn set_record(&self, record: SubscriptionRecord) -> bool {
+    pub fn set_options(&self, options: &SubscriptionConfig) -> bool {
         let former = self.options();
-        let is_changed = *former != record.options;
+        let is_changed = *former != *options;
         if is_changed {
-            self.endpoints.reconfigure(record.options.clone());
+            self.endpoints.reconfigure(options.clone());
             self.workers().iter().for_each(|worker| worker.reconfigure(former.ordering));
         }
-        *self.record.lock() = record;
         is_changed
+    }
+
+    /// Commands return once they see their record here, so its options and filter have to be applied first.
+    pub fn set_record(&self, record: SubscriptionRecord, is_stored: bool) {
+        *self.record.lock() = record;
+        self.is_record_stored.store(is_stored, Ordering::Release);
     }
 
     pub fn is_record_stored(&self) -> bool {
         self.is_record_stored.load(Ordering::Acquire)
-    }
-
-    pub fn set_record_stored(&self, is_stored: bool) {
-        self.is_record_stored.store(is_stored, Ordering::Release);
     }
 
     /// Whether the stored record asks for one of these partitions.

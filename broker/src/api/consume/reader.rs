@@ -20,7 +20,7 @@ use hqueue_protocol::rpc::{self, FetchArgs, Method};
 use hqueue_protocol::server::Hurry;
 use hqueue_protocol::stored::{StoredSlice, fetch_result_with_numbers};
 use hqueue_protocol::wire::{Protocol, WireError};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::continuity::{Continuity, GapCheck, Mark};
 use super::relay::Relay;
@@ -34,7 +34,7 @@ use crate::memory::{ReplyBudget, Tenant};
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::{SubscriptionState, SubscriptionWorker};
+use crate::subscription::{Subscription, SubscriptionState, SubscriptionWorker};
 use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
@@ -43,6 +43,8 @@ const MAX_WAIT_MS: u64 = 30_000;
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// How long a subscriber that was just added may take to start on this broker.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// A read of the metadata store takes milliseconds if it works.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMIT_ATTEMPTS: usize = 3;
 
 #[derive(Debug)]
@@ -279,9 +281,8 @@ impl Reader {
             None => self.starting_worker(queue, &name, partition).await?,
         };
         let subscription = queue.subscription(&name)?;
-        if !subscription.is_record_stored() && subscription.status().state() == SubscriptionState::Broken {
-            // The record may have a filter.
-            return Err(Refusal::offline(format!("the settings of subscriber {name} cannot be read: see the status")));
+        if !subscription.is_record_stored() {
+            self.wait_for_record(queue, &name, &subscription).await?;
         }
         if subscription.record().addresses.is_empty() && subscription.status().endpoint_addresses().is_empty() {
             return Ok(worker);
@@ -289,6 +290,20 @@ impl Reader {
         let who = format!("subscriber {name} of queue {}", queue.name);
         let advice = "use another name, or scan to read without consuming";
         Err(Refusal::new(TErrorCode::WRONG_STATE, format!("{who} pushes to an endpoint and cannot be pulled from: {advice}")))
+    }
+
+    /// A new subscriber's workers start before its record arrives, which may have a filter. One that was registered by hand has none.
+    async fn wait_for_record(&self, queue: &Queue, name: &str, subscription: &Subscription) -> Result<(), Refusal> {
+        if subscription.status().state() == SubscriptionState::Broken {
+            return Err(Refusal::offline(format!("the settings of subscriber {name} cannot be read: see the status")));
+        }
+        // An outage of the metadata store does not stop fetches.
+        let path = paths::subscriber(queue.name.as_str(), name);
+        let has_record = matches!(timeout(RECORD_TIMEOUT, self.broker.metadata.coordinator().get(&path)).await, Ok(Ok(Some(_))));
+        if has_record && !self.broker.registry.wait_until(START_TIMEOUT, || subscription.is_record_stored()).await {
+            return Err(Refusal::busy(format!("subscriber {name} of queue {} is not served yet", queue.name)));
+        }
+        Ok(())
     }
 
     async fn starting_worker(&self, queue: &Queue, name: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {

@@ -199,7 +199,7 @@ impl Simulation {
 
     fn set_options(&mut self, options: SubscriptionOptions) {
         self.options = options;
-        self.broker().subscription.set_record(self.record());
+        self.broker().subscription.set_options(&self.record().options);
     }
 
     /// What stands in the node of a checkpoint.
