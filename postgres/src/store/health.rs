@@ -71,7 +71,9 @@ pub(super) async fn inspect(pool: &Pool, open: &[(String, Table)]) -> Result<Vec
         });
     }
     for row in client.attempt(Role::Read, BLOATED, &[&MIN_DEAD_ROWS, &MIN_BLOATED_BYTES, &MIN_BLOATED_SHARED_BYTES]).await?.rows {
-        let (what, size): (&str, &str) = (row.get(0), row.get(1));
+        // A table that is dropped during the query has no size.
+        let Some(size) = row.get::<_, Option<&str>>(1) else { continue };
+        let what: &str = row.get(0);
         warnings.push(format!(
             "{what} is bloated: most of its {size} in PostgreSQL are deleted rows that vacuum has not freed. \
              If this lasts, look for a long transaction or an unused replication slot"
