@@ -75,6 +75,11 @@ pub struct Exchange {
 impl Outcome {
     pub const BUSY: Self = Self::Busy { reason: None, wait: None };
 
+    /// Whether the endpoint or the messages may be in trouble.
+    pub const fn is_failure(&self) -> bool {
+        !matches!(self, Self::Consumed(_) | Self::Deferred { .. } | Self::GivenBack | Self::Moved)
+    }
+
     /// Whether the consumer's process may have died during the call.
     pub const fn is_crash(&self) -> bool {
         matches!(self, Self::Lost(_) | Self::Doubtful { doubt: Doubt { can_ping: true, has_timed_out: false, .. }, .. })

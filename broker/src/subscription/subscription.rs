@@ -146,7 +146,7 @@ impl Subscription {
         self.queue.waiters.remove(partition, &worker);
         worker.checkpoint_state().detach();
         worker.close();
-        self.group().with_ledger(|ledger| ledger.forget(partition));
+        self.group().forget(partition);
     }
 
     pub fn wake_all(&self) {

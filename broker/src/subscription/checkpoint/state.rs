@@ -8,9 +8,6 @@ use super::pacing::Urgency;
 /// A write can take effect only while there is a connection, so few of the attempts during an outage are in doubt.
 const MAX_IN_DOUBT: usize = 8;
 
-/// What is stored with the checkpoint: the record's token, and the dead letters in a row.
-pub type Revision = (Option<u64>, u32);
-
 /// A pulling consumer's commit, which is acknowledged once it is stored.
 #[derive(Clone, Copy, Debug)]
 pub struct Commit {
@@ -26,7 +23,8 @@ pub struct CheckpointState {
     written: Option<Checkpoint>,
     /// Earlier attempts at the same version, of which one may have taken effect although it failed.
     in_doubt: Vec<Checkpoint>,
-    revision: Revision,
+    /// The token of the record of waiting messages, which is stored with the checkpoint.
+    token: Option<u64>,
     /// The most urgent change that is not stored.
     change: Option<Urgency>,
     /// Whether the worker is in the updater's queue of each urgency.
@@ -36,12 +34,12 @@ pub struct CheckpointState {
 }
 
 impl CheckpointState {
-    pub const fn new(stored: Checkpoint, revision: Revision) -> Self {
+    pub const fn new(stored: Checkpoint, token: Option<u64>) -> Self {
         Self {
             current: stored,
             written: None,
             in_doubt: Vec::new(),
-            revision,
+            token,
             change: None,
             is_queued: [false; 2],
             is_detached: false,
@@ -53,9 +51,9 @@ impl CheckpointState {
     }
 
     /// Records progress. Returns an urgency if the caller has to queue the worker for a write.
-    pub fn advance(&mut self, progress: Checkpoint, revision: Revision, urgency: Urgency) -> Option<Urgency> {
+    pub fn advance(&mut self, progress: Checkpoint, token: Option<u64>, urgency: Urgency) -> Option<Urgency> {
         let next = Checkpoint { began: self.current.began, version: self.current.version, ..progress };
-        if std::mem::replace(&mut self.revision, revision) != revision {
+        if std::mem::replace(&mut self.token, token) != token {
             self.change = Some(Urgency::Prompt);
         }
         if std::mem::replace(&mut self.current, next) != next && self.change != Some(Urgency::Prompt) {
@@ -158,9 +156,9 @@ mod tests {
 
     #[test]
     fn an_earlier_write_whose_reply_was_lost_is_no_seek() {
-        let mut state = CheckpointState::new(at(1), (None, 0));
+        let mut state = CheckpointState::new(at(1), None);
         for timestamp in 2..5 {
-            state.advance(at(timestamp), (None, 0), Urgency::Prompt);
+            state.advance(at(timestamp), None, Urgency::Prompt);
             state.begin_write(true);
         }
         assert!(state.observe(Checkpoint { version: 1, ..at(1) }, |_| ()), "an operator wrote that");
@@ -170,12 +168,12 @@ mod tests {
 
     #[test]
     fn a_lazy_change_stays_lazy_until_something_else_changes() {
-        let mut state = CheckpointState::new(at(1), (None, 0));
-        assert_eq!(state.advance(at(2), (None, 0), Urgency::Lazy), Some(Urgency::Lazy));
-        assert_eq!(state.advance(at(3), (None, 0), Urgency::Lazy), None);
-        assert_eq!(state.advance(at(3), (None, 0), Urgency::Prompt), None);
+        let mut state = CheckpointState::new(at(1), None);
+        assert_eq!(state.advance(at(2), None, Urgency::Lazy), Some(Urgency::Lazy));
+        assert_eq!(state.advance(at(3), None, Urgency::Lazy), None);
+        assert_eq!(state.advance(at(3), None, Urgency::Prompt), None);
         assert!(!state.is_stored(state.commit(at(3).id)));
-        assert_eq!(state.advance(at(4), (None, 0), Urgency::Prompt), Some(Urgency::Prompt));
+        assert_eq!(state.advance(at(4), None, Urgency::Prompt), Some(Urgency::Prompt));
         assert_eq!(state.begin_write(true), Some(at(4)));
         assert_eq!(state.begin_write(true), None);
     }

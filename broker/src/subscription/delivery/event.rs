@@ -47,11 +47,6 @@ impl Chunk {
 pub enum Event<'a> {
     /// The result of [`Action::Read`].
     Read(Chunk),
-    /// The result of [`Action::Reload`].
-    Reloaded {
-        from: MessageId,
-        chunk: Chunk,
-    },
     /// The result of [`Action::Send`].
     Completed {
         call: CallId,
@@ -160,16 +155,6 @@ impl Suspicion {
     pub const fn has_crashed_apart(self) -> bool {
         self.losses >= MAX_LOSSES
     }
-}
-
-/// A consequence of an event that the worker has to report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// A message has used up its attempts and becomes a dead letter.
-    Poison,
-    Blocked(MessageId),
-    /// A reload found that this many unfinished messages have disappeared from the store.
-    Lost(u64),
 }
 
 /// What the next call can carry.

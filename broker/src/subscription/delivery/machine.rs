@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::bodies::Bodies;
 use super::calls::Calls;
 use super::checkpointing::Floor;
-use super::event::{Action, CallId, Capacity, Chunk, Effect, Event, Position, Reply};
+use super::event::{Action, CallId, Capacity, Chunk, Event, Position, Reply};
 use super::ids::{Mark, Ordinal, ordinal};
 use super::intake::{Cursor, Intake};
 use super::lanes::{Cause, Class, Classes, Lane, LaneId, Lanes, Naming, Rules, Timeline};
@@ -140,17 +140,11 @@ impl Delivery {
         Waiting(self)
     }
 
-    pub fn handle(&mut self, event: Event<'_>, now: Instant) -> Option<Effect> {
+    pub fn handle(&mut self, event: Event<'_>, now: Instant) {
         self.advance(now);
-        let mut effect = None;
         match event {
             Event::Read(chunk) => self.append(chunk),
-            Event::Reloaded { from, chunk } => {
-                let lost =
-                    reload::restore(&mut self.lanes, &mut self.bodies, self.record.as_deref(), from, chunk, self.call_bytes);
-                effect = (lost > 0).then_some(Effect::Lost(lost));
-            }
-            Event::Completed { call, reply, error, time_left } => effect = self.complete(call, reply, error, time_left),
+            Event::Completed { call, reply, error, time_left } => self.complete(call, reply, error, time_left),
             Event::Acknowledged { call, count } => self.acknowledge(call, count),
             Event::Kept { call, count } => self.keep(call, count),
             Event::DeadLettered(id) => {
@@ -189,7 +183,14 @@ impl Delivery {
             Event::Evict => self.bodies = Bodies::default(),
         }
         self.settle();
-        effect
+    }
+
+    /// Takes the result of [`Action::Reload`]. Returns how many unfinished messages have disappeared from the store.
+    pub fn restore_bodies(&mut self, from: MessageId, chunk: Chunk, now: Instant) -> u64 {
+        self.advance(now);
+        let lost = reload::restore(&mut self.lanes, &mut self.bodies, self.record.as_deref(), from, chunk, self.call_bytes);
+        self.settle();
+        lost
     }
 
     /// Ends the waits that are over. Questions about what can be sent are answered for this time.
@@ -361,14 +362,14 @@ impl Delivery {
         (Replies { lanes, bodies, retry: &mut selector.retry, pacer: selector.pacer.as_deref_mut(), poison: *poison }, calls)
     }
 
-    fn complete(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
+    fn complete(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration) {
         self.selector.retry.end_call(id);
         if let Some(call) = self.calls.end(id) {
-            return self.replies().0.apply(call, reply, error, time_left);
+            self.replies().0.apply(call, reply, error, time_left);
+        } else if let Some(redriven) = &mut self.redriven {
+            let Selector { retry, pacer, .. } = &mut self.selector;
+            redriven.complete(id, reply, error, &mut self.lanes, retry, pacer.as_deref_mut());
         }
-        let Selector { retry, pacer, .. } = &mut self.selector;
-        self.redriven.as_mut()?.complete(id, reply, error, &mut self.lanes, retry, pacer.as_deref_mut());
-        None
     }
 
     fn acknowledge(&mut self, id: CallId, count: u32) {

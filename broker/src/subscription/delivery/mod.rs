@@ -1,6 +1,6 @@
 //! Delivery of one partition to one subscription, as a pure state machine.
 //!
-//! [`Delivery::handle`] takes an [`Event`] and may return an [`Effect`]. [`Delivery::poll`] returns the next [`Action`] for a free
+//! [`Delivery::handle`] takes an [`Event`]. [`Delivery::poll`] returns the next [`Action`] for a free
 //! connection. There is no I/O, lock or clock in here: the `SubscriptionWorker` supplies those.
 //!
 //! Unfinished messages wait in `lanes`. Those that wait for long, or do not fit in memory, are stored in the `record`, of which
@@ -35,7 +35,7 @@ mod upkeep;
 mod view;
 mod waiting;
 
-pub use event::{Action, CallId, Capacity, Chunk, Effect, Event, Failure, Position, Reply, Request, Suspicion};
+pub use event::{Action, CallId, Capacity, Chunk, Event, Failure, Position, Reply, Request, Suspicion};
 pub use jobs::{Adoption, Unadopted};
 pub use lanes::{LANE_BYTES, key_of};
 pub use machine::{Delivery, Start};

@@ -3,7 +3,6 @@
 use hqueue_metadata::{OnPoison, Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 
-use super::event::Effect;
 use super::ids::{Ordinal, id_of, ordinal};
 use super::lanes::{Class, Kind, Lane, LaneId, Lanes};
 
@@ -33,17 +32,15 @@ impl Poison {
     }
 
     /// The lane's first message was rejected, or has used up its attempts.
-    pub fn give_up(self, lane: &mut Lane, was_rejected: bool, error: &str) -> Option<Effect> {
-        let first = lane.first();
+    pub fn give_up(self, lane: &mut Lane, was_rejected: bool, error: &str) {
         if !self.can_dead_letter || (self.blocks() && !was_rejected) {
             let setback = lane.setback();
             setback.wait = None;
             setback.is_blocked = true;
             setback.set_error(error);
-            return Some(Effect::Blocked(id_of(first)));
+        } else {
+            condemn(lane, lane.first() + 1, error);
         }
-        condemn(lane, first + 1, error);
-        (!was_rejected).then_some(Effect::Poison)
     }
 }
 

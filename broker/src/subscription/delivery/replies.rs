@@ -6,7 +6,7 @@ use hqueue_metadata::Ordering;
 
 use super::bodies::Bodies;
 use super::calls::OpenCall;
-use super::event::{Effect, Reply};
+use super::event::Reply;
 use super::ids::Ordinal;
 use super::lanes::{History, Lane, Lanes, Wait, Wake};
 use super::pacer::Pacer;
@@ -47,20 +47,20 @@ pub fn postponement(wait: Duration) -> Duration {
 
 impl Replies<'_> {
     /// `time_left` is what remains of the first message's TTL.
-    pub fn apply(&mut self, mut call: OpenCall, reply: Reply, error: &str, time_left: Duration) -> Option<Effect> {
-        let (rest, effect) = match reply {
+    pub fn apply(&mut self, mut call: OpenCall, reply: Reply, error: &str, time_left: Duration) {
+        let rest = match reply {
             Reply::All => {
                 let head = call.head(self.lanes).and_then(|id| self.lanes.get(id));
                 self.retry.on_success(head.map_or(History::Clean, Lane::history));
                 self.finish_below(&mut call, Ordinal::MAX);
-                return None;
+                return;
             }
             Reply::First(count) => {
                 self.acknowledge(&mut call, count);
-                (Rest::UNAFFECTED, None)
+                Rest::UNAFFECTED
             }
-            Reply::Inconclusive => (Rest::UNAFFECTED, None),
-            _ => self.decline_first(&mut call, reply, error, time_left).unwrap_or((Rest::UNAFFECTED, None)),
+            Reply::Inconclusive => Rest::UNAFFECTED,
+            _ => self.decline_first(&mut call, reply, error, time_left).unwrap_or(Rest::UNAFFECTED),
         };
         for (id, to) in call.lanes {
             self.lanes.update(id, |lane| {
@@ -74,7 +74,6 @@ impl Replies<'_> {
                 self.bodies.forget(lane.backlog.loaded());
             }
         }
-        effect
     }
 
     /// Finishes the first `count` messages of a call.
@@ -120,13 +119,7 @@ impl Replies<'_> {
     }
 
     /// Applies a reply that is about the call's first message.
-    fn decline_first(
-        &mut self,
-        call: &mut OpenCall,
-        reply: Reply,
-        error: &str,
-        time_left: Duration,
-    ) -> Option<(Rest, Option<Effect>)> {
+    fn decline_first(&mut self, call: &mut OpenCall, reply: Reply, error: &str, time_left: Duration) -> Option<Rest> {
         let id = call.head(self.lanes)?;
         let first = self.lanes.get(id)?.first();
         let is_alone = call.messages() == 1;
@@ -146,7 +139,7 @@ impl Replies<'_> {
             pacer.iter_mut().for_each(|pacer| pacer.charge(id, lane, 1, seen));
             if reply == Reply::Deferred(Duration::ZERO) && !is_alone {
                 retry.search_again();
-                return (Rest::SUSPECT, None);
+                return Rest::SUSPECT;
             }
             let was_suspect = lane.history() == History::Suspect;
             let trouble = lane.setback().trouble.get_or_insert_default();
@@ -181,11 +174,11 @@ impl Replies<'_> {
                 && trouble.attempts >= poison.max_attempts;
             lane.mark(history, first + 1);
             if is_poison || reply == Reply::Rejected {
-                return (rest, poison.give_up(lane, !is_poison, error));
+                poison.give_up(lane, !is_poison, error);
             } else if let Some(wait) = wait {
                 begin_wait(lane, Wait { outlasts_message: wait.until - now > time_left, ..wait });
             }
-            (rest, None)
+            rest
         })
     }
 }

@@ -140,6 +140,11 @@ impl<'a> View<'a> {
         poison::lane_of_letter(&self.0.lanes, id).is_some()
     }
 
+    /// Whether this message is poison, and waits for an operator.
+    pub fn is_blocked(self, id: MessageId) -> bool {
+        self.0.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.class == Class::BLOCKED)
+    }
+
     pub const fn has_letters(self) -> bool {
         self.0.lanes.index().classes().has(Class::DEAD)
     }

@@ -29,10 +29,8 @@ pub async fn conclude(
         group.on_consumed(endpoint, ticket);
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
-    let reply = group.judge(endpoint, partition, ticket, &batch, outcome);
-    endpoint.scheduler().end_task();
-    Arc::clone(source).complete(batch, outcome, reply);
-    if !matches!(outcome, Outcome::Consumed(_) | Outcome::Deferred { .. } | Outcome::GivenBack | Outcome::Moved) {
+    group.end_call(endpoint, source, ticket, batch, outcome);
+    if outcome.is_failure() {
         group.on_failed(endpoint, source);
         context.watch_owners();
     }

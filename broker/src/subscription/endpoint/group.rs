@@ -26,6 +26,8 @@ use crate::subscription::transport::{EndpointSpec, Reach, Takes};
 pub struct EndpointGroup {
     reporter: Arc<Reporter>,
     inner: Mutex<Inner>,
+    /// Held while a source applies a failure, so that a new dead letter is counted before its message is found to be gone.
+    failure: Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -33,6 +35,8 @@ struct Inner {
     routes: Routes,
     shared: SharedQueue,
     ledger: Ledger,
+    /// The partitions that may have an entry in the ledger.
+    counted: BTreeMap<i16, Weak<dyn Source>>,
     /// The log says that the subscription is failing.
     is_reported: bool,
     /// When the first of the `waiting` partitions was added.
@@ -47,10 +51,12 @@ impl EndpointGroup {
     pub fn new(options: &SubscriptionOptions, reporter: Arc<Reporter>) -> Self {
         Self {
             reporter,
+            failure: Mutex::default(),
             inner: Mutex::new(Inner {
                 routes: Routes::default(),
                 shared: SharedQueue::default(),
                 ledger: Ledger::new(options.max_dead_in_a_row),
+                counted: BTreeMap::new(),
                 is_reported: false,
                 waiting_since: None,
                 waiting: BTreeMap::new(),
@@ -67,10 +73,22 @@ impl EndpointGroup {
     pub fn restore(&self, source: &Arc<dyn Source>, dead_in_a_row: u32) {
         let mut inner = self.inner.lock();
         inner.ledger.restore(source.partition(), dead_in_a_row, Instant::now());
+        inner.counted.insert(source.partition(), Arc::downgrade(source));
         inner.waiting_since.get_or_insert_with(Instant::now);
         let endpoint = inner.routes.of(source.partition());
         let address = endpoint.map(|endpoint| Arc::clone(&endpoint.address)).unwrap_or_default();
         inner.waiting.insert(source.partition(), (Arc::downgrade(source), address));
+    }
+
+    /// The number that is stored with a partition's checkpoint.
+    pub fn dead_in_a_row(&self, partition: i16) -> u32 {
+        self.inner.lock().ledger.dead_in(partition)
+    }
+
+    /// Leaves a partition's count to its next owner.
+    pub fn forget(&self, partition: i16) {
+        self.with_ledger(|ledger| ledger.forget(partition));
+        self.inner.lock().counted.remove(&partition);
     }
 
     pub fn endpoints(&self) -> Vec<Arc<Endpoint>> {
@@ -88,7 +106,7 @@ impl EndpointGroup {
     }
 
     /// Changes the ledger, and logs if the subscription has started failing.
-    pub fn with_ledger<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
+    pub(super) fn with_ledger<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
         let mut inner = self.inner.lock();
         let result = change(&mut inner.ledger);
         let (is_failing, dead_letters) = (inner.ledger.is_failing(), inner.ledger.dead());
@@ -102,7 +120,19 @@ impl EndpointGroup {
                 "failing: so many dead letters in a row that dead-lettering is suspended until a message is consumed; last error: {reason}"
             );
         }
+        store_counts(inner);
         result
+    }
+
+    /// Frees the places in the ledger of the messages that will not be sent again.
+    fn prune(&self, _failure: &MutexGuard<'_, ()>) {
+        let inner = self.inner.lock();
+        let charged: Vec<_> =
+            inner.ledger.charged().filter_map(|place| Some((place, inner.counted.get(&place.0)?.upgrade()?))).collect();
+        drop(inner);
+        for (place, _) in charged.iter().filter(|((_, id), source)| !source.is_pending(*id)) {
+            self.inner.lock().ledger.release(*place);
+        }
     }
 
     /// Starts a new count of dead letters in the whole cluster, because an operator has dealt with the failures.
@@ -110,9 +140,16 @@ impl EndpointGroup {
         self.with_ledger(|ledger| ledger.on_success(Instant::now()));
     }
 
+    /// A partition's checkpoint was moved by a seek, by hand or by a pull consumer.
+    pub fn on_moved(&self) {
+        self.end_streak();
+    }
+
     /// What this broker can tell the others. An attached consumer has another address on each broker, so it is left out.
     pub fn evidence(&self) -> Evidence {
-        let (inner, now) = (self.inner.lock(), Instant::now());
+        self.prune(&self.failure.lock());
+        let inner = self.inner.lock();
+        let now = Instant::now();
         let shared = inner.routes.endpoints().filter(|endpoint| !matches!(endpoint.spec.reach, Reach::Attached));
         let accepted =
             shared.filter_map(|endpoint| Some((endpoint.spec.address.clone(), now - endpoint.scheduler().health.accepted()?)));
@@ -131,6 +168,8 @@ impl EndpointGroup {
         inner.ledger.learn(answers, asked..Instant::now());
         if inner.ledger.last_success() > inner.waiting_since {
             self.recover(inner);
+        } else {
+            store_counts(inner);
         }
     }
 
@@ -142,11 +181,11 @@ impl EndpointGroup {
     /// Tells the waiting partitions of a success.
     fn recover(&self, mut inner: MutexGuard<'_, Inner>) {
         if inner.waiting_since.take().is_none() {
-            return;
+            return store_counts(inner);
         }
         let has_recovered = !inner.ledger.is_failing() && std::mem::take(&mut inner.is_reported);
         let waiting = std::mem::take(&mut inner.waiting);
-        drop(inner);
+        store_counts(inner);
         waiting.values().filter_map(|(source, _)| source.upgrade()).for_each(|source| source.notify(Event::Recovered));
         if has_recovered {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
@@ -225,15 +264,33 @@ impl EndpointGroup {
         }
     }
 
-    /// Ends a call, and decides what it means for its messages.
-    pub(super) fn judge(
+    /// Ends a call: decides what it means for its messages, passes that on to their source, and counts a resulting dead letter.
+    pub(super) fn end_call(
         &self,
         endpoint: &Arc<Endpoint>,
-        partition: i16,
+        source: &Arc<dyn Source>,
         ticket: &Ticket,
-        batch: &Batch,
+        batch: Batch,
         outcome: &Outcome,
-    ) -> Reply {
+    ) {
+        let place = (source.partition(), batch.first);
+        let failure = outcome.is_failure().then(|| self.failure.lock());
+        if let Some(failure) = &failure {
+            let mut inner = self.inner.lock();
+            inner.counted.insert(place.0, Arc::downgrade(source));
+            if !inner.ledger.has_room(Instant::now()) {
+                drop(inner);
+                self.prune(failure);
+            }
+        }
+        let reply = self.judge(endpoint, place.0, ticket, &batch, outcome);
+        endpoint.scheduler().end_task();
+        if Arc::clone(source).complete(batch, outcome, reply) {
+            self.with_ledger(|ledger| ledger.on_dead_letter(place));
+        }
+    }
+
+    fn judge(&self, endpoint: &Arc<Endpoint>, partition: i16, ticket: &Ticket, batch: &Batch, outcome: &Outcome) -> Reply {
         let mut inner = self.inner.lock();
         let has_substitute = !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, endpoint);
         let scheduler = &mut *endpoint.scheduler();
@@ -311,4 +368,12 @@ impl EndpointGroup {
         ready.into_iter().for_each(|source| source.end_turn());
         waiting.into_iter().for_each(|source| source.notify(Event::Rerouted));
     }
+}
+
+/// Releases the lock, and has the partitions whose dead letters in a row have changed write their checkpoints.
+fn store_counts(mut inner: MutexGuard<'_, Inner>) {
+    let changed = inner.ledger.take_changed();
+    let sources: Vec<_> = changed.iter().filter_map(|partition| inner.counted.get(partition)?.upgrade()).collect();
+    drop(inner);
+    sources.into_iter().for_each(Source::store_checkpoint);
 }

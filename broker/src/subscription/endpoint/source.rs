@@ -51,8 +51,14 @@ pub trait Source: Debug + Send + Sync {
     /// Whether the source was stopped or repositioned since the call began.
     fn is_obsolete(&self, batch: &Batch) -> bool;
 
-    /// Applies the end of a call.
-    fn complete(self: Arc<Self>, batch: Batch, outcome: &Outcome, reply: Reply);
+    /// Applies the end of a call. Returns true if its first message has used up its attempts and becomes a dead letter.
+    fn complete(self: Arc<Self>, batch: Batch, outcome: &Outcome, reply: Reply) -> bool;
+
+    /// Whether a message that has failed may be sent again.
+    fn is_pending(&self, id: MessageId) -> bool;
+
+    /// Asks for a write of the checkpoint, which includes the partition's dead letters in a row.
+    fn store_checkpoint(self: Arc<Self>);
 
     fn notify(self: Arc<Self>, event: Event<'_>);
 }

@@ -1,35 +1,141 @@
-//! The rule for what a call's outcome means for its messages.
+//! Turns the [`Outcome`] of a call into the [`Reply`] for its messages.
+
+use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::ledger::Ledger;
-use super::state::{Case, Finding, Health, State};
-use crate::subscription::delivery::{Failure, Reply};
-use crate::subscription::outcome::Outcome;
+use super::ledger::{Ledger, Place};
+use super::state::{Health, State, Trial};
+use crate::subscription::delivery::{Failure, Reply, Suspicion};
+use crate::subscription::outcome::{Doubt, Outcome};
+
+/// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
+const PAUSE_DELAY: Duration = Duration::from_secs(10);
+
+/// A call that has ended.
+#[derive(Clone, Copy, Debug)]
+pub struct Case<'a> {
+    pub trial: Trial,
+    pub outcome: &'a Outcome,
+    pub messages: u32,
+    pub first: Place,
+    pub suspicion: Suspicion,
+    /// No other message that is suspected of crashing the consumer was running there.
+    pub was_apart: bool,
+    /// Another endpoint is healthy and can take the partition.
+    pub has_substitute: bool,
+    /// The length of the endpoint's ready queue.
+    pub waiting: usize,
+}
 
 /// Also updates the endpoint's health.
 pub fn judge(case: Case<'_>, health: &mut Health, ledger: &mut Ledger, now: Instant) -> Reply {
+    let has_evidence = health.has_worked(case.suspicion.since);
     let was_failing = health.is_failing();
-    let finding = health.end(case, now);
-    let has_evidence = finding == Finding::Evidence;
-    // This endpoint keeps failing while another one works.
-    let is_excused = case.has_substitute && was_failing && finding == Finding::Unproven && health.state(now) >= State::Suspect;
-    let is_own_error = match *case.outcome {
-        Outcome::Consumed(consumed) if consumed < case.messages => return Reply::First(consumed),
-        Outcome::Consumed(_) => return Reply::All,
-        Outcome::Rejected(_) => return Reply::Rejected,
-        Outcome::Deferred { after, .. } => return Reply::Deferred(after),
-        Outcome::GivenBack | Outcome::Moved => return Reply::Inconclusive,
-        Outcome::Lost(_) if !case.suspicion.is_kept_apart() => return Reply::Lost,
-        // A worker keeps getting messages while the others are full, so those that it fails have to back off.
-        _ if finding == Finding::Nothing || (is_excused && !health.is_worker()) => return Reply::Inconclusive,
-        Outcome::Busy { .. } | Outcome::Gone(_) => return Reply::Busy { has_evidence },
-        Outcome::Failed(_) | Outcome::Overrun(_) => true,
-        Outcome::Lost(_) | Outcome::Doubtful { .. } | Outcome::TooLarge(_) | Outcome::Unsent(_) => finding == Finding::Crash,
-    };
-    let is_crash = case.outcome.is_crash();
-    // A message of another queue or broker may have caused the crash, unless this one was kept apart from all suspects.
-    let may_count = !is_excused && (case.was_apart || !is_crash);
-    let is_attempt = may_count && (has_evidence || (is_own_error && ledger.charge(case.first, now)));
-    Reply::Failed(Failure { is_attempt, has_evidence, is_outage: !is_attempt && ledger.is_failing(), is_crash })
+    let overlapped = health.end(case.trial);
+    let mut judge = Judge { case, health, ledger, has_evidence, was_failing, now };
+    match *case.outcome {
+        Outcome::Consumed(count) => judge.works(if count < case.messages { Reply::First(count) } else { Reply::All }),
+        Outcome::Rejected(_) => judge.works(Reply::Rejected),
+        Outcome::TooLarge(_) => judge.works(Reply::Inconclusive),
+        Outcome::Deferred { after, .. } => judge.puts_off(Reply::Deferred(after)),
+        Outcome::GivenBack | Outcome::Moved => judge.puts_off(Reply::Inconclusive),
+        Outcome::Busy { wait, .. } => judge.is_busy(wait),
+        Outcome::Gone(_) => judge.is_busy(Some(PAUSE_DELAY)),
+        Outcome::Failed(_) | Outcome::Overrun(_) => judge.has_failed(),
+        Outcome::Lost(_) if case.suspicion.is_kept_apart() => judge.blame_message(true),
+        Outcome::Lost(_) => Reply::Lost,
+        Outcome::Doubtful { doubt, .. } => judge.is_in_doubt(doubt, overlapped),
+        Outcome::Unsent(_) => {
+            judge.health.on_unsent(case.trial, now);
+            Reply::Inconclusive
+        }
+    }
+}
+
+struct Judge<'a> {
+    case: Case<'a>,
+    health: &'a mut Health,
+    ledger: &'a mut Ledger,
+    /// The endpoint has accepted another message since this one's previous failure.
+    has_evidence: bool,
+    was_failing: bool,
+    now: Instant,
+}
+
+impl Judge<'_> {
+    const fn works(&mut self, reply: Reply) -> Reply {
+        self.health.on_working();
+        reply
+    }
+
+    const fn puts_off(&mut self, reply: Reply) -> Reply {
+        self.health.on_put_off();
+        reply
+    }
+
+    fn is_busy(&mut self, wait: Option<Duration>) -> Reply {
+        if let Some(wait) = wait {
+            self.health.defer(self.now + wait);
+        }
+        self.health.on_error(self.case.trial, self.case.first, self.has_evidence, self.now);
+        if self.is_excused() && !self.health.is_worker() {
+            return Reply::Inconclusive;
+        }
+        Reply::Busy { has_evidence: self.has_evidence }
+    }
+
+    fn has_failed(&mut self) -> Reply {
+        self.health.on_error(self.case.trial, self.case.first, self.has_evidence, self.now);
+        if self.is_excused() { self.blame_endpoint() } else { self.blame_message(true) }
+    }
+
+    fn is_in_doubt(&mut self, doubt: Doubt, overlapped: bool) -> Reply {
+        let was_alive = self.health.take_was_alive();
+        // Later calls succeeded in the meantime, so only this one hung.
+        if doubt.has_timed_out && self.health.has_worked(Some(self.case.trial.started)) {
+            self.has_evidence = true;
+            return self.blame_message(false);
+        }
+        self.health.on_doubt(self.case.trial, doubt, self.has_evidence, self.now);
+        // A message that crashes its consumer ends every call in flight, and the restarted consumer answers pings. So calls are
+        // then made one at a time, until one fails alone or every candidate has had its turn.
+        if overlapped && doubt.can_ping {
+            self.health.begin_serial(self.case.waiting);
+            return Reply::Inconclusive;
+        }
+        if was_alive {
+            self.health.end_serial();
+        }
+        // Breaking or stalling a handler that had just answered counts like the handler's own error.
+        let is_own_error = doubt.can_ping && was_alive && self.case.suspicion.since.is_some();
+        if !is_own_error && self.is_excused() { self.blame_endpoint() } else { self.blame_message(is_own_error) }
+    }
+
+    /// This endpoint keeps failing while another one works.
+    fn is_excused(&self) -> bool {
+        self.case.has_substitute && self.was_failing && !self.has_evidence && self.health.state(self.now) >= State::Suspect
+    }
+
+    /// A worker keeps getting messages while the others are full, so those that it fails have to back off.
+    fn blame_endpoint(&self) -> Reply {
+        if self.health.is_worker() { self.failure(false) } else { Reply::Inconclusive }
+    }
+
+    /// The failure is an attempt if there is evidence, or if it is the handler's own error and the ledger has room.
+    fn blame_message(&mut self, is_own_error: bool) -> Reply {
+        // A message of another queue or broker may have caused a crash, unless this one was kept apart from all suspects.
+        let may_count = self.case.was_apart || !self.case.outcome.is_crash();
+        let is_attempt = may_count && (self.has_evidence || (is_own_error && self.ledger.charge(self.case.first, self.now)));
+        self.failure(is_attempt)
+    }
+
+    fn failure(&self, is_attempt: bool) -> Reply {
+        Reply::Failed(Failure {
+            is_attempt,
+            has_evidence: self.has_evidence,
+            is_outage: !is_attempt && self.ledger.is_failing(),
+            is_crash: self.case.outcome.is_crash(),
+        })
+    }
 }

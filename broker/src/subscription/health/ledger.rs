@@ -61,6 +61,8 @@ pub struct Ledger {
     charged: BTreeSet<Place>,
     /// How many such messages each partition has dead-lettered.
     dead: BTreeMap<i16, u32>,
+    /// The partitions whose number in `dead` has changed, and has to be stored.
+    changed: BTreeSet<i16>,
     /// Failures that wait for the answers of the other brokers.
     claims: u32,
     others: BTreeMap<Arc<str>, Counts>,
@@ -89,10 +91,15 @@ impl Ledger {
         self.dead() >= self.limit
     }
 
+    /// Whether another message can be charged.
+    pub fn has_room(&self, now: Instant) -> bool {
+        let taken = total(self.others.values().flat_map(|other| [other.charged, other.claims]).chain([self.charged_here()]));
+        taken.saturating_add(self.unreported(now)) < self.limit
+    }
+
     /// Returns false if the limit does not allow this message to be charged.
     pub(super) fn charge(&mut self, place: Place, now: Instant) -> bool {
-        let taken = total(self.others.values().flat_map(|other| [other.charged, other.claims]).chain([self.charged_here()]));
-        if taken.saturating_add(self.unreported(now)) < self.limit && self.charged.insert(place) {
+        if self.has_room(now) && self.charged.insert(place) {
             self.note_charge(now);
         }
         self.charged.contains(&place) && !self.is_failing()
@@ -101,6 +108,7 @@ impl Ledger {
     pub fn on_dead_letter(&mut self, place: Place) {
         if self.charged.remove(&place) {
             *self.dead.entry(place.0).or_default() += 1;
+            self.changed.insert(place.0);
         }
     }
 
@@ -109,7 +117,7 @@ impl Ledger {
         self.last_success = self.last_success.max(Some(at));
         if self.last_charge.take_if(|charge| *charge <= at).is_some() {
             self.charged.clear();
-            self.dead.clear();
+            self.changed.extend(std::mem::take(&mut self.dead).into_keys());
         }
         for other in self.others.values_mut().filter(|other| other.last_charge < Some(at)) {
             (other.charged, other.dead) = (0, 0);
@@ -124,16 +132,30 @@ impl Ledger {
         }
     }
 
-    /// Frees the places of a partition's messages that are gone. Returns its dead letters, or `None` if it has no place left.
-    pub fn prune(&mut self, partition: i16, is_gone: impl Fn(MessageId) -> bool) -> Option<u32> {
-        self.charged.retain(|place| place.0 != partition || !is_gone(place.1));
-        self.dead.get(&partition).copied().or_else(|| self.charged.iter().any(|place| place.0 == partition).then_some(0))
+    /// The number that is stored with a partition's checkpoint.
+    pub fn dead_in(&self, partition: i16) -> u32 {
+        self.dead.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// The partitions for which that number has changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<i16> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// The messages that were charged and are not known to be finished.
+    pub fn charged(&self) -> impl Iterator<Item = Place> + '_ {
+        self.charged.iter().copied()
+    }
+
+    /// Frees the place of a message that has expired, or was rejected or skipped.
+    pub fn release(&mut self, place: Place) {
+        self.charged.remove(&place);
     }
 
     /// Leaves a partition's count to its next owner.
     pub fn forget(&mut self, partition: i16) {
         self.dead.remove(&partition);
-        self.prune(partition, |_| true);
+        self.charged.retain(|place| place.0 != partition);
     }
 
     /// Returns false if the message has its place already.

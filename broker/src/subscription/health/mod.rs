@@ -6,6 +6,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use judge::judge;
+pub use judge::{Case, judge};
 pub use ledger::{Evidence, Ledger, Place};
-pub use state::{Case, Health, State, Trial};
+pub use state::{Health, State, Trial};

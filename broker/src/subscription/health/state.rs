@@ -19,15 +19,12 @@ use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::ledger::Place;
-use crate::subscription::delivery::Suspicion;
-use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY, Outcome};
+use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY};
 
 /// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.
 const UNHEALTHY_AFTER: u32 = 2;
 /// The longest wait between probes of an endpoint whose partitions could go elsewhere.
 const MAX_PROBE_DELAY: Duration = Duration::from_secs(30);
-/// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
-const PAUSE_DELAY: Duration = Duration::from_secs(10);
 
 /// Best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,34 +43,6 @@ pub enum State {
 pub struct Trial {
     pub started: Instant,
     pub is_probe: bool,
-}
-
-/// A call that has ended.
-#[derive(Clone, Copy, Debug)]
-pub struct Case<'a> {
-    pub trial: Trial,
-    pub outcome: &'a Outcome,
-    pub messages: u32,
-    pub first: Place,
-    pub suspicion: Suspicion,
-    /// No other message that is suspected of crashing the consumer was running there.
-    pub was_apart: bool,
-    /// Another endpoint is healthy and can take the partition.
-    pub has_substitute: bool,
-    /// The length of the endpoint's ready queue.
-    pub waiting: usize,
-}
-
-/// What the end of a call says about its first message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Finding {
-    Nothing,
-    /// It failed, and so may any other message.
-    Unproven,
-    /// It broke or stalled a handler that had just answered. That counts like the handler's own error.
-    Crash,
-    /// It failed although the endpoint accepts other messages.
-    Evidence,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -227,75 +196,76 @@ impl Health {
         (self.failures, self.rounds, self.probe_at) = (0, 0, None);
     }
 
-    pub(super) fn end(&mut self, case: Case<'_>, now: Instant) -> Finding {
-        let Case { trial, outcome, waiting, .. } = case;
-        let since = case.suspicion.since;
+    /// Ends a call, and returns whether it has overlapped others.
+    pub(super) const fn end(&mut self, trial: Trial) -> bool {
         let overlapped = self.overlapped;
         self.calls -= 1;
         self.overlapped &= self.calls > 0;
         self.is_probe_in_flight &= !trial.is_probe;
-        match outcome {
-            Outcome::Unsent(_) => {
-                self.needs_ping = true;
-                self.fail(trial, 1, now);
-                return Finding::Nothing;
-            }
-            Outcome::Doubtful { doubt, .. } => return self.doubt(trial, *doubt, since, overlapped.then_some(waiting), now),
-            Outcome::Busy { wait, .. } => self.not_before = self.not_before.max(wait.map(|wait| now + wait)),
-            Outcome::Deferred { .. } | Outcome::GivenBack | Outcome::Moved => {
-                self.has_answered = true;
-                return Finding::Nothing;
-            }
-            Outcome::Lost(_) => return if self.has_worked(since) { Finding::Evidence } else { Finding::Crash },
-            Outcome::Gone(_) => self.not_before = self.not_before.max(Some(now + PAUSE_DELAY)),
-            Outcome::Consumed(_) | Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Rejected(_) | Outcome::TooLarge(_) => {}
-        }
+        overlapped
+    }
+
+    /// The request did not reach the handler.
+    pub(super) fn on_unsent(&mut self, trial: Trial, now: Instant) {
+        self.needs_ping = true;
+        self.fail(trial, 1, now);
+    }
+
+    /// The endpoint has put the messages off, which is neither a success nor a failure.
+    pub(super) const fn on_put_off(&mut self) {
         self.has_answered = true;
-        self.serial_calls_left = self.serial_calls_left.saturating_sub(1);
-        if matches!(outcome, Outcome::Consumed(_) | Outcome::Rejected(_) | Outcome::TooLarge(_)) {
-            self.failures = 0;
-            Finding::Nothing
-        } else if self.has_worked(since) {
-            Finding::Evidence
-        } else {
-            // The same job failing again says nothing new about a worker.
-            let is_repeated = self.last_failed.replace(case.first) == Some(case.first);
-            if !(self.is_worker && is_repeated) {
-                self.fail(trial, 1, now);
-            }
-            Finding::Unproven
+    }
+
+    /// No call may start before this time.
+    pub(super) fn defer(&mut self, until: Instant) {
+        self.not_before = self.not_before.max(Some(until));
+    }
+
+    /// The endpoint has given an answer that shows that it works.
+    pub(super) const fn on_working(&mut self) {
+        self.on_answer();
+        self.failures = 0;
+    }
+
+    /// The endpoint has answered with an error. Without evidence against the message, that is held against the endpoint.
+    pub(super) fn on_error(&mut self, trial: Trial, first: Place, has_evidence: bool, now: Instant) {
+        self.on_answer();
+        if has_evidence {
+            return;
+        }
+        // The same job failing again says nothing new about a worker.
+        let is_repeated = self.last_failed.replace(first) == Some(first);
+        if !(self.is_worker && is_repeated) {
+            self.fail(trial, 1, now);
         }
     }
 
-    /// `waiting` is set if the call overlapped others.
-    fn doubt(&mut self, trial: Trial, doubt: Doubt, since: Option<Instant>, waiting: Option<usize>, now: Instant) -> Finding {
-        let was_alive = std::mem::take(&mut self.was_alive);
-        // Later calls succeeded in the meantime, so only this one hung.
-        if doubt.has_timed_out && self.has_worked(Some(trial.started)) {
-            return Finding::Evidence;
-        }
-        let has_evidence = self.has_worked(since);
+    const fn on_answer(&mut self) {
+        self.has_answered = true;
+        self.serial_calls_left = self.serial_calls_left.saturating_sub(1);
+    }
+
+    /// Returns whether the handler has answered since the previous doubtful failure.
+    pub(super) const fn take_was_alive(&mut self) -> bool {
+        std::mem::replace(&mut self.was_alive, false)
+    }
+
+    /// A call has failed without an answer from the handler.
+    pub(super) fn on_doubt(&mut self, trial: Trial, doubt: Doubt, has_evidence: bool, now: Instant) {
         self.needs_ping |= doubt.can_ping;
         if doubt.can_ping || !has_evidence {
             self.fail(trial, if doubt.has_timed_out { UNHEALTHY_AFTER } else { 1 }, now);
         }
-        // A message that crashes its consumer ends every call in flight, and the restarted consumer answers pings. So calls are
-        // then made one at a time, until one fails alone or every candidate has had its turn.
-        if let Some(waiting) = waiting.filter(|_| doubt.can_ping) {
-            let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
-            self.serial_calls_left = self.serial_calls_left.max(candidates);
-            return Finding::Nothing;
-        }
-        if was_alive {
-            self.serial_calls_left = 0;
-        }
-        if has_evidence {
-            Finding::Evidence
-        } else if doubt.can_ping && was_alive && since.is_some() {
-            Finding::Crash
-        } else {
-            Finding::Unproven
-        }
+    }
+
+    /// Makes one call at a time, until each call in flight and each of the `waiting` sources has had its turn.
+    pub(super) fn begin_serial(&mut self, waiting: usize) {
+        let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
+        self.serial_calls_left = self.serial_calls_left.max(candidates);
+    }
+
+    pub(super) const fn end_serial(&mut self) {
+        self.serial_calls_left = 0;
     }
 
     /// Whether there is evidence against a message that last failed at this time.

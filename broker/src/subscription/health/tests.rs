@@ -148,7 +148,8 @@ fn few_messages_are_charged_without_evidence() {
         let mut fixture = Fixture::new();
         assert_eq!([1, 2, 3, 1].map(|message| fixture.is_attempt(message, None, &failed)), [true, true, false, true]);
         fixture.ledger.on_dead_letter(place(1));
-        assert_eq!(fixture.ledger.prune(0, |_| true), Some(1));
+        fixture.ledger.release(place(2));
+        assert_eq!((fixture.ledger.dead_in(0), fixture.ledger.take_changed()), (1, [0].into()));
         assert_eq!(
             [3, 4].map(|message| fixture.is_attempt(message, None, &failed)),
             [true, false],

@@ -13,6 +13,4 @@ pub(super) struct Letters {
     pub(super) is_storing: bool,
     /// The last write failed or is overdue.
     pub(super) are_delayed: bool,
-    /// The partition's dead letters in the `Ledger`, which are stored with the checkpoint. `None` if it has no entry there.
-    pub(super) in_a_row: Option<u32>,
 }

@@ -21,14 +21,19 @@ impl PullCursor<'_> {
     /// Advances the checkpoint. It never moves back.
     pub fn commit(&self, id: MessageId) -> Commit {
         let worker = self.0;
-        worker.update(|state| {
-            if id > state.checkpoint.current().id {
+        let (commit, is_moved) = worker.update(|state| {
+            let is_moved = id > state.checkpoint.current().id;
+            if is_moved {
                 let delivered = state.pulls.get_or_insert_default().committed(id);
                 worker.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
                 worker.move_to(state, Checkpoint::at(id), Mover::Commit);
             }
-            state.checkpoint.commit(id)
-        })
+            (state.checkpoint.commit(id), is_moved)
+        });
+        if is_moved {
+            worker.context.group().on_moved();
+        }
+        commit
     }
 
     pub fn is_stored(&self, commit: Commit) -> bool {

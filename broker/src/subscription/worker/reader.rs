@@ -15,7 +15,7 @@ use super::state::{Turn, Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Hole, MessageScanner};
 use crate::subscription::checkpoint::Urgency;
-use crate::subscription::delivery::{Action, Capacity, Effect, Event};
+use crate::subscription::delivery::{Action, Capacity, Event};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
@@ -170,7 +170,8 @@ impl<'a> BatchReader<'a> {
         let from = *ids.start();
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, bytes).await?;
         self.if_current(epoch, |state| {
-            if let Some(Effect::Lost(lost)) = state.handle(Event::Reloaded { from, chunk }) {
+            let lost = state.delivery.restore_bodies(from, chunk, Instant::now());
+            if lost > 0 {
                 // Truncated messages and removed dead letters also disappear, but have not expired.
                 let damaged = lost.min(missing.damaged);
                 let has_expired = missing.expired > 0 || (missing.truncated == 0 && !state.reading.filter.hides_messages());

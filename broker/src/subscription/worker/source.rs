@@ -12,7 +12,7 @@ use super::adoption::adopt;
 use super::reader::BatchReader;
 use super::state::{Turn, Update};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Capacity, Effect, Event, Failure, Reply, Unadopted};
+use crate::subscription::delivery::{Capacity, Event, Failure, Reply, Unadopted};
 use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
@@ -73,7 +73,7 @@ impl Source for SubscriptionWorker {
                 self.context.note(self.partition(), What::Call(ended));
                 (rest.first, rest.attempts, rest.messages) = (next, 0, rest.messages - count);
             }
-            state.handle(Event::Acknowledged { call, count })
+            state.handle(Event::Acknowledged { call, count });
         });
         if batch.is_redelivery {
             self.has_results.notify_waiters();
@@ -102,14 +102,13 @@ impl Source for SubscriptionWorker {
         state.is_closed || (!batch.is_redelivery && state.delivery.view().is_obsolete(batch.call))
     }
 
-    fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) {
+    fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
         let Batch { first, call, is_redelivery, .. } = batch;
         let (reporter, partition) = (&self.context.reporter, self.partition());
         let exchange = std::mem::take(&mut batch.exchange);
         if let Outcome::Consumed(count) = outcome {
             count_delivered(&self, &batch, *count);
         }
-        let may_be_charged = matches!(reply, Reply::Failed(_));
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
         let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
@@ -125,7 +124,7 @@ impl Source for SubscriptionWorker {
         // Each message has a request of its own, so those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
         let is_rest_untried = exchange.single_began.is_some() && is_blamed && ids.len() > 1;
-        let effect = self.update(|state| {
+        let (is_dead, is_blocked) = self.update(|state| {
             if is_rest_untried {
                 state.handle(Event::Kept { call, count: 1 });
             }
@@ -134,27 +133,35 @@ impl Source for SubscriptionWorker {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
-            let effect = state.handle(Event::Completed { call, reply, error, time_left });
-            if may_be_charged {
-                state.letters.in_a_row.get_or_insert(0);
-            }
-            if effect == Some(Effect::Poison) && !state.is_closed {
-                self.context.group().with_ledger(|ledger| ledger.on_dead_letter((partition, first)));
-            }
+            state.handle(Event::Completed { call, reply, error, time_left });
+            let view = state.delivery.view();
+            let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
+            let is_dead = has_failed && reply != Reply::Rejected && view.is_letter(first) && !state.is_closed;
+            let is_blocked = has_failed && view.is_blocked(first);
             if state.letters.are_delayed && state.delivery.view().has_letters() {
                 state.delay_letters();
             }
             if is_redelivery && matches!(outcome, Outcome::Gone(_) | Outcome::Unsent(_) | Outcome::Moved) {
                 state.delivery.give_up_redriven(outcome.error().unwrap_or("the partition is moving to another broker"));
             }
-            effect
+            (is_dead, is_blocked)
         });
         if is_redelivery {
             self.has_results.notify_waiters();
         }
-        if let Some(Effect::Blocked(id)) = effect {
-            self.report_blocked(id, error);
+        if is_blocked {
+            self.report_blocked(first, error);
         }
+        is_dead
+    }
+
+    fn is_pending(&self, id: MessageId) -> bool {
+        let state = self.state.lock();
+        state.is_closed || state.delivery.view().is_pending(id)
+    }
+
+    fn store_checkpoint(self: Arc<Self>) {
+        self.update(|state| state.checkpoint.touch());
     }
 
     fn notify(self: Arc<Self>, event: Event<'_>) {

@@ -15,7 +15,7 @@ use super::reading::Reading;
 use super::timers::Timers;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
-use crate::subscription::delivery::{Blockage, CallId, Delivery, Effect, Event, Obstacle, Request};
+use crate::subscription::delivery::{Blockage, CallId, Delivery, Event, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::report::{InFlightCall, Standing};
@@ -86,22 +86,15 @@ pub(super) struct WorkerState {
 }
 
 impl WorkerState {
-    pub(super) fn new(
-        delivery: Delivery,
-        checkpoint: Checkpoint,
-        filter: TopicFilter,
-        dead_in_a_row: u32,
-        lookahead: Lookahead,
-        hold: Hold,
-    ) -> Self {
+    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead, hold: Hold) -> Self {
         Self {
-            checkpoint: CheckpointState::new(checkpoint, (delivery.view().token(), dead_in_a_row)),
+            checkpoint: CheckpointState::new(checkpoint, delivery.view().token()),
             delivery,
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
             reading: Reading::new(filter),
             timers: Timers::new(Instant::now()),
-            letters: Letters { in_a_row: (dead_in_a_row > 0).then_some(dead_in_a_row), ..Letters::default() },
+            letters: Letters::default(),
             hold,
             keeping: Keeping::default(),
             pulls: None,
@@ -113,9 +106,9 @@ impl WorkerState {
         }
     }
 
-    pub(super) fn handle(&mut self, event: Event<'_>) -> Option<Effect> {
+    pub(super) fn handle(&mut self, event: Event<'_>) {
         self.reading.observe(&event);
-        self.delivery.handle(event, Instant::now())
+        self.delivery.handle(event, Instant::now());
     }
 
     pub(super) fn delay_letters(&mut self) {
@@ -140,12 +133,11 @@ impl WorkerState {
             self.checkpoint.touch();
         }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
-        self.checkpoint.advance(view.checkpoint(), (view.token(), self.letters.in_a_row.unwrap_or(0)), urgency)
+        self.checkpoint.advance(view.checkpoint(), view.token(), urgency)
     }
 
     pub(super) fn progress(&self) -> Progress {
         let mut progress = self.delivery.view().progress();
-        progress.dead_in_a_row = self.letters.in_a_row.unwrap_or(0);
         progress.has_workers = self.hold.is_stored();
         progress.jobs = self.hold.jobs();
         progress

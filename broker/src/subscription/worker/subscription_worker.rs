@@ -70,11 +70,6 @@ impl Update for Arc<SubscriptionWorker> {
         let mut state = self.state.lock();
         let result = change(&mut state);
         state.count_expired_waiting(&self.context, self.partition);
-        if state.letters.in_a_row.is_some() && !state.is_closed {
-            let view = state.delivery.view();
-            state.letters.in_a_row =
-                self.context.group().with_ledger(|ledger| ledger.prune(self.partition, |id| !view.is_pending(id)));
-        }
         if let Some(urgency) = state.record_progress() {
             self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
         }
@@ -105,7 +100,11 @@ impl Checkpointed for SubscriptionWorker {
         let is_owned = gate.ownership.owned(self.partition).is_some();
         let checkpoint = state.checkpoint.begin_write(is_owned)?;
         let path = paths::checkpoint(&reporter.queue, self.partition, &reporter.name);
-        Some(Write { path, checkpoint, progress: state.progress(), is_owned })
+        let mut progress = state.progress();
+        drop(state);
+        // A count that changes after this asks for another write.
+        progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition);
+        Some(Write { path, checkpoint, progress, is_owned })
     }
 
     fn recognise(&self, node: Checkpoint, payload: &[u8]) {
@@ -136,12 +135,13 @@ impl Checkpointed for SubscriptionWorker {
             self.context.stored(self.partition, node.id);
             self.move_to(state, node, Mover::Hand);
         });
+        self.context.group().on_moved();
     }
 }
 
 impl SubscriptionWorker {
     pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, progress: Progress) -> Self {
-        let (filter, dead_in_a_row) = (context.filter(), progress.dead_in_a_row);
+        let filter = context.filter();
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
         let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
         let can_dead_letter = context.can_dead_letter();
@@ -149,7 +149,7 @@ impl SubscriptionWorker {
         let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
         delivery.limit_keys(context.options().key_interval());
         let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
-        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row, lookahead, hold));
+        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, lookahead, hold));
         Self {
             partition,
             context,
@@ -354,6 +354,7 @@ impl SubscriptionWorker {
             self.context.lowers(self.partition, to.id);
             self.move_to(state, to, Mover::Seek);
         });
+        self.context.group().on_moved();
     }
 
     pub(super) fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
@@ -364,7 +365,6 @@ impl SubscriptionWorker {
         state.checkpoint.move_to(to, by == Mover::Hand);
         state.pulls.iter_mut().filter(|_| by != Mover::Commit).for_each(|pulls| pulls.clear());
         state.reading.reported_to = MessageId::MIN;
-        self.context.group().end_streak();
         state.handle(Event::Seek(to));
     }
 

@@ -87,12 +87,16 @@ impl Fixture {
                 self.now,
             );
             assert_eq!(action.is_some(), has_work);
-            let event = match action? {
-                Action::Read(count) => Event::Read(self.chunk(at.successor(), at.timestamp + i64::from(count))),
+            match action? {
+                Action::Read(count) => {
+                    let chunk = self.chunk(at.successor(), at.timestamp + i64::from(count));
+                    self.delivery.handle(Event::Read(chunk), self.now);
+                }
                 // Short reloads end in the middle of runs.
                 Action::Reload(ids, _) => {
                     let from = *ids.start();
-                    Event::Reloaded { from, chunk: self.chunk(from, ids.end().timestamp.min(from.timestamp + 70)) }
+                    let chunk = self.chunk(from, ids.end().timestamp.min(from.timestamp + 70));
+                    self.lost += self.delivery.restore_bodies(from, chunk, self.now);
                 }
                 Action::Send(request) => {
                     return Some((
@@ -100,9 +104,6 @@ impl Fixture {
                         request.slices.iter().flat_map(StoredSlice::messages).map(|m| m.unwrap().id).collect(),
                     ));
                 }
-            };
-            if let Some(Effect::Lost(lost)) = self.delivery.handle(event, self.now) {
-                self.lost += lost;
             }
         }
     }

@@ -183,9 +183,11 @@ impl Model {
     }
 
     pub(super) fn handle(&mut self, event: Event<'_>) {
-        if let Some(Effect::Lost(lost)) = self.delivery.handle(event, self.now) {
-            self.lost += lost;
-        }
+        self.delivery.handle(event, self.now);
+        self.observe();
+    }
+
+    fn observe(&mut self) {
         self.lost += self.delivery.take_expired();
         self.most_memory = self.most_memory.max(self.delivery.view().memory());
     }
@@ -288,7 +290,8 @@ impl Model {
                 Some(Action::Read(count)) => self.read(count),
                 Some(Action::Reload(ids, bytes)) => {
                     let chunk = self.chunk_of(&ids, bytes);
-                    self.handle(Event::Reloaded { from: *ids.start(), chunk });
+                    self.lost += self.delivery.restore_bodies(*ids.start(), chunk, self.now);
+                    self.observe();
                 }
                 Some(Action::Send(request)) => {
                     self.send(&request);
