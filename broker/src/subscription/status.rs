@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::delivery::{Blockage, MessageState};
+use super::delivery::{Blockage, KeyStanding, MessageState};
 use super::endpoint::EndpointGroup;
 use super::warnings;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
@@ -64,6 +64,7 @@ pub struct Status<'a> {
     pub(super) context: &'a WorkerContext,
     pub(super) workers: &'a RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
     pub(super) conditions: &'a Conditions,
+    pub(super) lists_keys: bool,
     /// It is taken when it is first needed.
     pub(super) snapshot: OnceLock<Vec<(i16, Summary)>>,
 }
@@ -111,7 +112,19 @@ impl Status<'_> {
     }
 
     fn summaries(&self) -> &[(i16, Summary)] {
-        self.snapshot.get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.summary())).collect())
+        self.snapshot
+            .get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.snapshot(self.lists_keys))).collect())
+    }
+
+    /// Includes the keys in the snapshot, which takes longer.
+    #[must_use]
+    pub fn with_keys(self) -> Self {
+        Self { lists_keys: true, snapshot: OnceLock::new(), ..self }
+    }
+
+    /// The keys of each partition. Requires [`with_keys`](Self::with_keys).
+    pub fn keys(&self) -> impl Iterator<Item = &[KeyStanding]> {
+        self.summaries().iter().map(|(_, summary)| summary.keys.as_slice())
     }
 
     /// The messages in calls.

@@ -285,7 +285,13 @@ impl Subscription {
 
     #[must_use]
     pub fn status(&self) -> Status<'_> {
-        Status { context: &self.context, workers: &self.workers, conditions: &self.conditions, snapshot: OnceLock::new() }
+        Status {
+            context: &self.context,
+            workers: &self.workers,
+            conditions: &self.conditions,
+            lists_keys: false,
+            snapshot: OnceLock::new(),
+        }
     }
 
     /// The memory of one connection to each endpoint, which is always allowed.

@@ -31,10 +31,11 @@ pub async fn warning(queue: &Queue, broker: &str) -> Option<String> {
     let (id, key, subscriber, worker) = oldest?;
     let name = &queue.name;
     let partition = worker.partition();
-    let (key, advice) = if worker.keys().iter().any(|standing| standing.key == key && standing.held.is_some()) {
+    let summary = worker.snapshot(true);
+    let (key, advice) = if summary.keys.iter().any(|standing| standing.key == key && standing.held.is_some()) {
         (warned_key(&key), "--key KEY` dead-letters the key's backlog".to_owned())
     } else {
-        worker.summary().obstacles.first().filter(|obstacle| obstacle.id == id)?;
+        summary.obstacles.first().filter(|obstacle| obstacle.id == id)?;
         (String::new(), format!("--partition {partition}` dead-letters it"))
     };
     Some(format!(

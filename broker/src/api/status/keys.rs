@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::TKeyStatus;
 
-use crate::subscription::{Held, KeyStanding, Subscription};
+use crate::subscription::{Held, KeyStanding, Status};
 use crate::wire::to_i64;
 
 // The limits are separate, so that neither kind of key can displace the other.
@@ -15,8 +15,8 @@ const MAX_FLOWING: usize = 10;
 const REASONS: [Held; 3] = [Held::Rate, Held::Deferred, Held::Failing];
 
 /// The keys in this broker's partitions.
-pub fn of_subscription(subscription: &Subscription) -> Vec<TKeyStatus> {
-    merge(subscription.workers().iter().flat_map(|worker| largest(worker.keys().into_iter().map(to_wire).collect())))
+pub fn of_subscription(status: &Status<'_>) -> Vec<TKeyStatus> {
+    merge(status.keys().flat_map(|keys| largest(keys.iter().map(to_wire).collect())))
 }
 
 /// Adds up the entries of each key, and keeps the largest backlogs.
@@ -50,9 +50,9 @@ fn combine(a: TKeyStatus, b: TKeyStatus) -> TKeyStatus {
     TKeyStatus { backlog, backlog_exact, ..std::cmp::max_by_key(a, b, severity) }
 }
 
-fn to_wire(standing: KeyStanding) -> TKeyStatus {
+fn to_wire(standing: &KeyStanding) -> TKeyStatus {
     TKeyStatus {
-        key: Some(standing.key.into()),
+        key: Some(standing.key.to_vec()),
         backlog: Some(to_i64(standing.backlog)),
         backlog_exact: Some(standing.is_exact),
         held: standing.held.map(|held| name(held).to_owned()),
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn key(name: &str, backlog: u64, held: Option<Held>) -> TKeyStatus {
-        to_wire(KeyStanding { key: name.to_owned().into(), backlog, is_exact: held.is_none(), held, wait: None })
+        to_wire(&KeyStanding { key: name.to_owned().into(), backlog, is_exact: held.is_none(), held, wait: None })
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
 
 /// One subscription, as `status` and `list_subscribers` show it.
 pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
-    let status = subscription.status();
+    let status = subscription.status().with_keys();
     let blocked = status.blocked_partitions().map(|(partition, blockage)| TBlockedPartition {
         partition: Some(partition),
         id: Some(blockage.id.to_string()),
@@ -51,7 +51,7 @@ pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus 
         messages: Some(to_i64(blockage.messages)),
     });
     TSubscriptionStatus {
-        keys: Some(keys::of_subscription(subscription)),
+        keys: Some(keys::of_subscription(&status)),
         blocked_partitions: Some(blocked.collect()),
         ..to_wire(subscription, &status, lag)
     }

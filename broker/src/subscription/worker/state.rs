@@ -15,7 +15,7 @@ use super::reading::Reading;
 use super::timers::Timers;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
-use crate::subscription::delivery::{Blockage, CallId, Delivery, Event, Obstacle, Request};
+use crate::subscription::delivery::{Blockage, CallId, Delivery, Event, KeyStanding, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::report::{InFlightCall, Standing};
@@ -25,6 +25,8 @@ use crate::time::Moment;
 const MEMORY_CHECK: Duration = Duration::from_secs(5);
 /// `status` lists this many blocked keys.
 const MAX_OBSTACLES: usize = 100;
+/// It lists this many keys for each reason to be held back.
+const LISTED_KEYS: usize = 20;
 
 /// Access to a worker's state.
 pub(super) trait Update {
@@ -50,6 +52,8 @@ pub struct Summary {
     pub is_memory_full: bool,
     /// A pull consumer has fetched or committed recently.
     pub is_pulled: bool,
+    /// The keys with the largest backlogs. Empty unless they were asked for, since that visits every lane in memory.
+    pub keys: Vec<KeyStanding>,
 }
 
 /// A worker is in at most one endpoint's queue, and at most one sender reads from it at a time.
@@ -143,8 +147,9 @@ impl WorkerState {
         progress
     }
 
-    pub(super) fn summary(&self, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Summary {
+    pub(super) fn summary(&self, lists_keys: bool, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Summary {
         let view = self.delivery.view();
+        let has_unread = self.reading.has_unread || self.reading.is_reading;
         Summary {
             obstacles: self.delivery.waiting().obstacles(now).take(MAX_OBSTACLES).collect(),
             outlasting: self.delivery.waiting().outlasting(time_left, now),
@@ -157,6 +162,7 @@ impl WorkerState {
             record_failure: self.keeping.failure().map(str::to_owned),
             is_memory_full: self.reading.has_unread && view.is_cramped(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
+            keys: if lists_keys { self.delivery.waiting().keys(LISTED_KEYS, has_unread, now) } else { Vec::new() },
         }
     }
 

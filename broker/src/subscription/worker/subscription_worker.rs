@@ -18,13 +18,10 @@ use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
 use crate::partition::{Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
-use crate::subscription::delivery::{Delivery, Event, KeyStanding, Start, Token};
+use crate::subscription::delivery::{Delivery, Event, Start, Token};
 use crate::subscription::flow::Lookahead;
 use crate::subscription::records::RecordHandle;
 use crate::subscription::report::{Mover, What};
-
-/// `status` lists this many keys that are held back.
-const LISTED_KEYS: usize = 20;
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);
@@ -380,13 +377,13 @@ impl SubscriptionWorker {
         self.state.lock().delivery.view().is_changing()
     }
 
-    pub fn keys(&self) -> Vec<KeyStanding> {
-        let state = self.state.lock();
-        state.delivery.waiting().keys(LISTED_KEYS, state.reading.has_unread || state.reading.is_reading, Instant::now())
+    pub fn summary(&self) -> Summary {
+        self.snapshot(false)
     }
 
-    pub fn summary(&self) -> Summary {
-        self.state.lock().summary(|id| self.context.retention.time_left(id), Instant::now())
+    /// The summary, with the keys if they are wanted.
+    pub fn snapshot(&self, lists_keys: bool) -> Summary {
+        self.state.lock().summary(lists_keys, |id| self.context.retention.time_left(id), Instant::now())
     }
 
     /// The delivery status of a message, as far as memory knows it.

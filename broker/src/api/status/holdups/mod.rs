@@ -121,7 +121,7 @@ pub fn of_subscription(queue: &Queue, subscription: &Subscription, has_backlog: 
     if let Some(cause) = cause_of(queue, subscription).filter(|cause| has_backlog || *cause == Cause::Broken) {
         all.push(holdup(cause, format!("the subscriber is {}", subscription.status().state().name())));
     }
-    let held: Vec<Held> = subscription.workers().iter().flat_map(|worker| worker.keys()).filter_map(|key| key.held).collect();
+    let held: Vec<Held> = subscription.status().with_keys().keys().flatten().filter_map(|key| key.held).collect();
     let failing = held.iter().filter(|held| **held == Held::Failing).count();
     if failing > 0 {
         all.push(holdup(Cause::KeysFailing, format!("keys whose oldest message fails: {failing}")));
