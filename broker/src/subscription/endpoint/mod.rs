@@ -14,6 +14,7 @@
 mod adoption;
 mod batch;
 mod blocked_write;
+mod caller;
 mod conclusion;
 mod connections;
 mod context;

@@ -167,13 +167,13 @@ impl Scheduler {
         if self.connections.can_lend() {
             return Some(Start::Sender(self.connections.lend()));
         }
-        let may_grow = self.health.has_answered() || !self.tuning.overdue.is_empty() || !self.tuning.concurrency.is_auto();
+        let may_grow = self.health.has_answered() || !self.tuning.lateness.is_empty() || !self.tuning.concurrency.is_auto();
         (may_grow && self.begin_probe()).then_some(Start::Probe)
     }
 
     /// Takes back the connection and returns `None` if the sender should exit.
     pub fn next_task(&mut self, mut connection: Connection) -> Option<(Task, Connection)> {
-        if self.tuning.overdue.is_any_starved() {
+        if self.tuning.lateness.is_any_starved() {
             connection.transport.make_room();
         }
         let is_usable = !self.is_closed && self.connections.is_usable(&mut connection, self.health.needs_ping());
@@ -230,8 +230,8 @@ impl Scheduler {
         Ticket { trial: self.health.begin(now), call, is_apart: false }
     }
 
-    pub fn check_overdue(&mut self, ticket: &mut Ticket) {
-        if self.tuning.check_overdue(&mut ticket.call) && self.tuning.overdue.is_any_starved() {
+    pub fn check_late(&mut self, ticket: &mut Ticket) {
+        if self.tuning.check_late(&mut ticket.call) && self.tuning.lateness.is_any_starved() {
             self.connections.shrink_to(0);
         }
     }

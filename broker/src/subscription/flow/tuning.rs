@@ -7,13 +7,13 @@ use tokio::time::Instant;
 use super::batch_size::BatchSizer;
 use super::burst::Burst;
 use super::concurrency::{ConcurrencyLimit, Sample};
-use super::overdue::{Consumer, Overdue};
+use super::lateness::{Consumer, Lateness};
 use crate::subscription::outcome::Outcome;
 
 /// A call is late after this long without progress at the earliest.
-const MIN_OVERDUE: Duration = Duration::from_millis(500);
+const MIN_PATIENCE: Duration = Duration::from_millis(500);
 /// The same for a request with a single message, which has no batch to work through.
-const MIN_OVERDUE_REQUEST: Duration = Duration::from_millis(100);
+const MIN_REQUEST_PATIENCE: Duration = Duration::from_millis(100);
 
 /// How calls map to requests and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub struct Tuning {
     multiplexing: Multiplexing,
     sizer: BatchSizer,
     burst: Burst,
-    pub overdue: Overdue,
+    pub lateness: Lateness,
 }
 
 impl Tuning {
@@ -71,13 +71,13 @@ impl Tuning {
             multiplexing,
             sizer: BatchSizer::new(call_timeout),
             burst: Burst::default(),
-            overdue: Overdue::new(consumer),
+            lateness: Lateness::new(consumer),
         }
     }
 
     /// Starts learning again with new options. The calls in flight still count.
     pub fn restart(&mut self, fresh: Self) {
-        self.overdue = std::mem::replace(self, fresh).overdue;
+        self.lateness = std::mem::replace(self, fresh).lateness;
     }
 
     pub fn is_stream(&self) -> bool {
@@ -99,15 +99,15 @@ impl Tuning {
     /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
     pub fn calls(&self, may_burst: bool, in_flight: u32) -> u32 {
         if self.concurrency.is_auto() {
-            self.overdue.calls(self.limit(may_burst), in_flight, self.min_overdue())
+            self.lateness.calls(self.limit(may_burst), in_flight, self.min_patience())
         } else {
             self.concurrency.limit()
         }
     }
 
-    /// See [`Overdue::is_extra`].
+    /// See [`Lateness::is_extra`].
     pub fn is_extra(&self, in_flight: u32) -> bool {
-        self.overdue.is_extra(self.limit(true), in_flight)
+        self.lateness.is_extra(self.limit(true), in_flight)
     }
 
     fn limit(&self, may_burst: bool) -> u32 {
@@ -115,12 +115,12 @@ impl Tuning {
     }
 
     /// Returns true if the call has just become late.
-    pub fn check_overdue(&mut self, call: &mut Measured) -> bool {
-        self.overdue.check(call, self.min_overdue())
+    pub fn check_late(&mut self, call: &mut Measured) -> bool {
+        self.lateness.check(call, self.min_patience())
     }
 
-    fn min_overdue(&self) -> Duration {
-        if self.multiplexing == Multiplexing::Sequential { MIN_OVERDUE_REQUEST } else { MIN_OVERDUE }
+    fn min_patience(&self) -> Duration {
+        if self.multiplexing == Multiplexing::Sequential { MIN_REQUEST_PATIENCE } else { MIN_PATIENCE }
     }
 
     /// A worker gave back the end of a batch after it had consumed this many messages.
@@ -131,11 +131,11 @@ impl Tuning {
     /// `in_flight` includes this call, and `waiting` counts the sources that have no connection.
     pub fn end_call(&mut self, call: &Measured, outcome: &Outcome, in_flight: u32, waiting: u32) {
         let (now, started) = (Instant::now(), call.started);
-        let is_hanging = self.overdue.is_hanging(call);
-        let working = (in_flight + u32::from(is_hanging)).saturating_sub(self.overdue.hanging()).max(1);
+        let is_hanging = self.lateness.is_hanging(call);
+        let working = (in_flight + u32::from(is_hanging)).saturating_sub(self.lateness.hanging()).max(1);
         match *outcome {
             Outcome::Consumed(messages) => {
-                if self.overdue.is_slow_for_all(call) {
+                if self.lateness.is_slow_for_all(call) {
                     self.concurrency.start_from(working);
                 }
                 self.concurrency.record(Sample { started, messages, in_flight: working, waiting }, now);
@@ -148,11 +148,11 @@ impl Tuning {
                 }
                 let requests = if self.multiplexing == Multiplexing::Sequential { messages.max(1) } else { 1 };
                 let time = (now - started) / requests;
-                self.overdue.on_success(time, self.min_overdue());
-                self.overdue.on_answer(call, time, now);
+                self.lateness.on_success(time, self.min_patience());
+                self.lateness.on_answer(call, time, now);
             }
             Outcome::Failed(_) | Outcome::Rejected(_) | Outcome::Deferred { .. } => {
-                self.overdue.on_answer(call, now - call.progressed, now);
+                self.lateness.on_answer(call, now - call.progressed, now);
             }
             Outcome::Doubtful { doubt, .. } if doubt.may_be_too_large => self.sizer.on_too_large(call.messages),
             Outcome::Doubtful { doubt, .. } if doubt.has_timed_out && !is_hanging => self.concurrency.on_timed_out(started, now),
@@ -160,10 +160,10 @@ impl Tuning {
             Outcome::TooLarge(_) => self.sizer.on_size_rejected(call.bytes),
             Outcome::Busy { .. } if !self.is_stream() => {
                 self.concurrency.on_refused(started, call.others, now);
-                self.overdue.on_refusal(now);
+                self.lateness.on_refusal(now);
             }
             _ => {}
         }
-        self.overdue.end(call);
+        self.lateness.end(call);
     }
 }

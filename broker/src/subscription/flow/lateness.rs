@@ -51,7 +51,7 @@ impl Answered {
 }
 
 #[derive(Debug)]
-pub struct Overdue {
+pub struct Lateness {
     consumer: Consumer,
     /// The time of a successful request. It rises slowly, so that one slow customer does not hide the next one that hangs.
     usual_time: Option<Duration>,
@@ -64,7 +64,7 @@ pub struct Overdue {
     starved: u32,
 }
 
-impl Overdue {
+impl Lateness {
     pub fn new(consumer: Consumer) -> Self {
         Self {
             consumer,
@@ -195,52 +195,52 @@ mod tests {
     }
 
     /// Starts every call that is allowed, for `steps` steps, and returns how many are then in flight.
-    async fn fill(overdue: &mut Overdue, calls: &mut Vec<Measured>, steps: u32) -> usize {
+    async fn fill(lateness: &mut Lateness, calls: &mut Vec<Measured>, steps: u32) -> usize {
         for _ in 0..steps {
-            let allowed = overdue.calls(1, calls.len().try_into().unwrap(), STEP);
+            let allowed = lateness.calls(1, calls.len().try_into().unwrap(), STEP);
             calls.resize_with(calls.len().max(allowed as usize), || call(true));
             advance(STEP).await;
-            calls.iter_mut().for_each(|call| _ = overdue.check(call, STEP));
+            calls.iter_mut().for_each(|call| _ = lateness.check(call, STEP));
         }
         calls.len()
     }
 
-    fn answer(overdue: &mut Overdue, call: &Measured) {
-        overdue.on_answer(call, call.started.elapsed(), Instant::now());
-        overdue.end(call);
+    fn answer(lateness: &mut Lateness, call: &Measured) {
+        lateness.on_answer(call, call.started.elapsed(), Instant::now());
+        lateness.end(call);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_webhook_gets_few_requests_and_one_that_answers_in_order_gets_no_more() {
-        let mut overdue = Overdue::new(Consumer::Webhook);
+        let mut lateness = Lateness::new(Consumer::Webhook);
         let mut calls = Vec::new();
-        assert_eq!(fill(&mut overdue, &mut calls, 10).await, 8);
-        assert_eq!(fill(&mut overdue, &mut calls, 40).await, 15);
-        answer(&mut overdue, &calls.remove(0));
-        assert_eq!((overdue.calls(1, 14, STEP), overdue.hanging()), (1, 0));
+        assert_eq!(fill(&mut lateness, &mut calls, 10).await, 8);
+        assert_eq!(fill(&mut lateness, &mut calls, 40).await, 15);
+        answer(&mut lateness, &calls.remove(0));
+        assert_eq!((lateness.calls(1, 14, STEP), lateness.hanging()), (1, 0));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_is_replaced_once_one_on_a_connection_as_new_has_overtaken_it() {
-        let mut overdue = Overdue::new(Consumer::Webhook);
+        let mut lateness = Lateness::new(Consumer::Webhook);
         let mut calls = Vec::new();
-        assert_eq!(fill(&mut overdue, &mut calls, 3).await, 3);
-        assert!(overdue.is_extra(1, 3));
-        answer(&mut overdue, &call(false));
-        assert_eq!((overdue.calls(1, 3, STEP), overdue.is_any_starved()), (1, true));
-        answer(&mut overdue, &call(true));
-        assert_eq!((overdue.calls(1, 3, STEP), overdue.is_any_starved()), (1 + 3 + 3, false));
-        assert_eq!([3, 4].map(|in_flight| overdue.is_extra(1, in_flight)), [false, true]);
+        assert_eq!(fill(&mut lateness, &mut calls, 3).await, 3);
+        assert!(lateness.is_extra(1, 3));
+        answer(&mut lateness, &call(false));
+        assert_eq!((lateness.calls(1, 3, STEP), lateness.is_any_starved()), (1, true));
+        answer(&mut lateness, &call(true));
+        assert_eq!((lateness.calls(1, 3, STEP), lateness.is_any_starved()), (1 + 3 + 3, false));
+        assert_eq!([3, 4].map(|in_flight| lateness.is_extra(1, in_flight)), [false, true]);
         for call in &calls {
-            overdue.end(call);
+            lateness.end(call);
         }
-        assert_eq!(overdue.calls(1, 0, STEP), 1);
+        assert_eq!(lateness.calls(1, 0, STEP), 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_slow_success_does_not_hide_a_request_that_hangs() {
-        let mut overdue = Overdue::new(Consumer::Webhook);
-        overdue.on_success(Duration::from_secs(20), STEP);
-        assert_eq!(fill(&mut overdue, &mut Vec::new(), 5).await, 2);
+        let mut lateness = Lateness::new(Consumer::Webhook);
+        lateness.on_success(Duration::from_secs(20), STEP);
+        assert_eq!(fill(&mut lateness, &mut Vec::new(), 5).await, 2);
     }
 }

@@ -1,0 +1,141 @@
+//! Makes one call, and watches it while it is slow.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use hqueue_protocol::tls::WriteProgress;
+use tokio::time::{Instant, sleep};
+
+use super::blocked_write::{Abandon, BlockedWrite, Demand};
+use super::context::SenderContext;
+use super::flight::Flight;
+use crate::subscription::outcome::Outcome;
+use crate::subscription::transport::{Outgoing, Transport};
+
+/// A call that takes longer than this gives up its memory if others need it.
+pub const SLOW_CALL: Duration = Duration::from_millis(100);
+/// Otherwise it may keep its batch this long: for the next request of a sequential call, or to replace a connection that was closed.
+const KEEP_BODIES: Duration = Duration::from_secs(1);
+/// A call that has freed its batch is checked less and less often. Each check can start a call beside it.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Caller<'a, 'f> {
+    flight: &'a mut Flight<'f>,
+    /// The ordering lets other messages of the partition overtake this call.
+    may_overtake: bool,
+    interval: Duration,
+    /// The messages that were acknowledged at the last check.
+    acknowledged: u32,
+    is_freed: bool,
+    blocked: Option<BlockedWrite>,
+    abandoned: Option<Abandon>,
+}
+
+impl<'a, 'f> Caller<'a, 'f> {
+    pub const fn new(flight: &'a mut Flight<'f>, may_overtake: bool) -> Self {
+        Self { flight, may_overtake, interval: SLOW_CALL, acknowledged: 0, is_freed: false, blocked: None, abandoned: None }
+    }
+
+    /// Returns the outcome, and how many of the batch's remaining messages were acknowledged before it.
+    pub async fn call(mut self, transport: &mut dyn Transport) -> (Outcome, u32) {
+        let SenderContext { gate, turn, scope, .. } = self.flight.context;
+        let endpoint = self.flight.endpoint;
+        let partition = self.flight.source.partition();
+        let is_split = AtomicBool::new(false);
+        let may_continue = || {
+            !is_split.load(Ordering::Relaxed)
+                && !endpoint.closed.is_cancelled()
+                && gate.is_open(partition)
+                && endpoint.scheduler().health.takes_calls(Instant::now())
+        };
+        let call = Outgoing {
+            bodies: self.flight.batch.share(),
+            partition,
+            messages: self.flight.batch.messages,
+            attempt: self.flight.batch.attempts.saturating_add(1),
+            may_continue: &may_continue,
+            may_free: false.into(),
+            acknowledged: 0.into(),
+            exchange: Default::default(),
+        };
+        self.flight.ticket.call.is_unproven = transport.is_unproven();
+        let progress = transport.write_progress();
+        let mut sending = transport.send(&call);
+        let outcome = loop {
+            tokio::select! {
+                biased;
+                outcome = &mut sending => break outcome,
+                () = scope.abort.cancelled() => break Outcome::Unsent("the broker stopped during the call".to_owned()),
+                () = sleep(self.interval) => {}
+            }
+            turn.set_slow(true);
+            self.split_if_stuck(&call, &is_split);
+            if let Some(outcome) = self.release_memory(&call, progress.as_ref()) {
+                break outcome;
+            }
+            endpoint.scheduler().check_late(self.flight.ticket);
+            if self.is_in_the_way() {
+                break Outcome::GivenBack;
+            }
+            (self.flight.dispatch)();
+        };
+        turn.set_slow(self.flight.ticket.trial.started.elapsed() >= SLOW_CALL);
+        if self.abandoned == Some(Abandon::Stalled) {
+            endpoint.scheduler().on_write_stalled();
+        }
+        turn.set_blocked(self.abandoned.is_some() || self.blocked.as_ref().is_some_and(BlockedWrite::is_gradual));
+        self.flight.batch.exchange = std::mem::take(&mut call.exchange.lock());
+        match outcome {
+            _ if !is_split.load(Ordering::Relaxed) => (outcome, call.acknowledged.load(Ordering::Acquire)),
+            Outcome::Consumed(_) => (Outcome::Consumed(1), 1),
+            failure => (failure, 0),
+        }
+    }
+
+    /// If each message has a request of its own, a slow request leaves the call with that message alone.
+    fn split_if_stuck(&mut self, call: &Outgoing<'_>, is_split: &AtomicBool) {
+        let flight = &mut *self.flight;
+        let acknowledged = call.acknowledged.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.acknowledged, acknowledged) != acknowledged {
+            flight.ticket.call.progressed = Instant::now();
+        } else if self.may_overtake && flight.batch.messages > 1 && call.exchange.lock().single_began.is_some() {
+            is_split.store(true, Ordering::Relaxed);
+            flight.batch.exchange = call.exchange.lock().clone();
+            flight.keep(acknowledged, 1);
+            flight.ticket.call.started = flight.ticket.call.progressed;
+        }
+    }
+
+    /// Frees the bodies once they are written. Returns an outcome if the endpoint does not read them while others need their memory.
+    fn release_memory(&mut self, call: &Outgoing<'_>, progress: Option<&WriteProgress>) -> Option<Outcome> {
+        let flight = &mut *self.flight;
+        if call.bodies.strong_count() == 0 {
+            self.interval = MAX_CHECK_INTERVAL.min(self.interval * 2);
+            return None;
+        }
+        if !self.is_freed && call.may_free.load(Ordering::Acquire) {
+            self.is_freed = flight.ticket.trial.started.elapsed() >= KEEP_BODIES || flight.context.budget.is_contended();
+            if self.is_freed {
+                flight.batch.free_bodies();
+            }
+            return None;
+        }
+        let bodies = call.bodies.upgrade().filter(|bodies| !bodies.is_framed.load(Ordering::Relaxed))?;
+        let written = progress.map_or(0, WriteProgress::bytes);
+        let now = Instant::now();
+        let grace = flight.endpoint.scheduler().write_grace();
+        let write = self.blocked.get_or_insert(BlockedWrite::new(written, now));
+        self.abandoned = write.check(written, Demand::of(&bodies.memory), grace, now);
+        let problem = if self.abandoned? == Abandon::Stalled { "is not reading its request" } else { "reads its request slowly" };
+        // The handler cannot have seen an incomplete request.
+        Some(Outcome::Unsent(format!("{} {problem}, and the broker needs the memory", flight.endpoint.address)))
+    }
+
+    /// After a seek or a change of settings, the whole partition would wait for a hanging request to time out.
+    fn is_in_the_way(&self) -> bool {
+        let Flight { context, endpoint, source, batch, ticket, .. } = &*self.flight;
+        let is_hanging = self.may_overtake && endpoint.scheduler().tuning.lateness.is_hanging(&ticket.call);
+        let is_staying = !context.gate.is_leaving(source.partition()) && !context.scope.stop.is_cancelled();
+        is_hanging && is_staying && source.is_obsolete(batch)
+    }
+}
