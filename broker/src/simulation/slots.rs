@@ -19,6 +19,7 @@ use super::cluster::{Broker, Cluster};
 use super::history::{Label, SharedHistory};
 use super::seeds::{seeds, simulate};
 use super::world::host::{Host, millis};
+use crate::subscription::IGNORES_WORKERS;
 
 const KEYS: u8 = 120;
 /// Every job of the first key crashes its worker. The second key's jobs are healthy, and take longer than the time between two crashes.
@@ -116,7 +117,7 @@ struct Scene {
 }
 
 impl Scene {
-    async fn new(ordering: &'static str, extra: &[(&str, &str)]) -> Self {
+    async fn new(ordering: &'static str) -> Self {
         let (cluster, brokers) = Cluster::start().await;
         // Only bad jobs are left at the end, which would otherwise look like an outage.
         let options = [
@@ -126,7 +127,7 @@ impl Scene {
             ("max-run-time", "8s"),
             ("retry-max", "2s"),
         ];
-        cluster.create("q", fastrand::i32(1..4), &[&options, extra].concat()).await;
+        cluster.create("q", fastrand::i32(1..4), &options).await;
         let history = SharedHistory::default();
         let mut producers: Vec<_> = (0..KEYS).map(|key| Producer::new(&cluster, "q", &history, key, 0)).collect();
         for _ in 0..2 {
@@ -187,7 +188,7 @@ impl Scene {
 #[test]
 fn no_slot_stays_free_while_a_job_is_ready() {
     simulate(seeds(3), async || {
-        let scene = Scene::new(fastrand::choice(["key", "none"]).unwrap(), &[]).await;
+        let scene = Scene::new(fastrand::choice(["key", "none"]).unwrap()).await;
         let idle = scene.run().await;
         assert!(idle < MAX_IDLE, "{}: a slot was free for {idle:?}", scene.ordering);
         let status = scene.cluster.call::<rpc::ListSubscribers>(rpc::ListSubscribersArgs { queue_name: "q".into() }).await;
@@ -203,9 +204,11 @@ fn no_slot_stays_free_while_a_job_is_ready() {
 }
 
 #[test]
-fn a_planted_limit_on_the_calls_leaves_slots_free() {
+fn a_planted_fault_in_the_choice_of_a_worker_is_found() {
     simulate(seeds(1), async || {
-        let scene = Scene::new("none", &[("calls", "1")]).await;
+        // Each seed has a process of its own.
+        IGNORES_WORKERS.set(()).unwrap();
+        let scene = Scene::new("none").await;
         assert!(scene.run().await >= MAX_IDLE);
     });
 }

@@ -51,6 +51,8 @@ mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 pub use delivery::{Held, KeyStanding, MessageState, Obstacle};
+#[cfg(test)]
+pub use endpoint::IGNORES_WORKERS;
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use letter::{DeadLetter, DeadLetterBox};

@@ -45,4 +45,6 @@ pub use inquiry::{Inquiry, Owners};
 pub use reservations::Reservations;
 pub use server::Endpoint;
 pub use set::EndpointSet;
+#[cfg(test)]
+pub use sharing::IGNORES_WORKERS;
 pub use source::Source;

@@ -12,6 +12,10 @@ use super::server::Endpoint;
 use crate::subscription::health::State;
 use crate::subscription::transport::Takes;
 
+/// A planted fault for the simulation: only the first worker gets sources.
+#[cfg(test)]
+pub static IGNORES_WORKERS: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
 #[derive(Debug, Default)]
 pub struct SharedQueue {
     pub ready: ReadyQueue,
@@ -73,6 +77,10 @@ fn candidates(routes: &Routes) -> Vec<Candidate<'_>> {
         let scheduler = endpoint.scheduler();
         let (busy, slots) = scheduler.load();
         workers.push(Candidate { endpoint, takes, state: scheduler.state(now), busy, slots });
+    }
+    #[cfg(test)]
+    if IGNORES_WORKERS.get().is_some() {
+        workers.truncate(1);
     }
     workers
 }
