@@ -58,3 +58,50 @@ fn a_slow_receiver_with_one_thread_is_not_flooded() {
     let in_the_silence = requests.iter().filter(|request| request.at < requests[0].at + Duration::from_secs(2)).count();
     assert!(in_the_silence <= 12, "{in_the_silence}");
 }
+
+#[test]
+fn while_requests_hang_a_json_batch_is_shared_by_few_messages() {
+    for ordering in ["key", "none"] {
+        let receiver = Receiver::start(|_, request| {
+            sleep(if request.body.contains("hangs") { HOUR } else { Duration::ZERO });
+            status("200")
+        });
+        let broker = Broker::start();
+        broker.create("q", 1);
+        broker.subscribe(
+            "q",
+            "s",
+            &receiver.url(),
+            &[("ordering", ordering), ("call-timeout", "1h"), ("webhook-format", "json")],
+        );
+        for number in 0..4 {
+            put(&broker, &number.to_string(), "hangs");
+            receiver.wait_for(number + 1);
+        }
+        broker.run(&["pause", "q", "s"]).text();
+        (4..20).for_each(|key| put(&broker, &key.to_string(), if key % 4 == 0 { "hangs" } else { "healthy" }));
+        broker.run(&["resume", "q", "s"]).text();
+        let is_healthy = |body: &&String| body.contains("healthy") && !body.contains("hangs");
+        wait("each healthy message has a request of its own", PATIENCE, || {
+            receiver.bodies().iter().filter(is_healthy).count() == 12
+        });
+    }
+}
+
+#[test]
+fn status_names_the_limit_that_hanging_requests_fill() {
+    let receiver = Receiver::start(|_, _| {
+        sleep(HOUR);
+        status("200")
+    });
+    let broker = Broker::start();
+    broker.create("q", 1);
+    for (name, limit) in [("few", "connections"), ("narrow", "window-messages")] {
+        broker.subscribe("q", name, &receiver.url(), &[("ordering", "key"), ("call-timeout", "1h"), (limit, "2")]);
+    }
+    (0..3).for_each(|key| put(&broker, &key.to_string(), "v"));
+    wait("both limits are named", PATIENCE, || {
+        let status = broker.run(&["status", "q"]).text().to_string();
+        status.contains("messages wait for a connection") && status.contains("messages wait for the window")
+    });
+}

@@ -1,9 +1,11 @@
 //! What `status`, `explain` and the metrics report about a running subscription.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use hqueue_metadata::Ordering;
 use parking_lot::{Mutex, RwLock};
 
 use super::delivery::{Blockage, KeyStanding, MessageState};
@@ -103,7 +105,15 @@ impl Status<'_> {
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(partitions)) };
         let filter = warnings::of_topics(self.context.filter().exact_topics(), &self.context.reporter);
-        stored.chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
+        let may_overtake = self.context.options().ordering != Ordering::Partition;
+        let hanging = endpoints.iter().filter(|_| may_overtake).filter_map(|endpoint| warnings::of_hanging(endpoint));
+        stored
+            .chain(warnings::of_endpoints(&endpoints))
+            .chain(hanging)
+            .chain(unserved)
+            .chain(filter)
+            .chain(of_partitions)
+            .collect()
     }
 
     fn unserved<'a>(&'a self, partitions: &'a [(i16, Summary)]) -> impl Iterator<Item = i16> + 'a {
@@ -150,7 +160,7 @@ impl Status<'_> {
 
     /// Records whether messages are about to expire unread. Returns true when that starts.
     pub fn warned_of_expiry(&self, is_late: bool) -> bool {
-        !self.conditions.is_near_expiry.swap(is_late, Ordering::Relaxed) && is_late
+        !self.conditions.is_near_expiry.swap(is_late, Relaxed) && is_late
     }
 
     #[must_use]

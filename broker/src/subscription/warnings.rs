@@ -16,6 +16,9 @@ use super::worker::Summary;
 /// A message is named after this many failures in a row that were not attempts.
 const UNCOUNTED_FAILURES: u32 = 2;
 
+/// A request that has been open this long is named if it holds up others. Few working receivers are slower.
+const HANGING_AFTER: Duration = Duration::from_secs(5);
+
 /// Precedes the quoted key in a warning. No quotation mark may follow the key.
 const BEFORE_KEY: &str = " of key ";
 
@@ -44,6 +47,17 @@ pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<String> {
         Some(format!("endpoint {} {problem}", endpoint.address))
     };
     endpoints.iter().filter_map(warning).collect()
+}
+
+/// Requests that hang, and hold up other keys because they count against a limit.
+pub fn of_hanging(endpoint: &Endpoint) -> Option<String> {
+    let (requests, limit) = endpoint.hanging_at_limit(HANGING_AFTER)?;
+    let time = duration::format(HANGING_AFTER);
+    Some(format!(
+        "messages wait for {limit}, and requests that {} has not answered for over {time} count against that: {requests}; \
+         raise the limit or lower --call-timeout",
+        endpoint.address
+    ))
 }
 
 /// Partitions that none of the subscription's endpoints takes.

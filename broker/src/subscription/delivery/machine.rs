@@ -267,7 +267,7 @@ impl Delivery {
     /// Whether `poll` would return an action.
     pub fn has_work(&mut self, can_read: bool, now: Instant) -> bool {
         self.advance(now);
-        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1, prefers_newest: false };
+        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1, prefers_newest: false, parts: 1 };
         self.view().can_call()
             && (!self.selector.ready(&self.lanes).is_empty()
                 || (can_read && self.wanted(None, smallest) > 0)

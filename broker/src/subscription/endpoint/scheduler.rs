@@ -193,9 +193,9 @@ impl Scheduler {
             return None;
         }
         if !self.health.takes_calls(now) {
-            // Work is routed away from an unhealthy endpoint, so it has to be pinged without any.
-            return (self.health.state(now) == State::Down || !self.ready.is_empty() || self.is_greeting())
-                .then_some(Task::Recover);
+            // An endpoint that has failed is pinged even without work, which may have been routed away or dead-lettered.
+            let has_failed = self.health.is_failing() || self.health.state(now) == State::Down;
+            return (has_failed || !self.ready.is_empty() || self.is_greeting()).then_some(Task::Recover);
         }
         let connections = self.limit(false).div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
         let source = self.ready.pop()?;
@@ -203,7 +203,8 @@ impl Scheduler {
         let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
         let brief_messages = self.tuning.brief_batch(self.serving, allowed.saturating_sub(self.ready.count()));
         let prefers_newest = self.tuning.is_extra(self.serving - 1);
-        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections, prefers_newest } })
+        let parts = self.tuning.parts();
+        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections, prefers_newest, parts } })
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.
@@ -234,6 +235,18 @@ impl Scheduler {
         if self.tuning.check_late(&mut ticket.call) && self.tuning.lateness.is_any_starved() {
             self.connections.shrink_to(0);
         }
+    }
+
+    /// Whether ready messages wait for one of the connections that the options or the broker allow.
+    pub fn lacks_connections(&self) -> bool {
+        let concurrency = &self.tuning.concurrency;
+        let most = self.ceiling(Instant::now()).min(if concurrency.is_auto() { u32::MAX } else { concurrency.limit() });
+        self.is_work_waiting() && self.connections.lent() >= most
+    }
+
+    /// Whether a sender has taken a source, and has not started its call.
+    pub const fn is_preparing(&self) -> bool {
+        self.serving > self.health.calls()
     }
 
     /// How long a write may make no progress while others need its memory.

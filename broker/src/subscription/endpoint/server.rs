@@ -128,6 +128,19 @@ impl Endpoint {
         self.window.is_full()
     }
 
+    /// How many webhook requests have been open for `age`, and the limit for which other messages wait, if there is one.
+    pub fn hanging_at_limit(&self, age: Duration) -> Option<(usize, &'static str)> {
+        let scheduler = self.scheduler();
+        let hanging = scheduler.tuning.lateness.older_than(age);
+        if !self.is_webhook() || hanging == 0 {
+            None
+        } else if scheduler.is_preparing() && self.window.is_full() {
+            Some((hanging, "the window (--window-bytes, --window-messages)"))
+        } else {
+            scheduler.lacks_connections().then_some((hanging, "a connection (--connections, --memory-limit)"))
+        }
+    }
+
     /// Makes no more calls, and sends the ready sources elsewhere.
     pub(super) fn close(&self) {
         self.closed.cancel();

@@ -15,12 +15,19 @@ use super::tuning::Measured;
 
 /// A call is late after this many times the usual time.
 const USUAL_TIMES: u32 = 4;
+/// A webhook's request is replaced only if it has been overtaken, so it can be late sooner: after the usual time and half as
+/// much again, or after the usual time and this margin, whichever is longer.
+const WEBHOOK_MARGIN: Duration = Duration::from_millis(300);
 /// In a silence, the next request follows after this fraction of it. So a webhook that takes 5 s to answer has about 15 by then.
 const SILENCE_SHARE: u32 = 4;
 /// A new message never waits much longer than this for such a request.
 const MAX_PACE: Duration = Duration::from_secs(1);
-/// While requests hang, up to this many more connections carry new messages past the ones that are about to hang.
-const MAX_SPARE: u32 = 8;
+/// Each request that hangs adds a spare connection, which carries new messages past the ones that are about to hang. There can be
+/// this many, or as many as the healthy requests need.
+const MIN_SPARE_LIMIT: u32 = 8;
+/// Each late request spreads the ready messages over this many more JSON batches. One such request leaves them large, and with a
+/// hundred, a message is alone unless there is a backlog.
+const PARTS_PER_LATE: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consumer {
@@ -104,11 +111,11 @@ impl Lateness {
 
     /// How many calls may be in flight, if `limit` is right while none is late. `min` is the least time after which one is.
     pub fn calls(&self, limit: u32, in_flight: u32, min: Duration) -> u32 {
-        let late = u32::try_from(self.late.len()).unwrap_or(u32::MAX);
+        let late = self.len();
         if self.consumer != Consumer::Webhook {
             return limit + late;
         }
-        let calls = limit + self.hanging + self.hanging.min(MAX_SPARE);
+        let calls = limit + self.hanging + self.hanging.min(limit.max(MIN_SPARE_LIMIT));
         let is_silent = || self.last_answer.is_none_or(|at| Some(at.elapsed()) >= self.patience(min));
         if late > 0 && late >= in_flight && is_silent() { calls.max(late + 1) } else { calls }
     }
@@ -116,6 +123,16 @@ impl Lateness {
     /// Whether the next call goes beyond `limit` only because others are late. The oldest messages may be the ones that hang.
     pub fn is_extra(&self, limit: u32, in_flight: u32) -> bool {
         self.consumer == Consumer::Webhook && !self.is_empty() && in_flight >= limit + self.hanging
+    }
+
+    /// Over how many requests the ready messages are spread, if a request that hangs holds up all of its messages.
+    pub fn parts(&self) -> u32 {
+        if self.consumer == Consumer::Webhook { 1 + PARTS_PER_LATE * self.len() } else { 1 }
+    }
+
+    /// How many calls have made no progress for this long.
+    pub fn older_than(&self, age: Duration) -> usize {
+        self.late.values().filter(|late| late.since.elapsed() >= age).count()
     }
 
     /// Returns true if the call has just become late.
@@ -156,8 +173,14 @@ impl Lateness {
         }
     }
 
+    fn len(&self) -> u32 {
+        u32::try_from(self.late.len()).unwrap_or(u32::MAX)
+    }
+
     fn patience(&self, min: Duration) -> Option<Duration> {
-        self.usual_time.map(|usual| min.max(usual * USUAL_TIMES))
+        let usual = self.usual_time?;
+        let most = if self.consumer == Consumer::Webhook { usual + WEBHOOK_MARGIN.max(usual / 2) } else { Duration::MAX };
+        Some(min.max(most.min(usual * USUAL_TIMES)))
     }
 
     /// How long a request that began in a silence holds back the next one.
@@ -235,6 +258,19 @@ mod tests {
             lateness.end(call);
         }
         assert_eq!(lateness.calls(1, 0, STEP), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_webhook_s_request_is_late_sooner_than_a_server_s_call() {
+        for (consumer, steps) in [(Consumer::Webhook, 15), (Consumer::Server, 40)] {
+            let mut lateness = Lateness::new(consumer);
+            (0..8).for_each(|_| lateness.on_success(Duration::from_secs(1), STEP));
+            let mut call = call(false);
+            advance(STEP * (steps - 1)).await;
+            assert!(!lateness.check(&mut call, STEP));
+            advance(STEP).await;
+            assert!(lateness.check(&mut call, STEP));
+        }
     }
 
     #[tokio::test(start_paused = true)]

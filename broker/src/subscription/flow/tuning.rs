@@ -105,6 +105,11 @@ impl Tuning {
         }
     }
 
+    /// See [`Lateness::parts`]. A sequential call gives back the messages behind a request that hangs.
+    pub fn parts(&self) -> u32 {
+        if self.multiplexing == Multiplexing::None { self.lateness.parts() } else { 1 }
+    }
+
     /// See [`Lateness::is_extra`].
     pub fn is_extra(&self, in_flight: u32) -> bool {
         self.lateness.is_extra(self.limit(true), in_flight)

@@ -45,6 +45,7 @@ impl<'a> BatchReader<'a> {
                 bytes: OWN_READ_BYTES,
                 connections: 1,
                 prefers_newest: false,
+                parts: 1,
             },
         )
     }

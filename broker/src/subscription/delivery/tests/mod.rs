@@ -82,7 +82,14 @@ impl Fixture {
             let can_read = at.timestamp < *self.stored.end();
             let has_work = self.delivery.has_work(can_read, self.now);
             let action = self.delivery.poll(
-                Capacity { messages: 1000, brief_messages: 1000, bytes: 1 << 20, connections: 4, prefers_newest: false },
+                Capacity {
+                    messages: 1000,
+                    brief_messages: 1000,
+                    bytes: 1 << 20,
+                    connections: 4,
+                    prefers_newest: false,
+                    parts: 1,
+                },
                 can_read,
                 self.now,
             );

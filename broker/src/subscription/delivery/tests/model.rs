@@ -279,6 +279,7 @@ impl Model {
             bytes: self.call_bytes,
             connections: self.connections,
             prefers_newest: false,
+            parts: 1,
         };
         for _ in 0..1_000_000 {
             self.keep();
