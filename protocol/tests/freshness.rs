@@ -1,9 +1,10 @@
-//! The generated code is what the compiler makes of the contract.
+//! The generated code is what `scripts/generate` makes of the contract.
 
 use std::path::Path;
 use std::process::Command;
 
-const GENERATED: &str = "protocol/src/generated/hqueue.rs";
+const GENERATED: &[&str] =
+    &["protocol/src/generated/hqueue.rs", "protocol/src/generated/methods.rs", "protocol/src/generated/values.rs"];
 
 #[test]
 fn the_committed_code_is_what_the_contract_says() {
@@ -18,10 +19,12 @@ fn the_committed_code_is_what_the_contract_says() {
     let made = Command::new(root.join("scripts/generate")).arg(&folder).output().unwrap();
     assert!(made.status.success(), "scripts/generate: {}", String::from_utf8_lossy(&made.stderr));
 
-    let fresh = std::fs::read_to_string(folder.join("hqueue.rs")).unwrap();
-    let committed = std::fs::read_to_string(root.join(GENERATED)).unwrap();
-    let differs = fresh.lines().zip(committed.lines()).position(|(fresh, committed)| fresh != committed);
-    let line = differs.map_or("one is longer".to_owned(), |line| format!("first in line {}", line + 1));
-    let hint = "after a change of idl/hqueue.thrift run scripts/generate; it is made with version 0.17.0 of the compiler";
-    assert!(fresh == committed, "{GENERATED} is not what {version} makes of idl/hqueue.thrift ({line}): {hint}");
+    for path in GENERATED {
+        let fresh = std::fs::read_to_string(folder.join(Path::new(path).file_name().unwrap())).unwrap();
+        let committed = std::fs::read_to_string(root.join(path)).unwrap();
+        let differs = fresh.lines().zip(committed.lines()).position(|(fresh, committed)| fresh != committed);
+        let line = differs.map_or("one is longer".to_owned(), |line| format!("first in line {}", line + 1));
+        let hint = "after a change of idl/hqueue.thrift run scripts/generate; it is made with version 0.17.0 of the compiler";
+        assert!(fresh == committed, "{path} is not what {version} makes of idl/hqueue.thrift ({line}): {hint}");
+    }
 }

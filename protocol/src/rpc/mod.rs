@@ -1,6 +1,6 @@
 //! The calls of the gateway and of administration: names, arguments, results, and their bytes.
 //!
-//! One table (`methods.rs`) has a line for each method of the three services. A line becomes a marker type that
+//! A table that is generated from the IDL has a line for each method. A line becomes a marker type that
 //! is a [`Method`], and a struct of its arguments. Arguments and results are encoded apart from the message header, which belongs
 //! to whoever owns the connection.
 //!

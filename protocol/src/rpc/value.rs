@@ -146,7 +146,7 @@ impl<K: WireValue + Ord, V: WireValue> WireValue for BTreeMap<K, V> {
 }
 
 macro_rules! structs {
-    ($($t:ty),*) => { $(
+    ($($t:ty,)*) => { $(
         impl WireValue for $t {
             const TYPE: TType = TType::Struct;
 
@@ -161,44 +161,4 @@ macro_rules! structs {
     )* };
 }
 
-structs!(
-    TMessageID,
-    TFetch,
-    TFetched,
-    TDeadLetterID,
-    TRedriven,
-    TAttemptQuery,
-    TAttempts,
-    TResent,
-    TSkippedKey,
-    TOffered,
-    TExplanation,
-    TKeptLetter,
-    TLostPartitions,
-    TBackup,
-    TBackupPart,
-    TPartialBackup,
-    HQueueError,
-    TMessage,
-    TMessageScan,
-    TScanReport,
-    TPutResult,
-    TPublishRequest,
-    TPublishOutcome,
-    TAttached,
-    TIdentity,
-    TPrepared,
-    TPublishResult,
-    TDelayedPut,
-    TQueueChanges,
-    TSubscriberChanges,
-    TSeekPreview,
-    TRegistration,
-    TRegistered,
-    TQueueSpec,
-    TQueueDescription,
-    TSubscriberSpec,
-    TSubscriptionStatus,
-    TQueueStatus,
-    TClusterStatus
-);
+include!("../generated/values.rs");
