@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { queryString, type Query } from "../lib/paths";
 import { get } from "./client";
 import { useLoader, type Resource } from "./resource";
-import type { Page } from "./types";
+import type { Page } from "./parts";
 
 export const PAGE_SIZE = 50;
 const MAX_EMPTY_PAGES = 10;

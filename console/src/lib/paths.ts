@@ -1,5 +1,5 @@
 // A resource has the same path in the API and, after "#", in the console.
-import type { MessageRef } from "../api/types";
+import type { MessageRef } from "../api/parts";
 
 export type Query = Record<string, string | number | string[] | number[] | null | undefined>;
 

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { usePages } from "../api/pages";
-import type { MessagePage, Queue } from "../api/types";
+import type { MessagePage, QueueDescription } from "../api/types";
 import { FormValues, onSubmit } from "../lib/form";
 import { queryString, queuePath, type Query } from "../lib/paths";
 import { navigate } from "../lib/router";
@@ -13,7 +13,7 @@ import { LiveTail } from "./LiveTail";
 import { MessageTable } from "./MessageTable";
 
 /** The filters are kept in the URL, so a search can be shared. */
-export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSearchParams }) {
+export function MessageBrowser({ queue, params }: { queue: QueueDescription; params: URLSearchParams }) {
   const form = useRef<HTMLFormElement>(null);
   const [searches, setSearches] = useState(0);
   useLayoutEffect(() => form.current?.reset(), [String(params)]);

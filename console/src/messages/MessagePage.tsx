@@ -1,6 +1,7 @@
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
-import type { DeliveryStatus, Explanation, Message, MessageRef } from "../api/types";
+import type { MessageRef } from "../api/parts";
+import type { DeliveryStatus, Explanation, Message } from "../api/types";
 import { age, timeOfId } from "../lib/format";
 import { messagePath, queuePath, subscriberPath } from "../lib/paths";
 import { Badge, toneOf } from "../ui/Badge";

@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { Paging } from "../api/pages";
-import type { Content, Message } from "../api/types";
+import type { Content } from "../api/parts";
+import type { Message } from "../api/types";
 import { NONE, timeOfId } from "../lib/format";
 import { Chips } from "../ui/layout";
 import { Table, type Column } from "../ui/Table";

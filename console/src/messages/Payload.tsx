@@ -1,6 +1,7 @@
 import type { RenderableProps } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { Content, Message, MessageRef } from "../api/types";
+import type { Content, MessageRef } from "../api/parts";
+import type { Message } from "../api/types";
 import { bytes } from "../lib/format";
 import { messagePath } from "../lib/paths";
 import { Facts } from "../ui/layout";
@@ -40,7 +41,7 @@ const copy = (text: string) =>
 
 /** A message's value and headers. Producers control both, so they only ever become text nodes. */
 export function Payload({ message, children }: RenderableProps<{ message: Shown }>) {
-  const text = message.value;
+  const text = message.value ?? undefined;
   const [value, json] = useMemo(() => [bytesOf(message), isJson(text)] as const, [text, message.value_base64]);
   const [view, setView] = useState<View>(json ? "JSON" : text === undefined ? "Hex" : "Text");
   const content = useMemo(() => renderValue(value.subarray(0, MAX_SHOWN_BYTES), view), [value, view]);

@@ -1,5 +1,5 @@
 import { send } from "../api/client";
-import type { Queue, Receipt } from "../api/types";
+import type { Published, QueueDescription } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { parseHeaders } from "../lib/headers";
 import { messagePath, queuePath } from "../lib/paths";
@@ -20,9 +20,9 @@ function toRequest(values: FormValues) {
   };
 }
 
-export function Publish({ queue }: { queue: Queue }) {
+export function Publish({ queue }: { queue: QueueDescription }) {
   const submit = async (values: FormValues) => {
-    const { partition, ids, deliver_at } = await send<Receipt>("POST", `${queuePath(queue.name)}/messages`, toRequest(values));
+    const { partition, ids, deliver_at } = await send<Published>("POST", `${queuePath(queue.name)}/messages`, toRequest(values));
     const [id] = ids;
     if (!id)
       return (

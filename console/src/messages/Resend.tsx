@@ -1,5 +1,6 @@
 import { send } from "../api/client";
-import type { MessageRef, Resent } from "../api/types";
+import type { MessageRef } from "../api/parts";
+import type { Resent } from "../api/types";
 import { subscriberPath } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
 

@@ -1,4 +1,4 @@
-import type { Content, MessageRef } from "../api/types";
+import type { Content, MessageRef } from "../api/parts";
 
 const KEY_HEADER = "hq-key";
 const PREVIEW_CHARS = 200;
@@ -6,12 +6,12 @@ const MAX_INDENT = 32;
 
 const fromBase64 = (text: string) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 const hex = (bytes: Uint8Array) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0"));
-const hexLiteral = (base64 = "") => `0x${hex(fromBase64(base64)).join("")}`;
+const hexLiteral = (base64?: string | null) => `0x${hex(fromBase64(base64 ?? "")).join("")}`;
 
 export const refOf = ({ partition, id }: MessageRef) => `${partition}/${id}`;
 export const topicOf = (message: Content) => message.topic ?? hexLiteral(message.topic_base64);
-export const bytesOf = ({ value, value_base64 = "" }: Content) =>
-  value === undefined ? fromBase64(value_base64) : new TextEncoder().encode(value);
+export const bytesOf = ({ value, value_base64 }: Content) =>
+  value == null ? fromBase64(value_base64 ?? "") : new TextEncoder().encode(value);
 export const previewOf = ({ value, value_base64 }: Content) =>
   value?.slice(0, PREVIEW_CHARS) ?? hexLiteral(value_base64?.slice(0, PREVIEW_CHARS));
 export const keyOf = (message: Content) => headersOf(message).find(([name]) => name === KEY_HEADER)?.[1];

@@ -34,7 +34,7 @@ const COLUMNS: Column<Row>[] = [
   { title: "State", cell: ({ state }) => <Badge state={state} />, sortBy: ({ state }) => state, class: "wide" },
   { title: "Name", cell: ({ name }) => <code title={name}>{name}</code>, class: "fill wide" },
   { title: "Version", cell: ({ version }) => version ?? NONE, class: "wide" },
-  { title: "Partitions", cell: ({ partitions }) => (partitions === undefined ? NONE : count(partitions)), class: "number wide" },
+  { title: "Partitions", cell: ({ partitions }) => (partitions == null ? NONE : count(partitions)), class: "number wide" },
   {
     title: "Disk free",
     cell: (row) => share(row.disk_free_bytes, row.disk_bytes),

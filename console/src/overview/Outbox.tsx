@@ -18,7 +18,7 @@ const COLUMNS: Column<OutboxBacklog>[] = [
   {
     title: "Cause",
     cell: ({ cause }) => (
-      <p class="muted" title={cause}>
+      <p class="muted" title={cause ?? undefined}>
         {cause}
       </p>
     ),

@@ -1,6 +1,7 @@
 import { useContext } from "preact/hooks";
 import { allows, Grants } from "../api/grants";
 import { useResource } from "../api/resource";
+import type { QueueList } from "../api/types";
 import { queuePath } from "../lib/paths";
 import { Card } from "../ui/layout";
 import { Table, type Column } from "../ui/Table";
@@ -21,7 +22,7 @@ const COLUMNS: Column<string>[] = [
 export function PublishOnlyQueues() {
   const grants = useContext(Grants);
   const isProducer = grants.some((grant) => grant.startsWith("produce:"));
-  const { data } = useResource<{ queues: { name: string }[] }>(isProducer ? "/queues" : null, LIST_POLL_MS);
+  const { data } = useResource<QueueList>(isProducer ? "/queues" : null, LIST_POLL_MS);
   const names = data?.queues.map(({ name }) => name).filter((name) => !name.endsWith(".dlq") && !allows(grants, "monitor", name));
   return names?.length ? (
     <Card title="Queues you can only publish to">

@@ -3,7 +3,8 @@ import { get, send } from "../api/client";
 import { useGrants } from "../api/grants";
 import { usePages } from "../api/pages";
 import { POLL_MS, useLoader, useResource } from "../api/resource";
-import type { Content, Delayed, DelayedMessages as Messages, Page } from "../api/types";
+import type { Content, DelayedContent } from "../api/parts";
+import type { DelayedPage, DelayedPut } from "../api/types";
 import { age, bytes, count, NONE, plural } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { keyCell, valueCell } from "../messages/MessageTable";
@@ -19,38 +20,38 @@ import { Time } from "../ui/Time";
 const MAX_PREVIEW_BYTES = 64 * 1024;
 const MESSAGES_SHOWN = 10;
 
-const WHEN: Column<Delayed>[] = [
+const WHEN: Column<DelayedPut>[] = [
   { title: "Due", cell: (row) => <Time at={row.deliver_at} />, class: "wide" },
   { title: "Due in", cell: (row) => age(Math.max(0, Date.parse(row.deliver_at) - Date.now()) / 1000) },
 ];
-const TOPIC: Column<Delayed> = { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} /> };
-const MESSAGES: Column<Delayed> = { title: "Messages", cell: (row) => count(row.messages), class: "number wide" };
+const TOPIC: Column<DelayedPut> = { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} /> };
+const MESSAGES: Column<DelayedPut> = { title: "Messages", cell: (row) => count(row.messages), class: "number wide" };
 /** For callers who may not read messages. The others find these in a row's details. */
-const WITHOUT_CONTENT: Column<Delayed>[] = [
+const WITHOUT_CONTENT: Column<DelayedPut>[] = [
   TOPIC,
   { title: "Handle", cell: (row) => <code>{row.handle}</code>, class: "fill wide" },
   { title: "Partition", cell: (row) => row.partition, class: "number wide" },
   { title: "Size", cell: (row) => bytes(row.bytes), class: "number wide" },
 ];
 
-const putPath = (path: string, { handle }: Delayed) => `${path}/${encodeURIComponent(handle)}`;
+const putPath = (path: string, { handle }: DelayedPut) => `${path}/${encodeURIComponent(handle)}`;
 
 /** The key and value of each put's first message. A put never changes, so each is loaded once. */
-function useContentColumns(path: string, rows: Delayed[]): Column<Delayed>[] {
+function useContentColumns(path: string, rows: DelayedPut[]): Column<DelayedPut>[] {
   const known = useRef(new Map<string, Content | undefined>());
   const small = rows.filter((row) => row.bytes <= MAX_PREVIEW_BYTES);
   // The put may have been released since it was listed.
-  const read = (row: Delayed) =>
-    get<Messages>(putPath(path, row), { limit: 1 }).then(
+  const read = (row: DelayedPut) =>
+    get<DelayedContent>(putPath(path, row), { limit: 1 }).then(
       ({ messages }) => messages[0],
       () => undefined,
     );
   const load = async () => {
-    const entry = async (row: Delayed) => [row.handle, known.current.get(row.handle) ?? (await read(row))] as const;
+    const entry = async (row: DelayedPut) => [row.handle, known.current.get(row.handle) ?? (await read(row))] as const;
     known.current = new Map(await Promise.all(small.map(entry)));
   };
   useLoader(small.map(({ handle }) => handle).join(), load, null);
-  const cell = (render: typeof keyCell, otherwise: (row: Delayed) => string) => (row: Delayed) => {
+  const cell = (render: typeof keyCell, otherwise: (row: DelayedPut) => string) => (row: DelayedPut) => {
     const first = known.current.get(row.handle);
     return first ? render(first) : <span class="muted">{otherwise(row)}</span>;
   };
@@ -61,9 +62,9 @@ function useContentColumns(path: string, rows: Delayed[]): Column<Delayed>[] {
   ];
 }
 
-function Details({ path, row }: { path: string; row: Delayed }) {
+function Details({ path, row }: { path: string; row: DelayedPut }) {
   return (
-    <Loaded from={useResource<Messages>(`${putPath(path, row)}?limit=${MESSAGES_SHOWN}`, null)}>
+    <Loaded from={useResource<DelayedContent>(`${putPath(path, row)}?limit=${MESSAGES_SHOWN}`, null)}>
       {({ messages, more }) => (
         <>
           <p class="muted caption">
@@ -81,8 +82,8 @@ function Details({ path, row }: { path: string; row: Delayed }) {
 
 export function DelayedMessages({ queue }: { queue: string }) {
   const path = `${queuePath(queue)}/delayed`;
-  const page = usePages<Page & { delayed: Delayed[] }>(path, {}, ({ delayed }) => delayed, POLL_MS);
-  const cancel = (row: Delayed) => {
+  const page = usePages<DelayedPage>(path, {}, ({ delayed }) => delayed, POLL_MS);
+  const cancel = (row: DelayedPut) => {
     const submit = () => send("DELETE", putPath(path, row)).then(() => "Cancelled the delivery.");
     openDialog(
       <FormDialog title="Cancel this delivery?" action="Delete" danger submit={submit}>
@@ -92,7 +93,7 @@ export function DelayedMessages({ queue }: { queue: string }) {
       </FormDialog>,
     );
   };
-  const actions: Column<Delayed> = {
+  const actions: Column<DelayedPut> = {
     title: "Actions",
     header: "",
     cell: (row) => <button onClick={() => cancel(row)}>Cancel</button>,
@@ -101,7 +102,7 @@ export function DelayedMessages({ queue }: { queue: string }) {
   const may = useGrants(queue);
   const content = useContentColumns(path, (may("consume") && page.data?.delayed) || []);
   const columns = [...WHEN, ...(may("consume") ? content : WITHOUT_CONTENT), MESSAGES, ...(may("produce") ? [actions] : [])];
-  const details = may("consume") ? (row: Delayed) => <Details path={path} row={row} /> : undefined;
+  const details = may("consume") ? (row: DelayedPut) => <Details path={path} row={row} /> : undefined;
   const empty = (
     <Empty title="No delayed messages">
       <p>A message that is published with a delay waits here until it is due.</p>

@@ -10,7 +10,7 @@ import { lagColumns } from "./lag";
 
 export function Partitions({ queue, rows }: { queue: string; rows: Partition[] }) {
   const lag = useLag(queue);
-  const message = (partition: number, id: string | null) =>
+  const message = (partition: number, id?: string | null) =>
     id ? (
       <a href={`#${messagePath(queue, { partition, id })}`}>
         <Time at={timeOfId(id)} />

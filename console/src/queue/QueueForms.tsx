@@ -1,5 +1,6 @@
 import { send } from "../api/client";
-import type { Notices, Queue, QueueSettings } from "../api/types";
+import type { QueueSettings } from "../api/parts";
+import type { Notices, QueueDescription } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { queuePath } from "../lib/paths";
 import { navigate } from "../lib/router";
@@ -42,7 +43,7 @@ const SettingsFields = ({ initial, minPartitions }: { initial: QueueSettings; mi
     <Field
       label="Size limit"
       name="limit"
-      initial={initial.max_bytes && formatSize(initial.max_bytes)}
+      initial={(initial.max_bytes && formatSize(initial.max_bytes)) ?? undefined}
       placeholder="None"
       hint="Such as 10GiB."
     />
@@ -100,7 +101,7 @@ export function CreateQueue() {
   );
 }
 
-export function AlterQueue({ queue }: { queue: Queue }) {
+export function AlterQueue({ queue }: { queue: QueueDescription }) {
   const alter = (values: FormValues, dryRun: boolean) => {
     const before: Record<string, unknown> = {
       keep_unread: false,

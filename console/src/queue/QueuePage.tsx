@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
-import type { Queue, QueueStatus } from "../api/types";
+import type { QueueDescription, QueueStatus } from "../api/types";
 import { bytes, count, sum } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { formatDuration } from "../lib/units";
@@ -23,7 +23,7 @@ const SETTINGS_POLL_MS = 10_000;
 
 export function QueuePage({ name, tab, params }: { name: string; tab?: string; params: URLSearchParams }) {
   const may = useGrants(name);
-  const description = useResource<Queue>(queuePath(name), SETTINGS_POLL_MS);
+  const description = useResource<QueueDescription>(queuePath(name), SETTINGS_POLL_MS);
   const status = useResource<QueueStatus>(may("monitor") ? `${queuePath(name)}/status` : null);
   const row = useCluster().data?.queues.find((queue) => queue.name === name);
   const withStatus = (render: (status: QueueStatus) => ComponentChildren) => (
@@ -37,7 +37,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
       {row && <TrafficCharts queue={name} live={row.traffic} />}
     </>
   );
-  const tabs = (queue: Queue): Tab[] => [
+  const tabs = (queue: QueueDescription): Tab[] => [
     { id: "subscribers", label: "Subscribers", count: status.data?.subscriptions.length, content: withStatus(subscribers) },
     {
       id: "messages",
@@ -54,7 +54,12 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
       count: queue.partitions,
       content: withStatus(({ partitions }) => <Partitions queue={name} rows={partitions} />),
     },
-    { id: "delayed", label: "Delayed", count: status.data?.delayed_messages, content: <DelayedMessages queue={name} /> },
+    {
+      id: "delayed",
+      label: "Delayed",
+      count: status.data?.delayed_messages ?? undefined,
+      content: <DelayedMessages queue={name} />,
+    },
     { id: "settings", label: "Settings", content: <Settings queue={queue} /> },
   ];
   return (
@@ -78,7 +83,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
   );
 }
 
-const Totals = ({ queue, partitions, subscriptions }: QueueStatus & { queue: Queue }) => (
+const Totals = ({ queue, partitions, subscriptions }: QueueStatus & { queue: QueueDescription }) => (
   <div class="stats">
     <Stat label="Messages" value={count(sum(partitions, (partition) => partition.messages))} />
     <Stat

@@ -1,6 +1,6 @@
 import { send } from "../api/client";
 import { useGrants } from "../api/grants";
-import type { Queue } from "../api/types";
+import type { QueueDescription } from "../api/types";
 import { bytes, count, NONE } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { navigate } from "../lib/router";
@@ -15,7 +15,7 @@ const DISABLE = "A disabled queue rejects new messages and suspends delivery. It
 const TRUNCATE = "Truncating permanently deletes all messages, including delayed ones. Subscribers and dead letters are kept.";
 const DROP = "Dropping permanently deletes the queue with its messages, subscribers and dead letters.";
 
-export function Settings({ queue }: { queue: Queue }) {
+export function Settings({ queue }: { queue: QueueDescription }) {
   const isAdmin = useGrants(queue.name)("admin");
   return (
     <>
@@ -38,7 +38,7 @@ export function Settings({ queue }: { queue: Queue }) {
   );
 }
 
-function DangerZone({ name, state }: Queue) {
+function DangerZone({ name, state }: QueueDescription) {
   const post = (action: string) => send("POST", `${queuePath(name)}/${action}`);
   const confirm = (action: string, effect: string, submit: () => Promise<string>, confirmName?: string) => () =>
     openDialog(

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useResource } from "../api/resource";
-import type { Attempt, AttemptList } from "../api/types";
+import type { Attempt, Attempts as AttemptList } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { messagePath, queryString, subscriberPath, type Query } from "../lib/paths";
 import { Badge } from "../ui/Badge";

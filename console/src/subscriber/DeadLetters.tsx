@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { useGrants } from "../api/grants";
 import { usePages } from "../api/pages";
-import type { DeadLetter, Page } from "../api/types";
+import type { DeadLetter, DeadLetterPage } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { timeOfId } from "../lib/format";
 import { subscriberPath, type Query } from "../lib/paths";
@@ -58,12 +58,7 @@ const LetterSearch = ({ onChange }: { onChange: (filter?: Query) => void }) => (
 export function DeadLetters({ queue, name, total }: { queue: string; name: string; total: number }) {
   const path = `${subscriberPath(queue, name)}/dead-letters`;
   const [filter, setFilter] = useState<Query>();
-  const page = usePages<Page & { dead_letters: DeadLetter[]; warnings?: string[] }>(
-    path,
-    filter ?? {},
-    (listing) => listing.dead_letters,
-    LETTERS_POLL_MS,
-  );
+  const page = usePages<DeadLetterPage>(path, filter ?? {}, (listing) => listing.dead_letters, LETTERS_POLL_MS);
   const rows = page.data?.dead_letters ?? [];
   const [selected, checkboxes] = useSelection(rows, refOf, { all: "Select this page", row: ({ id }) => `Select ${id}` });
   const isAdmin = useGrants(queue)("admin");

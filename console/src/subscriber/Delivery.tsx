@@ -1,5 +1,6 @@
 import { useHistory, useLag } from "../api/figures";
-import type { MessageRef, Subscriber } from "../api/types";
+import type { MessageRef } from "../api/parts";
+import type { SubscriberDetails } from "../api/types";
 import { headerLines } from "../lib/headers";
 import { count, NONE, rate, timeOfId } from "../lib/format";
 import { queryString, queuePath } from "../lib/paths";
@@ -13,7 +14,7 @@ import { Time } from "../ui/Time";
 import type { DeliverySample } from "./history";
 import { Keys } from "./Obstacles";
 
-export function Delivery({ queue, subscriber, live }: { queue: string; subscriber: Subscriber; live: DeliverySample[] }) {
+export function Delivery({ queue, subscriber, live }: { queue: string; subscriber: SubscriberDetails; live: DeliverySample[] }) {
   const samples = withHistory(useHistory(queue, subscriber.name), live);
   return (
     <>

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { send, toError } from "../api/client";
-import type { MessageRef, Redriven } from "../api/types";
+import type { MessageRef } from "../api/parts";
+import type { Dropped, Redriven } from "../api/types";
 import { plural } from "../lib/format";
 import { queryString, type Query } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
@@ -30,7 +31,7 @@ export async function redrive(target: Target, stop: AbortSignal, onProgress?: (a
       accepted += step.accepted;
       onProgress?.(accepted);
       failure = step.error ?? failure;
-      cursor = step.cursor;
+      cursor = step.cursor ?? undefined;
       more = step.more || !!cursor;
     }
     if (failure) throw new Error(failure);
@@ -58,7 +59,7 @@ export function Redrive(target: Target) {
 export function DropLetters(target: Target) {
   const { path, name, letters } = target;
   const submit = async () => {
-    const { dropped } = await send<{ dropped: number }>("POST", `${path}/drop`, selection(target));
+    const { dropped } = await send<Dropped>("POST", `${path}/drop`, selection(target));
     return `Dropped ${describe(dropped)}.`;
   };
   return (

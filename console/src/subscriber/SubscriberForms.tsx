@@ -1,5 +1,5 @@
 import { send } from "../api/client";
-import type { Subscriber } from "../api/types";
+import type { SubscriberDetails } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { plural } from "../lib/format";
 import { headerLines, parseHeaders } from "../lib/headers";
@@ -13,12 +13,12 @@ import { POSITION_HINT } from "./Seek";
 
 interface Props {
   queue: string;
-  subscriber: Subscriber;
+  subscriber: SubscriberDetails;
 }
 
 const NO_HEADERS = "none";
 
-const RoutingFields = ({ current }: { current?: Subscriber }) => (
+const RoutingFields = ({ current }: { current?: SubscriberDetails }) => (
   <>
     <Field
       label="Endpoints"

@@ -1,7 +1,7 @@
 import { hasStatus, send } from "../api/client";
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
-import type { Subscriber } from "../api/types";
+import type { SubscriberDetails } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
@@ -23,11 +23,11 @@ import { DeleteSubscriber, EditSubscriber } from "./SubscriberForms";
 
 interface Props {
   queue: string;
-  subscriber: Subscriber;
+  subscriber: SubscriberDetails;
 }
 
 export function SubscriberPage({ queue, name, tab }: { queue: string; name: string; tab?: string }) {
-  const resource = useResource<Subscriber>(subscriberPath(queue, name));
+  const resource = useResource<SubscriberDetails>(subscriberPath(queue, name));
   const letters = useCluster().data?.queues.find((row) => row.name === queue)?.dead_letters[name];
   if (hasStatus(resource.error, 404) && typeof letters === "number") return <Deleted queue={queue} name={name} total={letters} />;
   return <Loaded from={resource}>{(subscriber) => <Content queue={queue} subscriber={subscriber} tab={tab} />}</Loaded>;
@@ -87,7 +87,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
         <Stat label="Delivered" value={count(subscriber.delivered)} />
         <Stat label="In flight" value={count(subscriber.in_flight)} />
         <Stat label="Connections" value={count(subscriber.connections ?? 0)} />
-        <Stat label="Call latency" value={call_latency_ms === null ? NONE : age(call_latency_ms / 1000)} />
+        <Stat label="Call latency" value={call_latency_ms == null ? NONE : age(call_latency_ms / 1000)} />
         <Stat label="Dead letters" value={count(dead_letters)} />
       </div>
       <Tabs base={subscriberPath(queue, name)} current={tab} tabs={tabs} />

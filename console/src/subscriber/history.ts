@@ -1,11 +1,11 @@
 import { useMemo, useRef } from "preact/hooks";
-import type { Subscriber } from "../api/types";
+import type { SubscriberDetails } from "../api/types";
 import { append, MIN_SAMPLE_MS, perSecond, type Sample } from "../lib/series";
 
 export type DeliverySample = Sample<"delivered" | "lag">;
 
 /** Adds a sample each time a poll brings a new `subscriber`. */
-export function useDeliveryHistory(subscriber: Subscriber): DeliverySample[] {
+export function useDeliveryHistory(subscriber: SubscriberDetails): DeliverySample[] {
   const history = useRef<{ delivered?: number; samples: DeliverySample[] }>({ samples: [] });
   return useMemo(() => {
     const { delivered, samples } = history.current;

@@ -1,4 +1,4 @@
-import type { Subscriber } from "../api/types";
+import type { SubscriberDetails } from "../api/types";
 import { Field } from "../ui/Field";
 import { Table, type Column } from "../ui/Table";
 
@@ -34,7 +34,7 @@ interface Props {
 }
 
 /** The broker omits these options while they have their default values. */
-export const optionsOf = ({ addresses, options }: Subscriber): Props["options"] => ({
+export const optionsOf = ({ addresses, options }: SubscriberDetails): Props["options"] => ({
   "rate-per-key": "0",
   ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
   ...options,
