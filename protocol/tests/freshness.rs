@@ -3,8 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
-const GENERATED: &[&str] =
-    &["protocol/src/generated/hqueue.rs", "protocol/src/generated/methods.rs", "protocol/src/generated/values.rs"];
+const GENERATED: &[&str] = &[
+    "protocol/src/generated/hqueue.rs",
+    "protocol/src/generated/methods.rs",
+    "protocol/src/generated/values.rs",
+    "sdk/python/src/hqueue_sdk/_fields.py",
+];
 
 #[test]
 fn the_committed_code_is_what_the_contract_says() {

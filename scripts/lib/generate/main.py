@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import field_ids
 import reader
 import rust
 
@@ -15,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[3]
 EMITTERS: dict[str, Callable[[reader.Idl], Iterator[str]]] = {
     "protocol/src/generated/methods.rs": rust.methods,
     "protocol/src/generated/values.rs": rust.values,
+    "sdk/python/src/hqueue_sdk/_fields.py": field_ids.python,
 }
 
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
-from . import _decode, _dialer, _encode, _runtime
+from . import _decode, _dialer, _encode, _fields, _runtime
 from ._channels import Channels
 from ._connection import Connection
 from ._credentials import Credentials
@@ -251,23 +251,27 @@ class Brokers(_runtime.ForkAware):
 
     async def owners(self, queue: str, may_share: bool = False) -> list[str]:
         """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
-        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), _encode.string(1, queue), may_share=may_share))
+        named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
+        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), named, may_share=may_share))
 
     async def locate(self, queue: str, may_share: bool = False) -> tuple[Identity, list[str]]:
         """Returns the identity of a configured broker, and the owner that it names for each partition."""
 
         async def calls(connection: Caller) -> tuple[Identity, list[str]]:
-            owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [_encode.string(1, queue)], self.timeout)
+            named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
+            owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [named], self.timeout)
             return await identify(connection, queue, self.timeout), list(owners)
 
         return await self.retrying(lambda: self._use(self._acquire_shared, calls, None) if may_share else self.use(calls))
 
     async def subscription(self, queue: str, name: str) -> _decode.Subscription:
-        arguments = _encode.string(1, queue) + _encode.string(2, name)
+        arguments = _encode.string(_fields.SUBSCRIBER_STATUS_ARGS_QUEUE_NAME, queue)
+        arguments += _encode.string(_fields.SUBSCRIBER_STATUS_ARGS_SUBSCRIBER, name)
         try:
             status: _decode.QueueStatus = await self.call_with_retries("subscriberStatus", _decode.struct(_decode.QueueStatus), arguments)
         except UnsupportedError:
-            status = await self.call_with_retries("queueStatus", _decode.struct(_decode.QueueStatus), _encode.string(1, queue))
+            arguments = _encode.string(_fields.QUEUE_STATUS_ARGS_QUEUE_NAME, queue)
+            status = await self.call_with_retries("queueStatus", _decode.struct(_decode.QueueStatus), arguments)
         for each in status.subscriptions:
             if each.name == name:
                 return each

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 
-from . import _decode, _encode, _runtime, _settings
+from . import _decode, _encode, _fields, _runtime, _settings
 from ._brokers import Brokers
 from ._credentials import Credentials
 from ._encode import I16, I32, I64, STRUCT
@@ -162,8 +162,15 @@ class BaseClient(Resource, _runtime.ForkAware):
             raise ValueError(f"invalid ttl {ttl!r}: expected seconds or a timedelta, at least 1 s")
         if not (isinstance(partitions, int) and 1 <= partitions <= 32767):
             raise ValueError("partitions must be 1 to 32767")
-        call, named = self._brokers.call_with_retries, _encode.string(1, name)
-        spec = _encode.nested(1, named, _encode.number(2, I32, partitions), _encode.number(3, I64, round(seconds)), _encode.options(4, {}))
+        call = self._brokers.call_with_retries
+        named = _encode.string(_fields.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name)
+        spec = _encode.nested(
+            _fields.CREATE_QUEUE_ARGS_SPEC,
+            _encode.string(_fields.QUEUE_SPEC_NAME, name),
+            _encode.number(_fields.QUEUE_SPEC_PARTITIONS, I32, partitions),
+            _encode.number(_fields.QUEUE_SPEC_TTL_SECONDS, I64, round(seconds)),
+            _encode.options(_fields.QUEUE_SPEC_CONFIGURATION, {}),
+        )
         try:
             # Unlike creating a queue, this needs no admin grant.
             await call("describeQueue", _decode.struct(_decode.Described), named)
@@ -210,17 +217,18 @@ class BaseQueue:
         if idempotency_key is not None and not idempotency_key:
             raise ValueError("the idempotency key is empty")
         request = _encode.nested(
-            2,
-            _encode.sequence(1, STRUCT, [_encode.message(topic, value, headers)]),
-            _encode.number(2, I16, partition),
-            _encode.string(3, key),
-            _encode.string(4, idempotency_key),
-            _encode.number(5, I64, None if deliver_at is None else epoch_ms(deliver_at)),
-            _encode.number(6, I64, None if seconds is None else round(seconds * 1000)),
+            _fields.PUBLISH_ARGS_REQUEST,
+            _encode.sequence(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, [_encode.message(topic, value, headers)]),
+            _encode.number(_fields.PUBLISH_REQUEST_PARTITION_ID, I16, partition),
+            _encode.string(_fields.PUBLISH_REQUEST_KEY, key),
+            _encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key),
+            _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, None if deliver_at is None else epoch_ms(deliver_at)),
+            _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, None if seconds is None else round(seconds * 1000)),
         )
         return self._publish(request, bool(idempotency_key))
 
     async def _publish(self, request: bytes, is_idempotent: bool) -> Receipt:
         call = self._brokers.call_with_retries if is_idempotent else self._brokers.call
-        result: _decode.Published = await call("publish", _decode.struct(_decode.Published), _encode.string(1, self.name), request)
+        named = _encode.string(_fields.PUBLISH_ARGS_QUEUE_NAME, self.name)
+        result: _decode.Published = await call("publish", _decode.struct(_decode.Published), named, request)
         return Receipt(result.partition, result.ids[0].public() if result.ids else None, result.duplicate, result.handle)

@@ -6,7 +6,7 @@ from typing import Any, ClassVar, TypeVar
 from thrift.protocol.TBinaryProtocol import TBinaryProtocol, TBinaryProtocolAccelerated
 from thrift.transport.TTransport import TMemoryBuffer
 
-from . import _encode
+from . import _encode, _fields
 from ._errors import BrokerError, NetworkError, UnsupportedError
 from ._message import Message, MessageId
 
@@ -53,7 +53,7 @@ def list_of(item: Kind) -> Kind:
 class Id(Struct):
     timestamp = 0
     sequence = 0
-    thrift_spec = _spec(timestamp=(1, I64), sequence=(2, I16))
+    thrift_spec = _spec(timestamp=(_fields.MESSAGE_ID_TIMESTAMP, I64), sequence=(_fields.MESSAGE_ID_SEQUENCE_ID, I16))
 
     def public(self) -> MessageId:
         return MessageId(self.timestamp, self.sequence)
@@ -63,11 +63,11 @@ class Received(Message, Struct):
     # The decoder then builds a message without running any Python code.
     __init__ = object.__init__
     thrift_spec = _spec(
-        _id=(1, struct(Id)),
-        partition=(2, I16),
-        _topic=(3, BINARY),
-        value=(4, BINARY),
-        headers=(5, (_encode.MAP, (*TEXT, *BINARY, False))),
+        _id=(_fields.MESSAGE_ID, struct(Id)),
+        partition=(_fields.MESSAGE_PARTITION_ID, I16),
+        _topic=(_fields.MESSAGE_TOPIC, BINARY),
+        value=(_fields.MESSAGE_VALUE, BINARY),
+        headers=(_fields.MESSAGE_HEADERS, (_encode.MAP, (*TEXT, *BINARY, False))),
     )
 
 
@@ -78,7 +78,9 @@ class Refusal(Struct):
     code = 0
     message = ""
     reason: int | None = None
-    thrift_spec = _spec(code=(1, I32), message=(2, TEXT), reason=(3, I32))
+    thrift_spec = _spec(
+        code=(_fields.HQUEUE_ERROR_CODE, I32), message=(_fields.HQUEUE_ERROR_MESSAGE, TEXT), reason=(_fields.HQUEUE_ERROR_REASON, I32)
+    )
 
     def public(self) -> BrokerError:
         return BrokerError(self.message, self.code, self.reason)
@@ -92,14 +94,19 @@ class Published(Struct):
     partitions = 0
     forwarded = False
     thrift_spec = _spec(
-        partition=(1, I16), ids=(2, list_of(struct(Id))), duplicate=(3, BOOL), handle=(4, TEXT), partitions=(6, I32), forwarded=(7, BOOL)
+        partition=(_fields.PUBLISH_RESULT_PARTITION_ID, I16),
+        ids=(_fields.PUBLISH_RESULT_IDS, list_of(struct(Id))),
+        duplicate=(_fields.PUBLISH_RESULT_DUPLICATE, BOOL),
+        handle=(_fields.PUBLISH_RESULT_HANDLE, TEXT),
+        partitions=(_fields.PUBLISH_RESULT_PARTITIONS, I32),
+        forwarded=(_fields.PUBLISH_RESULT_FORWARDED, BOOL),
     )
 
 
 class Outcome(Struct):
     result: Published | None = None
     error = Refusal()
-    thrift_spec = _spec(result=(1, struct(Published)), error=(2, struct(Refusal)))
+    thrift_spec = _spec(result=(_fields.PUBLISH_OUTCOME_RESULT, struct(Published)), error=(_fields.PUBLISH_OUTCOME_ERROR, struct(Refusal)))
 
 
 class Attached(Struct):
@@ -111,25 +118,25 @@ class Attached(Struct):
     connections: int | None = None
     is_worker = False
     thrift_spec = _spec(
-        address=(1, TEXT),
-        owners=(2, list_of(TEXT)),
-        heartbeat_ms=(3, I32),
-        queue_id=(4, TEXT),
-        warnings=(5, list_of(TEXT)),
-        connections=(6, I32),
-        is_worker=(7, BOOL),
+        address=(_fields.ATTACHED_ADDRESS, TEXT),
+        owners=(_fields.ATTACHED_OWNERS, list_of(TEXT)),
+        heartbeat_ms=(_fields.ATTACHED_HEARTBEAT_MS, I32),
+        queue_id=(_fields.ATTACHED_QUEUE_ID, TEXT),
+        warnings=(_fields.ATTACHED_WARNINGS, list_of(TEXT)),
+        connections=(_fields.ATTACHED_CONNECTIONS, I32),
+        is_worker=(_fields.ATTACHED_WORKER, BOOL),
     )
 
 
 class Identified(Struct):
     cluster: str | None = None
     created_ms: int | None = None
-    thrift_spec = _spec(cluster=(1, TEXT), created_ms=(3, I64))
+    thrift_spec = _spec(cluster=(_fields.IDENTITY_CLUSTER_ID, TEXT), created_ms=(_fields.IDENTITY_QUEUE_CREATED_MS, I64))
 
 
 class Described(Struct):
     created_ms: int | None = None
-    thrift_spec = _spec(created_ms=(6, I64))
+    thrift_spec = _spec(created_ms=(_fields.QUEUE_DESCRIPTION_CREATED_MS, I64))
 
 
 class Subscription(Struct):
@@ -140,18 +147,18 @@ class Subscription(Struct):
     lag_seconds = 0.0
     options: Mapping[str, str] | None = None
     thrift_spec = _spec(
-        name=(1, TEXT),
-        topics=(4, list_of(BINARY)),
-        lag_messages=(5, I64),
-        lag_exact=(6, BOOL),
-        lag_seconds=(7, DOUBLE),
-        options=(20, (_encode.MAP, (*TEXT, *TEXT, False))),
+        name=(_fields.SUBSCRIPTION_STATUS_NAME, TEXT),
+        topics=(_fields.SUBSCRIPTION_STATUS_TOPICS, list_of(BINARY)),
+        lag_messages=(_fields.SUBSCRIPTION_STATUS_LAG_MESSAGES, I64),
+        lag_exact=(_fields.SUBSCRIPTION_STATUS_LAG_EXACT, BOOL),
+        lag_seconds=(_fields.SUBSCRIPTION_STATUS_LAG_SECONDS, DOUBLE),
+        options=(_fields.SUBSCRIPTION_STATUS_OPTIONS, (_encode.MAP, (*TEXT, *TEXT, False))),
     )
 
 
 class QueueStatus(Struct):
     subscriptions: Sequence[Subscription] = ()
-    thrift_spec = _spec(subscriptions=(4, list_of(struct(Subscription))))
+    thrift_spec = _spec(subscriptions=(_fields.QUEUE_STATUS_SUBSCRIPTIONS, list_of(struct(Subscription))))
 
 
 class Pushed(Struct):
@@ -160,7 +167,13 @@ class Pushed(Struct):
     attempt = 1
     ordering = "partition"
     messages: Sequence[Message] = ()
-    thrift_spec = _spec(id=(1, I64), partition=(3, I16), attempt=(4, I32), ordering=(5, TEXT), messages=(6, MESSAGES))
+    thrift_spec = _spec(
+        id=(_fields.PUSH_PUSH_ID, I64),
+        partition=(_fields.PUSH_PARTITION_ID, I16),
+        attempt=(_fields.PUSH_ATTEMPT, I32),
+        ordering=(_fields.PUSH_ORDERING, TEXT),
+        messages=(_fields.PUSH_MESSAGES, MESSAGES),
+    )
 
 
 class BrokerFrame(Struct):
@@ -171,12 +184,12 @@ class BrokerFrame(Struct):
     error: Refusal | None = None
     connections: int | None = None
     thrift_spec = _spec(
-        pushes=(1, list_of(struct(Pushed))),
-        cancelled=(2, list_of(I64)),
-        owners=(3, list_of(TEXT)),
-        error=(4, struct(Refusal)),
-        connections=(5, I32),
-        moved=(6, list_of(I64)),
+        pushes=(_fields.BROKER_FRAME_PUSHES, list_of(struct(Pushed))),
+        cancelled=(_fields.BROKER_FRAME_CANCELLED, list_of(I64)),
+        owners=(_fields.BROKER_FRAME_OWNERS, list_of(TEXT)),
+        error=(_fields.BROKER_FRAME_ERROR, struct(Refusal)),
+        connections=(_fields.BROKER_FRAME_CONNECTIONS, I32),
+        moved=(_fields.BROKER_FRAME_MOVED, list_of(I64)),
     )
 
 
@@ -185,13 +198,18 @@ class Fetched(Struct):
     next = Id()
     committed = Id()
     damaged = 0
-    thrift_spec = _spec(messages=(1, MESSAGES), next=(2, struct(Id)), committed=(3, struct(Id)), damaged=(4, I64))
+    thrift_spec = _spec(
+        messages=(_fields.FETCHED_MESSAGES, MESSAGES),
+        next=(_fields.FETCHED_NEXT_ID, struct(Id)),
+        committed=(_fields.FETCHED_COMMITTED_ID, struct(Id)),
+        damaged=(_fields.FETCHED_DAMAGED, I64),
+    )
 
 
 class ScanReport(Struct):
     expired = 0
     damaged = 0
-    thrift_spec = _spec(expired=(1, I64), damaged=(2, I64))
+    thrift_spec = _spec(expired=(_fields.SCAN_REPORT_EXPIRED, I64), damaged=(_fields.SCAN_REPORT_DAMAGED, I64))
 
 
 class _ApplicationException(Struct):

@@ -2,7 +2,7 @@
 
 import ssl
 
-from . import _decode, _encode, _runtime
+from . import _decode, _encode, _fields, _runtime
 from ._connection import Connection
 from ._credentials import Credentials
 from ._errors import Error, ErrorCode, NetworkError, has_code, is_refusal, is_transient, network_error
@@ -42,7 +42,7 @@ async def _open(target: Target, context: ssl.SSLContext | None, token: str | Non
         if not await within(timeout, _connect(connection, context)):
             raise NetworkError(f"cannot connect to {target.address}: no answer within {timeout:g} s")
         if token is not None:
-            await connection.call("authenticate", _decode.VOID, [_encode.string(1, token)], timeout)
+            await connection.call("authenticate", _decode.VOID, [_encode.string(_fields.AUTHENTICATE_ARGS_TOKEN, token)], timeout)
         if expected is not None and not expected.matches(await identify(connection, expected.queue, timeout)):
             raise UnverifiedError(f"the advertised address {target.address} leads to another cluster")
     except BaseException:

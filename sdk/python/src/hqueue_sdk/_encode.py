@@ -1,4 +1,4 @@
-"""Requests in Thrift's binary protocol. The numbers are the field ids in idl/hqueue.thrift.
+"""Requests in Thrift's binary protocol. The ids of the fields are in `_fields`.
 
 Joining byte strings is faster than Thrift's encoder, and lets a producer encode each message once, on the caller's thread.
 """
@@ -7,6 +7,7 @@ import functools
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
+from ._fields import MESSAGE_HEADERS, MESSAGE_ID_SEQUENCE_ID, MESSAGE_ID_TIMESTAMP, MESSAGE_TOPIC, MESSAGE_VALUE
 from ._message import KEY_HEADER, Data, MessageId, key_hash, to_bytes, with_key
 
 BOOL, I16, I32, I64, STRING, STRUCT, MAP, LIST = 2, 6, 8, 10, 11, 12, 13, 15
@@ -17,6 +18,7 @@ _FORMATS = {BOOL: ">?", I16: ">h", I32: ">i", I64: ">q"}
 
 length = struct.Struct(">i").pack
 _field = struct.Struct(">bh").pack
+_HEADERS_HEAD = _field(MAP, MESSAGE_HEADERS) + bytes([STRING, STRING])
 
 
 def _number(kind: int, value: int) -> bytes:
@@ -66,7 +68,9 @@ def options(field: int, values: Mapping[str, Data]) -> bytes:
 
 
 def message_id(field: int, value: MessageId | None) -> bytes:
-    return b"" if value is None else nested(field, number(1, I64, value.timestamp), number(2, I16, value.sequence))
+    if value is None:
+        return b""
+    return nested(field, number(MESSAGE_ID_TIMESTAMP, I64, value.timestamp), number(MESSAGE_ID_SEQUENCE_ID, I16, value.sequence))
 
 
 def call(method: str, *arguments: bytes, sequence_id: int = 0) -> bytes:
@@ -87,7 +91,7 @@ def frame(*parts: bytes) -> bytes:
 def message_head(topic: Data) -> bytes:
     if not 1 <= len(to_bytes(topic)) <= 255:
         raise ValueError("a topic has 1 to 255 bytes")
-    return string(3, topic) + _field(STRING, 4)
+    return string(MESSAGE_TOPIC, topic) + _field(STRING, MESSAGE_VALUE)
 
 
 def message_tail(key: Data | None, headers: Mapping[str, Data] | None) -> tuple[bytes, int | None]:
@@ -98,7 +102,7 @@ def message_tail(key: Data | None, headers: Mapping[str, Data] | None) -> tuple[
     if not all(isinstance(name, str) for name in merged):
         raise TypeError("the name of a header must be str")
     entries = (_sized(name.encode()) + _sized(value) for name, value in merged.items())
-    tail = b"".join((_field(MAP, 5), bytes([STRING, STRING]), length(len(merged)), *entries, STOP))
+    tail = b"".join((_HEADERS_HEAD, length(len(merged)), *entries, STOP))
     return tail, key_hash(merged[KEY_HEADER]) if merged.get(KEY_HEADER) else None
 
 

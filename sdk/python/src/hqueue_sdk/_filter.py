@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from . import _encode
+from . import _encode, _fields
 from ._message import Data, to_bytes
 
 
@@ -17,7 +17,7 @@ class Filter:
         self.topics = _listed(topics)
         prefixes = _listed(topic_prefixes)
         self.has_conditions = bool(prefixes or match)
-        self._conditions = _encode.topics(1, prefixes) + _encode.options(2, match or {})
+        self._conditions = _encode.topics(_fields.FILTER_TOPIC_PREFIXES, prefixes) + _encode.options(_fields.FILTER_HEADERS, match or {})
 
     def conditions(self, field: int) -> bytes:
         """Encodes the prefixes and headers as a TFilter, if there are any."""

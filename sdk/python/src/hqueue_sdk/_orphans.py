@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 
-from . import _encode
+from . import _encode, _fields
 from ._encode import I16, I32, I64, STOP, STRUCT
 from ._push import Push
 from ._stream import Stream
@@ -14,7 +14,12 @@ _MAX_PAUSE_SECONDS = 0.25
 
 
 def _withdrawal(job_id: int) -> bytes:
-    return _encode.number(1, I64, job_id) + _encode.number(2, I32, 0) + _encode.number(6, I32, 0) + STOP
+    return (
+        _encode.number(_fields.PUSH_RESULT_PUSH_ID, I64, job_id)
+        + _encode.number(_fields.PUSH_RESULT_CONSUMED, I32, 0)
+        + _encode.number(_fields.PUSH_RESULT_KEPT, I32, 0)
+        + STOP
+    )
 
 
 class _Orphan:
@@ -29,10 +34,24 @@ class _Orphan:
 
     def name(self) -> bytes:
         """Returns the encoded TRunningJob."""
-        ids = [_encode.number(1, I64, each.timestamp) + _encode.number(2, I16, each.sequence) + STOP for each in self.ids]
+        ids = [
+            _encode.number(_fields.MESSAGE_ID_TIMESTAMP, I64, each.timestamp)
+            + _encode.number(_fields.MESSAGE_ID_SEQUENCE_ID, I16, each.sequence)
+            + STOP
+            for each in self.ids
+        ]
         running_ms = round(1000 * ((self.finished_at or time.monotonic()) - self._since))
-        head = _encode.number(1, I64, self.id) + _encode.number(2, I16, self.partition) + _encode.sequence(3, STRUCT, ids)
-        return head + _encode.number(4, I64, running_ms) + _encode.number(5, I32, self._attempt) + STOP
+        head = (
+            _encode.number(_fields.RUNNING_JOB_PUSH_ID, I64, self.id)
+            + _encode.number(_fields.RUNNING_JOB_PARTITION_ID, I16, self.partition)
+            + _encode.sequence(_fields.RUNNING_JOB_IDS, STRUCT, ids)
+        )
+        return (
+            head
+            + _encode.number(_fields.RUNNING_JOB_RUNNING_MS, I64, running_ms)
+            + _encode.number(_fields.RUNNING_JOB_ATTEMPT, I32, self._attempt)
+            + STOP
+        )
 
 
 class Orphans:

@@ -19,6 +19,14 @@ from ._delivery import Batch
 from ._encode import I16, I64, STOP, STRUCT
 from ._errors import BrokerError, Error, ErrorCode, has_code
 from ._failures import Failures
+from ._fields import (
+    PUBLISH_MANY_ARGS_QUEUE_NAME,
+    PUBLISH_MANY_ARGS_REQUESTS,
+    PUBLISH_REQUEST_MESSAGES,
+    PUBLISH_REQUEST_PARTITION_ID,
+    PUBLISH_REQUEST_PRODUCER_ID,
+    PUBLISH_REQUEST_SEQUENCE_NUMBER,
+)
 from ._routes import Routes
 from ._target import Target
 
@@ -158,15 +166,21 @@ class Publisher:
 
     def _request(self, batches: list[Batch]) -> list[bytes]:
         """Returns the arguments in pieces, so that the messages are copied only once, into the frame."""
-        pieces, producer_id = (
-            [_encode.string(1, self._queue.name), _encode.sequence_head(2, STRUCT, len(batches))],
-            _encode.string(7, self._id),
-        )
+        pieces = [
+            _encode.string(PUBLISH_MANY_ARGS_QUEUE_NAME, self._queue.name),
+            _encode.sequence_head(PUBLISH_MANY_ARGS_REQUESTS, STRUCT, len(batches)),
+        ]
+        producer_id = _encode.string(PUBLISH_REQUEST_PRODUCER_ID, self._id)
         for batch in batches:
             messages = batch.part()
-            pieces.append(_encode.sequence_head(1, STRUCT, len(messages)))
+            pieces.append(_encode.sequence_head(PUBLISH_REQUEST_MESSAGES, STRUCT, len(messages)))
             pieces += messages
-            pieces += (_encode.number(2, I16, batch.partition), producer_id, _encode.number(8, I64, batch.number), STOP)
+            pieces += (
+                _encode.number(PUBLISH_REQUEST_PARTITION_ID, I16, batch.partition),
+                producer_id,
+                _encode.number(PUBLISH_REQUEST_SEQUENCE_NUMBER, I64, batch.number),
+                STOP,
+            )
         return pieces
 
     def _stored(self, batch: Batch, result: _decode.Published) -> None:

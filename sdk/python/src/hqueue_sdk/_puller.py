@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from . import _decode, _encode, _runtime
+from . import _decode, _encode, _fields, _runtime
 from ._client import BaseQueue
 from ._connection import Connection
 from ._encode import I16, I32, I64
@@ -209,16 +209,20 @@ class BasePuller(Reader, _runtime.ForkAware):
         elif cursor.is_caught_up:
             wait = _LONG_POLL_SECONDS if len(self._cursors) <= _MAX_FETCHES else _SHARED_POLL_SECONDS
         what = _encode.nested(
-            3,
-            _encode.string(1, cursor.next and str(cursor.next)),
-            _encode.string(2, self.name),
-            _encode.number(3, I32, _FETCH_MESSAGES),
-            _encode.number(4, I64, round(wait * 1000)),
-            _encode.topics(5, self._filter.topics),
-            _encode.message_id(6, cursor.committed),
-            self._filter.conditions(7),
+            _fields.FETCH_ARGS_WHAT,
+            _encode.string(_fields.FETCH_POSITION, cursor.next and str(cursor.next)),
+            _encode.string(_fields.FETCH_SUBSCRIBER, self.name),
+            _encode.number(_fields.FETCH_MAX_MESSAGES, I32, _FETCH_MESSAGES),
+            _encode.number(_fields.FETCH_WAIT_MS, I64, round(wait * 1000)),
+            _encode.topics(_fields.FETCH_TOPICS, self._filter.topics),
+            _encode.message_id(_fields.FETCH_COMMITTED_ID, cursor.committed),
+            self._filter.conditions(_fields.FETCH_FILTER),
         )
-        arguments = (_encode.string(1, self._queue.name), _encode.number(2, I16, cursor.partition), what)
+        arguments = (
+            _encode.string(_fields.FETCH_ARGS_QUEUE_NAME, self._queue.name),
+            _encode.number(_fields.FETCH_ARGS_PARTITION_ID, I16, cursor.partition),
+            what,
+        )
         method, fits = self._filter.method("fetch"), True
 
         def admit(size: int) -> bool:
@@ -269,11 +273,11 @@ class BasePuller(Reader, _runtime.ForkAware):
     async def _commit_one(self, cursor: _Cursor) -> bool:
         position = cursor.uncommitted
         arguments = (
-            _encode.string(1, self._queue.name),
-            _encode.string(2, self.name),
-            _encode.number(3, I16, cursor.partition),
-            _encode.message_id(4, position),
-            _encode.message_id(5, cursor.committed),
+            _encode.string(_fields.COMMIT_FETCHED_ARGS_QUEUE_NAME, self._queue.name),
+            _encode.string(_fields.COMMIT_FETCHED_ARGS_SUBSCRIBER, self.name),
+            _encode.number(_fields.COMMIT_FETCHED_ARGS_PARTITION_ID, I16, cursor.partition),
+            _encode.message_id(_fields.COMMIT_FETCHED_ARGS_NEXT_ID, position),
+            _encode.message_id(_fields.COMMIT_FETCHED_ARGS_COMMITTED_ID, cursor.committed),
         )
         if await self._brokers.call_with_retries("commitFetched", _decode.BOOL, *arguments):
             cursor.committed = position

@@ -11,6 +11,14 @@ from typing import Any
 from . import _decode, _encode, _job
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
+from ._fields import (
+    PUSH_RESULT_CONSUMED,
+    PUSH_RESULT_FAILURE,
+    PUSH_RESULT_KEPT,
+    PUSH_RESULT_PUSH_ID,
+    PUSH_RESULT_REASON,
+    PUSH_RESULT_RETRY_AFTER_MS,
+)
 from ._lease import UNLIMITED
 from ._message import KEY_HEADER, Message, MessageId
 from ._threads import logger
@@ -94,7 +102,12 @@ class Push:
             return None
         self.drop_unstarted()
         self.reported = self.end - 1
-        return _encode.number(1, I64, self.id) + _encode.number(2, I32, self.reported) + _encode.number(6, I32, 1) + STOP
+        return (
+            _encode.number(PUSH_RESULT_PUSH_ID, I64, self.id)
+            + _encode.number(PUSH_RESULT_CONSUMED, I32, self.reported)
+            + _encode.number(PUSH_RESULT_KEPT, I32, 1)
+            + STOP
+        )
 
     def run(self, listener: Listener) -> None:
         try:
@@ -162,12 +175,16 @@ class Push:
     def result(self) -> bytes:
         """The encoded TPushResult."""
         consumed = self.consumed
-        fields = _encode.number(1, I64, self.id) + _encode.number(2, I32, consumed - self.reported)
+        fields = _encode.number(PUSH_RESULT_PUSH_ID, I64, self.id) + _encode.number(PUSH_RESULT_CONSUMED, I32, consumed - self.reported)
         if self.is_given_back:
-            fields += _encode.number(6, I32, 0)
+            fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         elif consumed < self.end:
             reason = self._reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
-            fields += _encode.number(3, I32, self._failure) + _encode.string(4, reason or None) + _encode.number(5, I64, self._retry_after_ms)
+            fields += (
+                _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
+                + _encode.string(PUSH_RESULT_REASON, reason or None)
+                + _encode.number(PUSH_RESULT_RETRY_AFTER_MS, I64, self._retry_after_ms)
+            )
         return fields + STOP
 
     def retries_hung(self, other: "Push") -> bool:

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from . import _decode, _encode
+from . import _decode, _encode, _fields
 from ._encode import BOOL, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
@@ -32,8 +32,12 @@ class Registration:
         self.filter = wanted
         self.connections = 1
         self.connections_is_default = True
-        # TRegistration and TSubscriberSpec have these fields in common.
-        self._common = _encode.string(1, name) + _encode.topics(3, wanted.topics) + _encode.partitions(4, partitions)
+        # TRegistration and TSubscriberSpec have these fields in common, under the same ids.
+        self._common = (
+            _encode.string(_fields.REGISTRATION_SUBSCRIBER, name)
+            + _encode.topics(_fields.REGISTRATION_TOPICS, wanted.topics)
+            + _encode.partitions(_fields.REGISTRATION_PARTITIONS, partitions)
+        )
         self._start = position_text(start)
         self._options = {option: _option_text(option, value) for option, value in options.items()}
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
@@ -41,16 +45,21 @@ class Registration:
         self._queue_id: str | None = None
         self._created_ms: int | None = None
 
-    def _fields(self, is_new_queue: bool) -> bytes:
-        return self._common + _encode.string(5, "earliest" if is_new_queue else self._start)
+    def _common_fields(self, is_new_queue: bool) -> bytes:
+        return self._common + _encode.string(_fields.REGISTRATION_START_POSITION, "earliest" if is_new_queue else self._start)
 
     async def add_subscriber(self, connection: Link, is_new_queue: bool, timeout: float) -> None:
         """Creates the subscriber if it is missing. In a queue that has replaced the consumer's, it starts at the first message."""
-        no_addresses, from_consumer = _encode.sequence(2, STRING, []), _encode.number(8, BOOL, True)
-        options, conditions = _encode.options(6, self._options), self.filter.conditions(9)
-        spec = _encode.nested(2, self._fields(is_new_queue), no_addresses, options, from_consumer, conditions)
+        no_addresses = _encode.sequence(_fields.SUBSCRIBER_SPEC_ADDRESSES, STRING, [])
+        from_consumer = _encode.number(_fields.SUBSCRIBER_SPEC_FROM_CONSUMER, BOOL, True)
+        options = _encode.options(_fields.SUBSCRIBER_SPEC_OPTIONS, self._options)
+        conditions = self.filter.conditions(_fields.SUBSCRIBER_SPEC_FILTER)
+        spec = _encode.nested(
+            _fields.ADD_SUBSCRIBER_ARGS_SPEC, self._common_fields(is_new_queue), no_addresses, options, from_consumer, conditions
+        )
+        arguments = [_encode.string(_fields.ADD_SUBSCRIBER_ARGS_QUEUE_NAME, self.queue), spec]
         try:
-            await connection.call(self.filter.method("addSubscriber"), _decode.VOID, [_encode.string(1, self.queue), spec], timeout)
+            await connection.call(self.filter.method("addSubscriber"), _decode.VOID, arguments, timeout)
         except Error as error:
             if not has_code(error, ErrorCode.EXISTS):
                 raise
@@ -61,18 +70,22 @@ class Registration:
         if self._options and identity.cluster is None:
             await self.add_subscriber(connection, is_new_queue, timeout)
         registration = _encode.nested(
-            2,
-            self._fields(is_new_queue),
-            _encode.string(2, ""),
-            _encode.string(9, str(self.connections)),
-            _encode.number(11, BOOL, self.connections_is_default),
-            _encode.string(12, self._queue_id),
-            _encode.options(13, self._options),
-            _encode.string(14, self._worker_id),
-            _encode.sequence(15, STRUCT, running),
-            self.filter.conditions(16),
+            _fields.ATTACH_ARGS_REGISTRATION,
+            self._common_fields(is_new_queue),
+            _encode.string(_fields.REGISTRATION_ADDRESS, ""),
+            _encode.string(_fields.REGISTRATION_CONNECTIONS, str(self.connections)),
+            _encode.number(_fields.REGISTRATION_CONNECTIONS_IS_DEFAULT, BOOL, self.connections_is_default),
+            _encode.string(_fields.REGISTRATION_QUEUE_ID, self._queue_id),
+            _encode.options(_fields.REGISTRATION_OPTIONS, self._options),
+            _encode.string(_fields.REGISTRATION_WORKER_ID, self._worker_id),
+            _encode.sequence(_fields.REGISTRATION_RUNNING, STRUCT, running),
+            self.filter.conditions(_fields.REGISTRATION_FILTER),
         )
-        arguments = (_encode.string(1, self.queue), registration, _encode.string(3, self._consumer_id))
+        arguments = (
+            _encode.string(_fields.ATTACH_ARGS_QUEUE_NAME, self.queue),
+            registration,
+            _encode.string(_fields.ATTACH_ARGS_CONSUMER_ID, self._consumer_id),
+        )
         method = self.filter.method("attach")
         attached: _decode.Attached = await connection.call(method, _decode.struct(_decode.Attached), arguments, timeout)
         self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms

@@ -5,7 +5,7 @@ import contextlib
 from collections import deque
 from collections.abc import Iterable, Mapping
 
-from . import _decode, _encode, _runtime
+from . import _decode, _encode, _fields, _runtime
 from ._brokers import Retries
 from ._client import BaseQueue, Resource
 from ._connection import Connection
@@ -53,7 +53,7 @@ class BaseScanner(Reader, _runtime.ForkAware):
         self._queue = queue
         self._brokers = queue._brokers
         self._start = position_id(start)
-        self._stop = _encode.message_id(2, None if stop is None else position_id(stop))
+        self._stop = _encode.message_id(_fields.MESSAGE_SCAN_STOP_ID, None if stop is None else position_id(stop))
         self._filter = Filter(topics, topic_prefixes, match)
         self._skip_damaged = skip_damaged
         self._buffer = deque()
@@ -108,15 +108,29 @@ class BaseScanner(Reader, _runtime.ForkAware):
         call = self._connection.call
         if self._scanner_id is None:
             await self._check_queue(self._connection)
-            wanted = _encode.topics(3, self._filter.topics) + self._filter.conditions(4)
-            scan = _encode.nested(3, _encode.message_id(1, remaining[partition]), self._stop, wanted)
-            arguments = [_encode.string(1, self._queue.name), _encode.number(2, I16, partition), scan]
+            wanted = _encode.topics(_fields.MESSAGE_SCAN_TOPICS, self._filter.topics) + self._filter.conditions(_fields.MESSAGE_SCAN_FILTER)
+            scan = _encode.nested(
+                _fields.MESSAGE_SCANNER_OPEN_ARGS_MESSAGE_SCAN,
+                _encode.message_id(_fields.MESSAGE_SCAN_START_ID, remaining[partition]),
+                self._stop,
+                wanted,
+            )
+            arguments = [
+                _encode.string(_fields.MESSAGE_SCANNER_OPEN_ARGS_QUEUE_NAME, self._queue.name),
+                _encode.number(_fields.MESSAGE_SCANNER_OPEN_ARGS_PARTITION_ID, I16, partition),
+                scan,
+            ]
             self._scanner_id = await call(self._filter.method("messageScannerOpen"), _decode.I32, arguments, timeout)
             self._reported = _decode.ScanReport()
-        scanner = _encode.number(1, I32, self._scanner_id)
-        messages = await call("messageScannerGetList", _decode.MESSAGES, [scanner, _encode.number(2, I32, _PAGE_MESSAGES)], timeout)
+        scanner_id = self._scanner_id
+        arguments = [
+            _encode.number(_fields.MESSAGE_SCANNER_GET_LIST_ARGS_ID, I32, scanner_id),
+            _encode.number(_fields.MESSAGE_SCANNER_GET_LIST_ARGS_NB_MESSAGES, I32, _PAGE_MESSAGES),
+        ]
+        messages = await call("messageScannerGetList", _decode.MESSAGES, arguments, timeout)
         # Asked after every page, since the counts are lost with the scanner.
-        report = await call("messageScannerReport", _decode.struct(_decode.ScanReport), [scanner], timeout)
+        arguments = [_encode.number(_fields.MESSAGE_SCANNER_REPORT_ARGS_ID, I32, scanner_id)]
+        report = await call("messageScannerReport", _decode.struct(_decode.ScanReport), arguments, timeout)
         self.damaged += report.damaged - self._reported.damaged
         self.expired += report.expired - self._reported.expired
         self._reported = report
@@ -141,7 +155,8 @@ class BaseScanner(Reader, _runtime.ForkAware):
             if scanner_id is not None:
                 # The broker closes an unused scanner by itself.
                 with contextlib.suppress(Error):
-                    await connection.call("messageScannerClose", _decode.VOID, [_encode.number(1, I32, scanner_id)], self._brokers.timeout)
+                    arguments = [_encode.number(_fields.MESSAGE_SCANNER_CLOSE_ARGS_ID, I32, scanner_id)]
+                    await connection.call("messageScannerClose", _decode.VOID, arguments, self._brokers.timeout)
             self._brokers.release(connection)
 
     def _disconnect(self) -> None:

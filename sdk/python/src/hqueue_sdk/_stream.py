@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from . import _decode, _encode, _runtime
+from . import _decode, _encode, _fields, _runtime
 from ._encode import BOOL, I32, STRUCT
 from ._lease import UNLIMITED, Lease
 from ._link import Link
@@ -66,10 +66,10 @@ class Stream:
         self._slots = slots
 
     def name(self, job: bytes) -> None:
-        self.connection.send(_encode.frame(_encode.sequence(3, STRUCT, [job])))
+        self.connection.send(_encode.frame(_encode.sequence(_fields.CONSUMER_FRAME_RUNNING, STRUCT, [job])))
 
     def detach(self) -> None:
-        self.connection.send(_encode.frame(_encode.number(2, BOOL, True)))
+        self.connection.send(_encode.frame(_encode.number(_fields.CONSUMER_FRAME_DETACH, BOOL, True)))
 
     def _send_soon(self) -> None:
         if not self._is_send_scheduled:
@@ -82,11 +82,12 @@ class Stream:
         self.lease.note_sent()
         # Without slots, the broker does not push again at once what a suspended worker gives back.
         wanted = 0 if self.lease.is_suspended else self._slots
-        slots = _encode.number(4, I32, None if wanted == self._announced_slots else wanted)
+        slots = _encode.number(_fields.CONSUMER_FRAME_SLOTS, I32, None if wanted == self._announced_slots else wanted)
         self._announced_slots = wanted
         results, self._results = self._results, []
         for start in range(0, len(results) or 1, _RESULTS_PER_FRAME):
-            self.connection.send(_encode.frame(slots, _encode.sequence(1, STRUCT, results[start : start + _RESULTS_PER_FRAME])))
+            part = _encode.sequence(_fields.CONSUMER_FRAME_RESULTS, STRUCT, results[start : start + _RESULTS_PER_FRAME])
+            self.connection.send(_encode.frame(slots, part))
 
     def _beat(self) -> None:
         self.connection.close_if_silent(_SILENT_INTERVALS * self._interval)

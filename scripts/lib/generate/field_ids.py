@@ -1,0 +1,34 @@
+"""Emits the field ids for the SDKs' codecs, under the same names in every language."""
+
+from collections.abc import Iterator
+
+from reader import NOTICE, Field, Idl, IdlError, snake_case
+
+# A title, and the id for each name of a constant.
+Group = tuple[str, dict[str, int]]
+
+
+def _group(title: str, prefix: str, fields: tuple[Field, ...]) -> Group:
+    return title, {f"{snake_case(prefix)}_{snake_case(field.name)}".upper(): field.id for field in fields}
+
+
+def _groups(idl: Idl) -> list[Group]:
+    """`TFetch.waitMs` becomes FETCH_WAIT_MS, and the argument `queueName` of `fetch` becomes FETCH_ARGS_QUEUE_NAME."""
+    groups = [_group(struct.name, struct.name.removeprefix("T"), struct.fields) for struct in idl.structs]
+    groups += [_group(f"The arguments of {method.name}", f"{method.name}Args", method.arguments) for method in idl.methods]
+    owners: dict[str, str] = {}
+    for title, ids in groups:
+        for name in ids:
+            if name in owners:
+                raise IdlError(f"two fields would be named {name} ({owners[name]}; {title})")
+            owners[name] = title
+    return [(title, ids) for title, ids in groups if ids]
+
+
+def python(idl: Idl) -> Iterator[str]:
+    yield f"# {NOTICE}"
+    yield '"""The ids of the fields of structs, and of the arguments of methods."""'
+    for title, ids in _groups(idl):
+        yield ""
+        yield f"# {title}"
+        yield from (f"{name} = {number}" for name, number in ids.items())
