@@ -8,6 +8,7 @@ const GENERATED: &[&str] = &[
     "protocol/src/generated/methods.rs",
     "protocol/src/generated/values.rs",
     "sdk/python/src/hqueue_sdk/_fields.py",
+    "sdk/java/src/main/java/com/etao/hadoop/hbase/queue/FieldIds.java",
 ];
 
 #[test]

@@ -32,3 +32,17 @@ def python(idl: Idl) -> Iterator[str]:
         yield ""
         yield f"# {title}"
         yield from (f"{name} = {number}" for name, number in ids.items())
+
+
+def java(idl: Idl) -> Iterator[str]:
+    yield f"// {NOTICE}"
+    yield "package com.etao.hadoop.hbase.queue;"
+    yield ""
+    yield "/** The ids of the fields of structs, and of the arguments of methods. */"
+    yield "final class FieldIds {"
+    yield "  private FieldIds() { }"
+    for title, ids in _groups(idl):
+        yield ""
+        yield f"  // {title}"
+        yield from (f"  static final int {name} = {number};" for name, number in ids.items())
+    yield "}"

@@ -17,6 +17,7 @@ EMITTERS: dict[str, Callable[[reader.Idl], Iterator[str]]] = {
     "protocol/src/generated/methods.rs": rust.methods,
     "protocol/src/generated/values.rs": rust.values,
     "sdk/python/src/hqueue_sdk/_fields.py": field_ids.python,
+    "sdk/java/src/main/java/com/etao/hadoop/hbase/queue/FieldIds.java": field_ids.java,
 }
 
 

@@ -66,7 +66,10 @@ final class Batch {
   /** The TPublishRequest, which stays valid if the batch is settled while it is being sent. */
   Encoder.Fields request(String producerId) {
     List<Message> content = messages;
-    return out -> out.structs(1, content, Message::fields).i16(2, partition).string(7, producerId).i64(8, sequence);
+    return out -> out.structs(FieldIds.PUBLISH_REQUEST_MESSAGES, content, Message::fields)
+        .i16(FieldIds.PUBLISH_REQUEST_PARTITION_ID, partition)
+        .string(FieldIds.PUBLISH_REQUEST_PRODUCER_ID, producerId)
+        .i64(FieldIds.PUBLISH_REQUEST_SEQUENCE_NUMBER, sequence);
   }
 
   /** Reads the TPublishOutcome of each batch. */
@@ -79,8 +82,8 @@ final class Batch {
       batch.error = null;
       while (in.nextField()) {
         switch (in.field()) {
-          case 1: batch.result = PutResult.read(in); break;
-          case 2: batch.error = HQueueException.read(in); break;
+          case FieldIds.PUBLISH_OUTCOME_RESULT: batch.result = PutResult.read(in); break;
+          case FieldIds.PUBLISH_OUTCOME_ERROR: batch.error = HQueueException.read(in); break;
           default: in.skip();
         }
       }

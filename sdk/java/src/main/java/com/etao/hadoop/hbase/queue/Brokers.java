@@ -91,7 +91,9 @@ final class Brokers implements AutoCloseable {
   }
 
   static List<String> owners(Connection connection, String queue) throws HQueueException {
-    return connection.call("getQueueLocations", out -> out.string(1, queue), in -> in.list(Decoder::string));
+    return connection.call("getQueueLocations",
+        out -> out.string(FieldIds.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue),
+        in -> in.list(Decoder::string));
   }
 
   /** Returns a connection for the caller alone, who must release or close it. */

@@ -13,7 +13,7 @@ import org.apache.thrift.protocol.TProtocolUtil;
 import org.apache.thrift.protocol.TType;
 import org.apache.thrift.transport.TMemoryInputTransport;
 
-/** Reads one frame in Thrift's binary protocol. Field numbers come from idl/hqueue.thrift. */
+/** Reads one frame in Thrift's binary protocol. Field numbers come from {@link FieldIds}. */
 final class Decoder {
   /** Reads one value. */
   interface Value<T> {

@@ -64,7 +64,7 @@ final class Dialer {
       connection = open(address, credentials.tls());
       String token = credentials.token();
       if (token != null) {
-        connection.call("authenticate", out -> out.string(1, token), null);
+        connection.call("authenticate", out -> out.string(FieldIds.AUTHENTICATE_ARGS_TOKEN, token), null);
       }
       connection.verified = expected == null ? null : Identity.of(connection, queue);
       if (expected != null && !expected.matches(connection.verified)) {

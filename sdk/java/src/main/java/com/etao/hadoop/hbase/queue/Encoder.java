@@ -21,7 +21,7 @@ import org.apache.thrift.protocol.TProtocol;
 import org.apache.thrift.protocol.TType;
 import org.apache.thrift.transport.TIOStreamTransport;
 
-/** Builds frames in Thrift's binary protocol. Field numbers come from idl/hqueue.thrift. A null value is an absent field. */
+/** Builds frames in Thrift's binary protocol. Field numbers come from {@link FieldIds}. A null value is an absent field. */
 final class Encoder {
   private static final int PREFIX_BYTES = 4;
 

@@ -45,10 +45,18 @@ final class FetchRound {
     String method = scan.filter.method("fetch");
     int maxBytes = Math.min(PARTITION_BYTES, ROUND_BYTES / group.size());
     for (Bookmark from : group) {
-      connection.send(method, out -> out.string(1, queue.name).i16(2, from.getPartition()).struct(3, what -> {
-        what.string(1, from.getId().toString()).i32(3, PARTITION_MESSAGES).i64(4, waitMs).binaries(5, scan.topics).i64(8, from.mark).i32(9, maxBytes);
-        scan.filter.write(what, 7);
-      }));
+      connection.send(method,
+          out -> out.string(FieldIds.FETCH_ARGS_QUEUE_NAME, queue.name)
+              .i16(FieldIds.FETCH_ARGS_PARTITION_ID, from.getPartition())
+              .struct(FieldIds.FETCH_ARGS_WHAT, what -> {
+                what.string(FieldIds.FETCH_POSITION, from.getId().toString())
+                    .i32(FieldIds.FETCH_MAX_MESSAGES, PARTITION_MESSAGES)
+                    .i64(FieldIds.FETCH_WAIT_MS, waitMs)
+                    .binaries(FieldIds.FETCH_TOPICS, scan.topics)
+                    .i64(FieldIds.FETCH_MARK, from.mark)
+                    .i32(FieldIds.FETCH_MAX_BYTES, maxBytes);
+                scan.filter.write(what, FieldIds.FETCH_FILTER);
+              }));
     }
     long bytes = 0;
     for (Bookmark from : group) {
@@ -66,7 +74,7 @@ final class FetchRound {
         errors.put(from.getPartition(), error);
       }
       if (from == group.get(0)) {
-        connection.send("getQueueLocations", out -> out.string(1, queue.name));
+        connection.send("getQueueLocations", out -> out.string(FieldIds.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue.name));
       }
     }
     return connection.receive("getQueueLocations", in -> in.list(Decoder::string)).size();

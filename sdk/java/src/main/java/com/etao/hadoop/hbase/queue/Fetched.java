@@ -27,13 +27,13 @@ public final class Fetched {
     long mark = 0;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: fetched.messages = Collections.unmodifiableList(in.list(Message::read)); break;
-        case 2: next = MessageID.read(in); break;
-        case 3: fetched.committed = MessageID.read(in); break;
-        case 4: case 6: fetched.hasGap |= in.i64() > 0; break;
-        case 5: mark = in.i64(); break;
-        case 7: fetched.caughtUpMs = in.i64(); break;
-        case 8: fetched.remaining = in.i64(); break;
+        case FieldIds.FETCHED_MESSAGES: fetched.messages = Collections.unmodifiableList(in.list(Message::read)); break;
+        case FieldIds.FETCHED_NEXT_ID: next = MessageID.read(in); break;
+        case FieldIds.FETCHED_COMMITTED_ID: fetched.committed = MessageID.read(in); break;
+        case FieldIds.FETCHED_DAMAGED: case FieldIds.FETCHED_GAPS: fetched.hasGap |= in.i64() > 0; break;
+        case FieldIds.FETCHED_MARK: mark = in.i64(); break;
+        case FieldIds.FETCHED_CAUGHT_UP_MS: fetched.caughtUpMs = in.i64(); break;
+        case FieldIds.FETCHED_REMAINING: fetched.remaining = in.i64(); break;
         default: in.skip();
       }
     }

@@ -135,7 +135,10 @@ public final class Fetcher {
   }
 
   private void commitPartition(Subscription subscription, Bookmark bookmark) throws HQueueException {
-    Encoder.Fields arguments = out -> out.string(1, queue.name).string(2, subscription.name).i16(3, bookmark.getPartition()).id(4, bookmark.getId());
+    Encoder.Fields arguments = out -> out.string(FieldIds.COMMIT_ARGS_QUEUE_NAME, queue.name)
+        .string(FieldIds.COMMIT_ARGS_SUBSCRIBER, subscription.name)
+        .i16(FieldIds.COMMIT_ARGS_PARTITION_ID, bookmark.getPartition())
+        .id(FieldIds.COMMIT_ARGS_NEXT_ID, bookmark.getId());
     try {
       queue.brokers.callAny("commit", arguments, null);
     } catch (HQueueException error) {
@@ -189,8 +192,17 @@ public final class Fetcher {
   }
 
   private Fetched peek(Bookmark origin, String position, String subscriber) throws HQueueException {
-    Encoder.Fields what = out -> out.string(1, position).string(2, subscriber).i32(3, 1).i64(4, 0).i64(8, Bookmark.UNKNOWN).i32(9, PEEK_BYTES);
-    return queue.brokers.callAny("fetch", out -> out.string(1, queue.name).i16(2, origin.getPartition()).struct(3, what), in -> Fetched.read(in, origin));
+    Encoder.Fields what = out -> out.string(FieldIds.FETCH_POSITION, position)
+        .string(FieldIds.FETCH_SUBSCRIBER, subscriber)
+        .i32(FieldIds.FETCH_MAX_MESSAGES, 1)
+        .i64(FieldIds.FETCH_WAIT_MS, 0)
+        .i64(FieldIds.FETCH_MARK, Bookmark.UNKNOWN)
+        .i32(FieldIds.FETCH_MAX_BYTES, PEEK_BYTES);
+    return queue.brokers.callAny("fetch",
+        out -> out.string(FieldIds.FETCH_ARGS_QUEUE_NAME, queue.name)
+            .i16(FieldIds.FETCH_ARGS_PARTITION_ID, origin.getPartition())
+            .struct(FieldIds.FETCH_ARGS_WHAT, what),
+        in -> Fetched.read(in, origin));
   }
 
   private void create(Subscription subscription) throws HQueueException {
@@ -203,6 +215,8 @@ public final class Fetcher {
   private long createdMs() throws HQueueException {
     Long known = queue.brokers.askAny(connection -> Identity.of(connection, queue.name)).createdMs;
     // This call says why the queue is unknown.
-    return known != null ? known : queue.brokers.callAny("describeQueue", out -> out.string(1, queue.name), in -> in.only(6, Decoder::i64));
+    return known != null ? known : queue.brokers.callAny("describeQueue",
+        out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, queue.name),
+        in -> in.only(FieldIds.QUEUE_DESCRIPTION_CREATED_MS, Decoder::i64));
   }
 }

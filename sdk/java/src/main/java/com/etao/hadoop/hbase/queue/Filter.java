@@ -50,6 +50,7 @@ final class Filter {
 
   /** Writes a TFilter, unless this one is empty. */
   Encoder write(Encoder out, int field) throws TException {
-    return isEmpty() ? out : out.struct(field, filter -> filter.binaries(1, prefixes).mapByName(2, headers));
+    return isEmpty() ? out : out.struct(field,
+        filter -> filter.binaries(FieldIds.FILTER_TOPIC_PREFIXES, prefixes).mapByName(FieldIds.FILTER_HEADERS, headers));
   }
 }

@@ -114,8 +114,12 @@ public final class HQueue implements Queue {
   @Override
   public boolean createIfMissing(int partitions, Duration ttl) throws HQueueException {
     // Asking first needs no admin grant.
-    return !succeeds("describeQueue", out -> out.string(1, name), Code.NOT_FOUND) && succeeds("createQueue",
-        out -> out.struct(1, spec -> spec.string(1, name).i32(2, partitions).i64(3, ttl.getSeconds()).mapByName(4, Collections.emptyMap())), Code.EXISTS);
+    return !succeeds("describeQueue", out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name), Code.NOT_FOUND)
+        && succeeds("createQueue", out -> out.struct(FieldIds.CREATE_QUEUE_ARGS_SPEC,
+            spec -> spec.string(FieldIds.QUEUE_SPEC_NAME, name)
+                .i32(FieldIds.QUEUE_SPEC_PARTITIONS, partitions)
+                .i64(FieldIds.QUEUE_SPEC_TTL_SECONDS, ttl.getSeconds())
+                .mapByName(FieldIds.QUEUE_SPEC_CONFIGURATION, Collections.emptyMap())), Code.EXISTS);
   }
 
   /** Returns false if the call fails with the expected code. */

@@ -83,9 +83,9 @@ public final class HQueueException extends IOException {
     String message = "";
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: code = in.i32(); break;
-        case 2: message = in.string(); break;
-        case 3: reason = in.i32(); break;
+        case FieldIds.HQUEUE_ERROR_CODE: code = in.i32(); break;
+        case FieldIds.HQUEUE_ERROR_MESSAGE: message = in.string(); break;
+        case FieldIds.HQUEUE_ERROR_REASON: reason = in.i32(); break;
         default: in.skip();
       }
     }

@@ -19,12 +19,14 @@ final class Identity {
 
   static Identity of(Caller connection, String queue) throws HQueueException {
     try {
-      return connection.call("identify", out -> out.string(1, queue), Identity::read);
+      return connection.call("identify", out -> out.string(FieldIds.IDENTIFY_ARGS_QUEUE_NAME, queue), Identity::read);
     } catch (HQueueException error) {
       if (error.getCode() != Code.UNSUPPORTED) {
         throw error;
       }
-      return new Identity(null, connection.call("describeQueue", out -> out.string(1, queue), in -> in.only(6, Decoder::i64)));
+      return new Identity(null, connection.call("describeQueue",
+          out -> out.string(FieldIds.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, queue),
+          in -> in.only(FieldIds.QUEUE_DESCRIPTION_CREATED_MS, Decoder::i64)));
     }
   }
 
@@ -33,8 +35,8 @@ final class Identity {
     Long createdMs = null;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: clusterId = in.string(); break;
-        case 3: createdMs = in.i64(); break;
+        case FieldIds.IDENTITY_CLUSTER_ID: clusterId = in.string(); break;
+        case FieldIds.IDENTITY_QUEUE_CREATED_MS: createdMs = in.i64(); break;
         default: in.skip();
       }
     }

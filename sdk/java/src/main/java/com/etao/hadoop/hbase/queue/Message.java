@@ -130,9 +130,9 @@ public final class Message {
 
   Encoder.Fields fields() {
     return out -> {
-      out.binary(3, topic).binary(4, value);
+      out.binary(FieldIds.MESSAGE_TOPIC, topic).binary(FieldIds.MESSAGE_VALUE, value);
       if (!headers.isEmpty()) {
-        out.mapByName(5, headers);
+        out.mapByName(FieldIds.MESSAGE_HEADERS, headers);
       }
     };
   }
@@ -145,11 +145,11 @@ public final class Message {
     Map<String, byte[]> headers = Collections.emptyMap();
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: id = MessageID.read(in); break;
-        case 2: partition = in.i16(); break;
-        case 3: topic = in.binary(); break;
-        case 4: value = in.binary(); break;
-        case 5: headers = in.mapByName(); break;
+        case FieldIds.MESSAGE_ID: id = MessageID.read(in); break;
+        case FieldIds.MESSAGE_PARTITION_ID: partition = in.i16(); break;
+        case FieldIds.MESSAGE_TOPIC: topic = in.binary(); break;
+        case FieldIds.MESSAGE_VALUE: value = in.binary(); break;
+        case FieldIds.MESSAGE_HEADERS: headers = in.mapByName(); break;
         default: in.skip();
       }
     }

@@ -37,8 +37,8 @@ public final class MessageID implements Comparable<MessageID> {
     short sequenceID = 0;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: timestamp = in.i64(); break;
-        case 2: sequenceID = in.i16(); break;
+        case FieldIds.MESSAGE_ID_TIMESTAMP: timestamp = in.i64(); break;
+        case FieldIds.MESSAGE_ID_SEQUENCE_ID: sequenceID = in.i16(); break;
         default: in.skip();
       }
     }
@@ -46,7 +46,7 @@ public final class MessageID implements Comparable<MessageID> {
   }
 
   void write(Encoder out) throws TException {
-    out.i64(1, timestamp).i16(2, sequenceID);
+    out.i64(FieldIds.MESSAGE_ID_TIMESTAMP, timestamp).i16(FieldIds.MESSAGE_ID_SEQUENCE_ID, sequenceID);
   }
 
   @Override

@@ -71,7 +71,7 @@ public abstract class MessageScanner implements Closeable {
     try {
       if (scanner != null) {
         // Frees the broker's read-ahead sooner than its timeout would.
-        connection.send("messageScannerClose", out -> out.i32(1, scanner));
+        connection.send("messageScannerClose", out -> out.i32(FieldIds.MESSAGE_SCANNER_CLOSE_ARGS_ID, scanner));
       }
     } catch (HQueueException error) {
       LOG.debug("cannot close a scanner of {}: {}", queue.name, error.getMessage());
@@ -139,9 +139,16 @@ public abstract class MessageScanner implements Closeable {
       throw new HQueueException(Code.NOT_FOUND, "queue " + queue.name + " was dropped and created again during the scan");
     }
     identity = current.createdMs == null ? identity : current;
-    Encoder.Fields range = out -> scan.filter.write(out, 4).id(1, resume == null ? scan.start : resume).id(2, scan.stop).binaries(3, scan.topics);
+    Encoder.Fields range = out -> scan.filter.write(out, FieldIds.MESSAGE_SCAN_FILTER)
+        .id(FieldIds.MESSAGE_SCAN_START_ID, resume == null ? scan.start : resume)
+        .id(FieldIds.MESSAGE_SCAN_STOP_ID, scan.stop)
+        .binaries(FieldIds.MESSAGE_SCAN_TOPICS, scan.topics);
     String method = scan.filter.method("messageScannerOpen");
-    scanner = connection.call(method, out -> out.string(1, queue.name).i16(2, partition).struct(3, range), Decoder::i32);
+    scanner = connection.call(method,
+        out -> out.string(FieldIds.MESSAGE_SCANNER_OPEN_ARGS_QUEUE_NAME, queue.name)
+            .i16(FieldIds.MESSAGE_SCANNER_OPEN_ARGS_PARTITION_ID, partition)
+            .struct(FieldIds.MESSAGE_SCANNER_OPEN_ARGS_MESSAGE_SCAN, range),
+        Decoder::i32);
     expiredBefore = expired;
     damagedBefore = damaged;
     request(scan);
@@ -149,16 +156,18 @@ public abstract class MessageScanner implements Closeable {
 
   private void request(Scan scan) throws HQueueException {
     requestedMs = Threads.nowMs();
-    connection.send("messageScannerGetList", out -> out.i32(1, scanner).i32(2, scan.batchSize));
-    connection.send("messageScannerReport", out -> out.i32(1, scanner));
+    connection.send("messageScannerGetList",
+        out -> out.i32(FieldIds.MESSAGE_SCANNER_GET_LIST_ARGS_ID, scanner)
+            .i32(FieldIds.MESSAGE_SCANNER_GET_LIST_ARGS_NB_MESSAGES, scan.batchSize));
+    connection.send("messageScannerReport", out -> out.i32(FieldIds.MESSAGE_SCANNER_REPORT_ARGS_ID, scanner));
   }
 
   private Void readReport(Decoder in, short partition) throws TException {
     long known = damaged;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: expired = expiredBefore + in.i64(); break;
-        case 2: damaged = damagedBefore + in.i64(); break;
+        case FieldIds.SCAN_REPORT_EXPIRED: expired = expiredBefore + in.i64(); break;
+        case FieldIds.SCAN_REPORT_DAMAGED: damaged = damagedBefore + in.i64(); break;
         default: in.skip();
       }
     }
@@ -172,7 +181,7 @@ public abstract class MessageScanner implements Closeable {
     scans.pollFirstEntry();
     resume = null;
     try {
-      connection.call("messageScannerClose", out -> out.i32(1, scanner), null);
+      connection.call("messageScannerClose", out -> out.i32(FieldIds.MESSAGE_SCANNER_CLOSE_ARGS_ID, scanner), null);
     } catch (HQueueException error) {
       LOG.debug("cannot close a scanner of {}: {}", queue.name, error.getMessage());
     }

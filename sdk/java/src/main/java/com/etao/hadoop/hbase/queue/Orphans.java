@@ -41,7 +41,11 @@ final class Orphans {
     /** The TRunningJob as of now. */
     Encoder.Fields name() {
       long runningMs = (result == null ? Threads.nowMs() : finishedMs) - sinceMs;
-      return out -> out.i64(1, id).i16(2, partition).structs(3, ids, each -> each::write).i64(4, runningMs).i32(5, attempt);
+      return out -> out.i64(FieldIds.RUNNING_JOB_PUSH_ID, id)
+          .i16(FieldIds.RUNNING_JOB_PARTITION_ID, partition)
+          .structs(FieldIds.RUNNING_JOB_IDS, ids, each -> each::write)
+          .i64(FieldIds.RUNNING_JOB_RUNNING_MS, runningMs)
+          .i32(FieldIds.RUNNING_JOB_ATTEMPT, attempt);
     }
 
     void tell(Replies stream, boolean isNamed) {

@@ -27,7 +27,8 @@ final class PublishCall {
   }
 
   static Encoder.Fields arguments(String queue, List<Encoder.Fields> requests) {
-    return out -> out.string(1, queue).structs(2, requests, request -> request);
+    return out -> out.string(FieldIds.PUBLISH_MANY_ARGS_QUEUE_NAME, queue)
+        .structs(FieldIds.PUBLISH_MANY_ARGS_REQUESTS, requests, request -> request);
   }
 
   Encoder.Fields arguments() {

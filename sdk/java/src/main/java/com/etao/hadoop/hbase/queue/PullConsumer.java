@@ -208,7 +208,7 @@ public final class PullConsumer implements AutoCloseable {
         receive(connection, cursor);
         bytes += cursor.buffered.stream().mapToLong(Message::size).sum();
         if (cursor == group.get(0)) {
-          connection.send("getQueueLocations", out -> out.string(1, queue.name));
+          connection.send("getQueueLocations", out -> out.string(FieldIds.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue.name));
         }
       }
       addPartitions(connection.receive("getQueueLocations", in -> in.list(Decoder::string)).size());

@@ -23,9 +23,15 @@ final class PullCursor {
   }
 
   Encoder.Fields fetch(String queue, Subscription subscription, int maxMessages, long waitMs) {
-    return out -> out.string(1, queue).i16(2, partition).struct(3, what -> subscription.filter.write(what, 7)
-        .string(1, next == null ? null : next.toString())
-        .string(2, subscription.name).i32(3, maxMessages).i64(4, waitMs).binaries(5, subscription.topics).id(6, checkpoint));
+    return out -> out.string(FieldIds.FETCH_ARGS_QUEUE_NAME, queue)
+        .i16(FieldIds.FETCH_ARGS_PARTITION_ID, partition)
+        .struct(FieldIds.FETCH_ARGS_WHAT, what -> subscription.filter.write(what, FieldIds.FETCH_FILTER)
+            .string(FieldIds.FETCH_POSITION, next == null ? null : next.toString())
+            .string(FieldIds.FETCH_SUBSCRIBER, subscription.name)
+            .i32(FieldIds.FETCH_MAX_MESSAGES, maxMessages)
+            .i64(FieldIds.FETCH_WAIT_MS, waitMs)
+            .binaries(FieldIds.FETCH_TOPICS, subscription.topics)
+            .id(FieldIds.FETCH_COMMITTED_ID, checkpoint));
   }
 
   /** Reads a TFetched, and returns its count of damaged messages. */
@@ -33,10 +39,10 @@ final class PullCursor {
     long skipped = 0;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: buffered.addAll(in.list(Message::read)); break;
-        case 2: next = MessageID.read(in); break;
-        case 3: checkpoint = MessageID.read(in); break;
-        case 4: skipped = in.i64(); break;
+        case FieldIds.FETCHED_MESSAGES: buffered.addAll(in.list(Message::read)); break;
+        case FieldIds.FETCHED_NEXT_ID: next = MessageID.read(in); break;
+        case FieldIds.FETCHED_COMMITTED_ID: checkpoint = MessageID.read(in); break;
+        case FieldIds.FETCHED_DAMAGED: skipped = in.i64(); break;
         default: in.skip();
       }
     }
@@ -62,7 +68,11 @@ final class PullCursor {
     if (returned == null) {
       return true;
     }
-    Encoder.Fields arguments = out -> out.string(1, queue.name).string(2, subscriber).i16(3, partition).id(4, returned).id(5, returnedCheckpoint);
+    Encoder.Fields arguments = out -> out.string(FieldIds.COMMIT_FETCHED_ARGS_QUEUE_NAME, queue.name)
+        .string(FieldIds.COMMIT_FETCHED_ARGS_SUBSCRIBER, subscriber)
+        .i16(FieldIds.COMMIT_FETCHED_ARGS_PARTITION_ID, partition)
+        .id(FieldIds.COMMIT_FETCHED_ARGS_NEXT_ID, returned)
+        .id(FieldIds.COMMIT_FETCHED_ARGS_COMMITTED_ID, returnedCheckpoint);
     boolean committed = queue.brokers.callAny("commitFetched", arguments, Decoder::bool);
     if (!committed) {
       buffered.clear();

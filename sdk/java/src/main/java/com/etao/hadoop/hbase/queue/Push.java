@@ -56,11 +56,11 @@ final class Push {
     int attempt = 1;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: push.id = in.i64(); break;
-        case 3: push.partition = in.i16(); break;
-        case 4: attempt = in.i32(); break;
-        case 5: push.ordering = in.string(); break;
-        case 6: push.messages = in.list(Message::read); break;
+        case FieldIds.PUSH_PUSH_ID: push.id = in.i64(); break;
+        case FieldIds.PUSH_PARTITION_ID: push.partition = in.i16(); break;
+        case FieldIds.PUSH_ATTEMPT: attempt = in.i32(); break;
+        case FieldIds.PUSH_ORDERING: push.ordering = in.string(); break;
+        case FieldIds.PUSH_MESSAGES: push.messages = in.list(Message::read); break;
         default: in.skip();
       }
     }
@@ -190,7 +190,9 @@ final class Push {
 
   /** A TPushResult that gives back the messages after the consumed and the kept ones. */
   static Encoder.Fields keeping(long id, int consumed, int kept) {
-    return out -> out.i64(1, id).i32(2, consumed).i32(6, kept);
+    return out -> out.i64(FieldIds.PUSH_RESULT_PUSH_ID, id)
+        .i32(FieldIds.PUSH_RESULT_CONSUMED, consumed)
+        .i32(FieldIds.PUSH_RESULT_KEPT, kept);
   }
 
   /** The TPushResult as of now. It does not keep the messages alive. */
@@ -200,15 +202,18 @@ final class Push {
     if (isGivenBack) {
       return keeping(pushId, count, 0);
     } else if (count == end - reported) {
-      return out -> out.i64(1, pushId).i32(2, count);
+      return out -> out.i64(FieldIds.PUSH_RESULT_PUSH_ID, pushId).i32(FieldIds.PUSH_RESULT_CONSUMED, count);
     }
     int outcome = failure;
     String text = reason;
     Integer delayMs = retryAfterMs;
     return out -> {
-      out.i64(1, pushId).i32(2, count).i32(3, outcome).string(4, text);
+      out.i64(FieldIds.PUSH_RESULT_PUSH_ID, pushId)
+          .i32(FieldIds.PUSH_RESULT_CONSUMED, count)
+          .i32(FieldIds.PUSH_RESULT_FAILURE, outcome)
+          .string(FieldIds.PUSH_RESULT_REASON, text);
       if (delayMs != null) {
-        out.i64(5, delayMs);
+        out.i64(FieldIds.PUSH_RESULT_RETRY_AFTER_MS, delayMs);
       }
     };
   }

@@ -38,13 +38,13 @@ final class PushStream implements AutoCloseable {
   PushStream readAttached(Decoder in) throws TException {
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: address = in.string(); break;
-        case 2: owners = in.list(Decoder::string); break;
-        case 3: heartbeatMs = Math.max(1, in.i32()); break;
-        case 4: queueId = in.string(); break;
-        case 5: warnings = in.list(Decoder::string); break;
-        case 6: connections = in.i32(); break;
-        case 7: replies.isWorker = in.bool(); break;
+        case FieldIds.ATTACHED_ADDRESS: address = in.string(); break;
+        case FieldIds.ATTACHED_OWNERS: owners = in.list(Decoder::string); break;
+        case FieldIds.ATTACHED_HEARTBEAT_MS: heartbeatMs = Math.max(1, in.i32()); break;
+        case FieldIds.ATTACHED_QUEUE_ID: queueId = in.string(); break;
+        case FieldIds.ATTACHED_WARNINGS: warnings = in.list(Decoder::string); break;
+        case FieldIds.ATTACHED_CONNECTIONS: connections = in.i32(); break;
+        case FieldIds.ATTACHED_WORKER: replies.isWorker = in.bool(); break;
         default: in.skip();
       }
     }
@@ -92,12 +92,12 @@ final class PushStream implements AutoCloseable {
     Set<Long> moved = new HashSet<>();
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: pushes = in.list(item -> Push.read(item, replies)); break;
-        case 2: cancelled.addAll(in.list(Decoder::i64)); break;
-        case 3: owners = in.list(Decoder::string); ownersChanged.run(); break;
-        case 4: farewell = HQueueException.read(in); break;
-        case 5: dispatcher.suggestConcurrency(in.i32()); break;
-        case 6: moved.addAll(in.list(Decoder::i64)); break;
+        case FieldIds.BROKER_FRAME_PUSHES: pushes = in.list(item -> Push.read(item, replies)); break;
+        case FieldIds.BROKER_FRAME_CANCELLED: cancelled.addAll(in.list(Decoder::i64)); break;
+        case FieldIds.BROKER_FRAME_OWNERS: owners = in.list(Decoder::string); ownersChanged.run(); break;
+        case FieldIds.BROKER_FRAME_ERROR: farewell = HQueueException.read(in); break;
+        case FieldIds.BROKER_FRAME_CONNECTIONS: dispatcher.suggestConcurrency(in.i32()); break;
+        case FieldIds.BROKER_FRAME_MOVED: moved.addAll(in.list(Decoder::i64)); break;
         default: in.skip();
       }
     }

@@ -52,11 +52,22 @@ public final class PutOptions {
     byte[] key = partition == null ? commonKey(messages) : null;
     if (key == null && idempotencyKey == null && delayMs == 0 && deliverAtMs == 0) {
       // Every release of the broker has this method, and its result is the start of a TPublishResult.
-      return brokers.call("putMessagesForIds", out -> out.string(1, queue).i16(2, target).structs(3, messages, Message::fields), PutResult::read);
+      return brokers.call("putMessagesForIds",
+          out -> out.string(FieldIds.PUT_MESSAGES_FOR_IDS_ARGS_QUEUE_NAME, queue)
+              .i16(FieldIds.PUT_MESSAGES_FOR_IDS_ARGS_PARTITION_ID, target)
+              .structs(FieldIds.PUT_MESSAGES_FOR_IDS_ARGS_T_MESSAGES, messages, Message::fields),
+          PutResult::read);
     }
-    Encoder.Fields request = out -> out.structs(1, messages, Message::fields)
-        .i16(2, target).binary(3, key).binary(4, idempotencyKey).i64(5, deliverAtMs).i64(6, delayMs);
-    return brokers.call("publish", out -> out.string(1, queue).struct(2, request), PutResult::read);
+    Encoder.Fields request = out -> out.structs(FieldIds.PUBLISH_REQUEST_MESSAGES, messages, Message::fields)
+        .i16(FieldIds.PUBLISH_REQUEST_PARTITION_ID, target)
+        .binary(FieldIds.PUBLISH_REQUEST_KEY, key)
+        .binary(FieldIds.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotencyKey)
+        .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
+        .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, delayMs);
+    return brokers.call("publish",
+        out -> out.string(FieldIds.PUBLISH_ARGS_QUEUE_NAME, queue)
+            .struct(FieldIds.PUBLISH_ARGS_REQUEST, request),
+        PutResult::read);
   }
 
   private static byte[] commonKey(List<Message> messages) throws HQueueException {

@@ -52,12 +52,12 @@ public final class PutResult {
     PutResult result = new PutResult();
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: result.partition = in.i16(); break;
-        case 2: result.ids = in.list(MessageID::read); break;
-        case 3: result.duplicate = in.bool(); break;
-        case 4: result.handle = in.string(); break;
-        case 6: result.partitions = in.i32(); break;
-        case 7: result.forwarded = in.bool(); break;
+        case FieldIds.PUBLISH_RESULT_PARTITION_ID: result.partition = in.i16(); break;
+        case FieldIds.PUBLISH_RESULT_IDS: result.ids = in.list(MessageID::read); break;
+        case FieldIds.PUBLISH_RESULT_DUPLICATE: result.duplicate = in.bool(); break;
+        case FieldIds.PUBLISH_RESULT_HANDLE: result.handle = in.string(); break;
+        case FieldIds.PUBLISH_RESULT_PARTITIONS: result.partitions = in.i32(); break;
+        case FieldIds.PUBLISH_RESULT_FORWARDED: result.forwarded = in.bool(); break;
         default: in.skip();
       }
     }

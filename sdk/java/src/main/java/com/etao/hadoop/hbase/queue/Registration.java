@@ -71,10 +71,14 @@ final class Registration {
     Map<Long, Encoder.Fields> running = orphans.names();
     Encoder.Fields registration = out -> {
       settings.writeRegistration(out, maxConcurrency, queueId);
-      out.string(14, workerId).structs(15, running.values(), fields -> fields);
+      out.string(FieldIds.REGISTRATION_WORKER_ID, workerId).structs(FieldIds.REGISTRATION_RUNNING, running.values(), fields -> fields);
     };
     PushStream stream = new PushStream(carrier, address, identity, running.keySet());
-    carrier.call(settings.filter.method("attach"), out -> out.string(1, queue.name).struct(2, registration).string(3, consumerId), stream::readAttached);
+    carrier.call(settings.filter.method("attach"),
+        out -> out.string(FieldIds.ATTACH_ARGS_QUEUE_NAME, queue.name)
+            .struct(FieldIds.ATTACH_ARGS_REGISTRATION, registration)
+            .string(FieldIds.ATTACH_ARGS_CONSUMER_ID, consumerId),
+        stream::readAttached);
     queueId = stream.queueId;
     attached = identity;
     return stream;

@@ -92,7 +92,7 @@ final class Replies {
     // A job must be named before its result, and may have enough ids to fill a frame.
     if (!names.isEmpty()) {
       List<Encoder.Fields> job = Collections.singletonList(names.remove());
-      return out -> out.structs(3, job, fields -> fields);
+      return out -> out.structs(FieldIds.CONSUMER_FRAME_RUNNING, job, fields -> fields);
     }
     List<Encoder.Fields> ready = new ArrayList<>();
     while (!results.isEmpty() && ready.size() < MAX_RESULTS) {
@@ -105,13 +105,13 @@ final class Replies {
     announcedSlots = wanted;
     return out -> {
       if (!ready.isEmpty()) {
-        out.structs(1, ready, fields -> fields);
+        out.structs(FieldIds.CONSUMER_FRAME_RESULTS, ready, fields -> fields);
       }
       if (detach) {
-        out.bool(2, true);
+        out.bool(FieldIds.CONSUMER_FRAME_DETACH, true);
       }
       if (announces) {
-        out.i32(4, wanted);
+        out.i32(FieldIds.CONSUMER_FRAME_SLOTS, wanted);
       }
     };
   }

@@ -24,13 +24,17 @@ final class SubscriberStatus {
   static SubscriberStatus fetch(HQueue queue, String subscriber) throws HQueueException {
     List<SubscriberStatus> listed;
     try {
-      listed = queue.brokers.callAny("subscriberStatus", out -> out.string(1, queue.name).string(2, subscriber),
-          in -> in.only(4, all -> all.list(SubscriberStatus::read)));
+      listed = queue.brokers.callAny("subscriberStatus",
+          out -> out.string(FieldIds.SUBSCRIBER_STATUS_ARGS_QUEUE_NAME, queue.name)
+              .string(FieldIds.SUBSCRIBER_STATUS_ARGS_SUBSCRIBER, subscriber),
+          in -> in.only(FieldIds.QUEUE_STATUS_SUBSCRIPTIONS, all -> all.list(SubscriberStatus::read)));
     } catch (HQueueException error) {
       if (error.getCode() != Code.UNSUPPORTED) {
         throw error;
       }
-      listed = queue.brokers.callAny("listSubscribers", out -> out.string(1, queue.name), in -> in.list(SubscriberStatus::read));
+      listed = queue.brokers.callAny("listSubscribers",
+          out -> out.string(FieldIds.LIST_SUBSCRIBERS_ARGS_QUEUE_NAME, queue.name),
+          in -> in.list(SubscriberStatus::read));
     }
     return listed.stream().filter(status -> subscriber.equals(status.name)).findAny()
         .orElseThrow(() -> new HQueueException(Code.NOT_FOUND, "queue " + queue.name + " has no subscriber " + subscriber));
@@ -43,12 +47,14 @@ final class SubscriberStatus {
     double seconds = 0;
     while (in.nextField()) {
       switch (in.field()) {
-        case 1: status.name = in.string(); break;
-        case 4: status.topics = in.list(Decoder::binary); break;
-        case 5: messages = in.i64(); break;
-        case 6: exact = in.bool(); break;
-        case 7: seconds = in.protocol().readDouble(); break;
-        case 20: status.callTimeoutMs = millis(new String(in.mapByName().getOrDefault("call-timeout", new byte[0]), UTF_8)); break;
+        case FieldIds.SUBSCRIPTION_STATUS_NAME: status.name = in.string(); break;
+        case FieldIds.SUBSCRIPTION_STATUS_TOPICS: status.topics = in.list(Decoder::binary); break;
+        case FieldIds.SUBSCRIPTION_STATUS_LAG_MESSAGES: messages = in.i64(); break;
+        case FieldIds.SUBSCRIPTION_STATUS_LAG_EXACT: exact = in.bool(); break;
+        case FieldIds.SUBSCRIPTION_STATUS_LAG_SECONDS: seconds = in.protocol().readDouble(); break;
+        case FieldIds.SUBSCRIPTION_STATUS_OPTIONS:
+          status.callTimeoutMs = millis(new String(in.mapByName().getOrDefault("call-timeout", new byte[0]), UTF_8));
+          break;
         default: in.skip();
       }
     }

@@ -130,9 +130,17 @@ public final class Subscription {
 
   /** {@code queueId} is null in the first registration. */
   void writeRegistration(Encoder out, int maxConcurrency, String queueId) throws TException {
-    out.string(1, name).string(2, "").binaries(3, topics).i16s(4, partitions).string(5, start).mapByPartition(6, partitionStarts)
-        .string(9, Integer.toString(Math.min(concurrency, maxConcurrency))).bool(11, concurrencyIsDefault).string(12, queueId).mapByName(13, options);
-    filter.write(out, 16);
+    out.string(FieldIds.REGISTRATION_SUBSCRIBER, name)
+        .string(FieldIds.REGISTRATION_ADDRESS, "")
+        .binaries(FieldIds.REGISTRATION_TOPICS, topics)
+        .i16s(FieldIds.REGISTRATION_PARTITIONS, partitions)
+        .string(FieldIds.REGISTRATION_START_POSITION, start)
+        .mapByPartition(FieldIds.REGISTRATION_PARTITION_START_POSITIONS, partitionStarts)
+        .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(Math.min(concurrency, maxConcurrency)))
+        .bool(FieldIds.REGISTRATION_CONNECTIONS_IS_DEFAULT, concurrencyIsDefault)
+        .string(FieldIds.REGISTRATION_QUEUE_ID, queueId)
+        .mapByName(FieldIds.REGISTRATION_OPTIONS, options);
+    filter.write(out, FieldIds.REGISTRATION_FILTER);
   }
 
   /** Adds the subscriber to the queue, unless it exists. */
@@ -140,10 +148,19 @@ public final class Subscription {
     if (!partitionStarts.isEmpty()) {
       throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
     }
-    Encoder.Fields spec = out -> filter.write(out, 9).string(1, name).binaries(2, Collections.emptyList()).binaries(3, topics).i16s(4, partitions)
-        .string(5, start).mapByName(6, options).bool(8, true);
+    Encoder.Fields spec = out -> filter.write(out, FieldIds.SUBSCRIBER_SPEC_FILTER)
+        .string(FieldIds.SUBSCRIBER_SPEC_NAME, name)
+        .binaries(FieldIds.SUBSCRIBER_SPEC_ADDRESSES, Collections.emptyList())
+        .binaries(FieldIds.SUBSCRIBER_SPEC_TOPICS, topics)
+        .i16s(FieldIds.SUBSCRIBER_SPEC_PARTITIONS, partitions)
+        .string(FieldIds.SUBSCRIBER_SPEC_START_POSITION, start)
+        .mapByName(FieldIds.SUBSCRIBER_SPEC_OPTIONS, options)
+        .bool(FieldIds.SUBSCRIBER_SPEC_FROM_CONSUMER, true);
     try {
-      connection.call(filter.method("addSubscriber"), out -> out.string(1, queue).struct(2, spec), null);
+      connection.call(filter.method("addSubscriber"),
+          out -> out.string(FieldIds.ADD_SUBSCRIBER_ARGS_QUEUE_NAME, queue)
+              .struct(FieldIds.ADD_SUBSCRIBER_ARGS_SPEC, spec),
+          null);
     } catch (HQueueException error) {
       if (error.getCode() != Code.EXISTS) {
         throw error;
