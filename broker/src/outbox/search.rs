@@ -10,7 +10,7 @@ use hqueue_storage::delayed::Handle;
 use super::message::STAMP_HEADER;
 use super::request::Request;
 use super::target::Target;
-use crate::api::ReadDelayed;
+use crate::peer::calls::ReadDelayed;
 use crate::refusal::Refusal;
 use crate::time::Moment;
 

@@ -4,24 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use hqueue_coordination::BoxFuture;
-use serde::{Deserialize, Serialize};
 
-use super::json_call::{Question, ask};
+use super::calls::ReadEvidence;
+use super::json_call::ask;
 use super::routing::Router;
 use crate::catalog::QueueRegistry;
 use crate::subscription::{Evidence, Owners};
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadEvidence {
-    pub queue: String,
-    pub subscriber: String,
-}
-
-impl Question for ReadEvidence {
-    const NAME: &'static str = "readEvidence";
-    const AT_OWNER: &'static str = "owner:readEvidence";
-    type Answer = Option<Evidence>;
-}
 
 /// The references are weak because the registry owns the subscriptions that use them.
 #[derive(Debug)]

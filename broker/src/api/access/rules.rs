@@ -1,4 +1,4 @@
-//! The grant that each method needs, and what the audit log records about it. A method without a rule cannot be dispatched.
+//! The kinds of grant that a call can need. A method that has no row in `api::calls` cannot be dispatched.
 
 use std::fmt;
 
@@ -9,6 +9,7 @@ use hqueue_security::Principal;
 use self::Rule::{AnyGrant, Authenticated, Cluster, Queue, Subscriber};
 use super::details::{self, hosts, shown};
 use super::filter::Filter;
+use crate::api::client_calls;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Rule<'a> {
@@ -78,9 +79,13 @@ pub trait Guarded {
 
 macro_rules! rules {
     (@filter $ty:ident filtered) => {};
-    (@filter $ty:ident) => { impl<T> Filter<T> for rpc::$ty {} };
-    ($($method:ident($args:tt: $ty:ident) $($filtered:ident)? => $rule:expr $(, audit $details:expr)?;)*) => { $(
-        rules!(@filter $ty $($filtered)?);
+    (@filter $ty:ident routed, filtered) => {};
+    (@filter $ty:ident $(routed)?) => { impl<T> Filter<T> for rpc::$ty {} };
+    ($(
+        $method:ident($args:tt: $ty:ident) $(-> $service:ident.$handler:ident)? $([$($flag:ident),*])?
+            => $rule:expr $(, audit $details:expr)?;
+    )*) => { $(
+        rules!(@filter $ty $($($flag),*)?);
 
         impl Guarded for rpc::$ty {
             const METHOD: &'static str = rpc::$method::NAME;
@@ -100,95 +105,7 @@ macro_rules! rules {
     )* };
 }
 
-// Puts and `publish` are not decoded into argument structs, and go through `Caller::authorize_put`.
-rules! {
-    Ping(_: PingArgs) => Authenticated;
-    ReorderReplies(_: ReorderRepliesArgs) => Authenticated;
-    OpenChannels(_: OpenChannelsArgs) => Authenticated;
-    Identify(a: IdentifyArgs) => if a.queue_name.is_empty() { Authenticated } else { AnyGrant(&a.queue_name) };
-    ListQueues(_: ListQueuesArgs) filtered => Authenticated;
-    ClusterStatus(_: ClusterStatusArgs) filtered => Authenticated;
-    // The id is checked against its `Holder`.
-    MessageScannerGet(_: MessageScannerGetArgs) => Authenticated;
-    MessageScannerGetList(_: MessageScannerGetListArgs) => Authenticated;
-    MessageScannerReport(_: MessageScannerReportArgs) => Authenticated;
-    MessageScannerClose(_: MessageScannerCloseArgs) => Authenticated;
-    Renew(_: RenewArgs) => Authenticated;
-    Unsubscribe(_: UnsubscribeArgs) => Authenticated;
-
-    DescribeQueue(a: DescribeQueueArgs) => AnyGrant(&a.queue_name);
-    GetQueueLocations(a: GetQueueLocationsArgs) => AnyGrant(&a.queue_name);
-    GetDataLocations(a: GetDataLocationsArgs) => AnyGrant(&a.queue_name);
-    ListDelayed(a: ListDelayedArgs) => AnyGrant(&a.queue_name);
-
-    QueueStatus(a: QueueStatusArgs) filtered => Queue(Monitor, &a.queue_name);
-    SubscriberStatus(a: SubscriberStatusArgs) filtered => Queue(Monitor, &a.queue_name);
-    ListSubscribers(a: ListSubscribersArgs) filtered => Queue(Monitor, &a.queue_name);
-    ExplainMessage(a: ExplainMessageArgs) filtered => Queue(Monitor, &a.queue_name);
-    ListAttempts(a: ListAttemptsArgs) filtered => Queue(Monitor, &a.queue_name);
-    PreviewSeek(a: PreviewSeekArgs) => Queue(Monitor, &a.queue_name);
-    IsBalancerOn(_: IsBalancerOnArgs) => Cluster(Monitor);
-
-    GetDefinition(a: GetDefinitionArgs) => Queue(Monitor, &a.queue_name);
-    // Each of its changes is audited as the command that makes it.
-    ApplyDefinition(a: ApplyDefinitionArgs) => Queue(Admin, &a.queue_name);
-
-    CancelDelayed(a: CancelDelayedArgs) => Queue(Produce, &a.queue_name), audit shown(&a.handle);
-
-    MessageScannerOpen(a: MessageScannerOpenArgs) => Queue(Consume, &a.queue_name);
-    Fetch(a: FetchArgs) => match name(&a.what.subscriber) {
-        [] => Queue(Consume, &a.queue_name),
-        subscriber => Subscriber(Consume, &a.queue_name, subscriber),
-    };
-    Commit(a: CommitArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
-    CommitFetched(a: CommitFetchedArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
-    SeekSubscriber(a: SeekSubscriberArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber),
-        audit details::position(&a.position, &a.partitions);
-    Subscribe(a: SubscribeArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
-        audit hosts(&a.registration.address);
-    PrepareSubscriber(a: PrepareSubscriberArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit "";
-    Attach(a: AttachArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit shown(&a.consumer_id);
-    // A fixed endpoint keeps receiving after its creator is revoked, so a consumer cannot add one.
-    AddSubscriber(a: AddSubscriberArgs) => {
-        let action = if a.spec.addresses.as_ref().is_none_or(Vec::is_empty) { Consume } else { Admin };
-        Subscriber(action, &a.queue_name, name(&a.spec.name))
-    }, audit details::new_subscriber(&a.spec);
-
-    CreateQueue(a: CreateQueueArgs) => Queue(Admin, name(&a.spec.name)), audit details::new_queue(&a.spec);
-    AlterQueue(a: AlterQueueArgs) => Queue(Admin, &a.queue_name),
-        audit format!("{}{}", details::queue_changes(&a.changes), dry_run(a.dry_run));
-    EnableQueue(a: EnableQueueArgs) => Queue(Admin, &a.queue_name), audit "";
-    DisableQueue(a: DisableQueueArgs) => Queue(Admin, &a.queue_name), audit "";
-    TruncateQueue(a: TruncateQueueArgs) => Queue(Admin, &a.queue_name), audit "";
-    DropQueue(a: DropQueueArgs) => Queue(Admin, &a.queue_name), audit "";
-    SetSubscriber(a: SetSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit details::option_values(&a.options);
-    UpdateSubscriber(a: UpdateSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit details::subscriber_changes(&a.changes);
-    PauseSubscriber(a: PauseSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-    ResumeSubscriber(a: ResumeSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-    DeleteSubscriber(a: DeleteSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-    RedriveDeadLetters(a: RedriveDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit selection(a.ids.len());
-    ContinueRedrive(a: ContinueRedriveArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
-    SkipMessage(a: SkipMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
-    SkipKey(a: SkipKeyArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
-    ResendMessage(a: ResendMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit format!("partition {} id {}:{}", a.partition, a.id.timestamp.unwrap_or(0), a.id.sequence_i_d.unwrap_or(0));
-    LocateDeadLetters(a: LocateDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber);
-    DropDeadLetters(a: DropDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
-
-    MovePartition(a: MovePartitionArgs) => Cluster(Admin),
-        audit format!("{}/{} to {}", shown(&a.queue_name), a.partition, shown(&a.broker));
-    OpenBackup(a: OpenBackupArgs) => Cluster(Admin), audit "";
-    OpenPartialBackup(a: OpenPartialBackupArgs) => Cluster(Admin), audit "";
-    ReadBackup(_: ReadBackupArgs) => Cluster(Admin);
-    CloseBackup(_: CloseBackupArgs) => Cluster(Admin);
-    SwitchBalancer(a: SwitchBalancerArgs) => Cluster(Admin), audit if a.on { "on" } else { "off" };
-    DecommissionBroker(a: DecommissionBrokerArgs) => Cluster(Admin), audit format!("{}{}", shown(&a.broker), dry_run(a.dry_run));
-}
+client_calls!(rules);
 
 fn name(field: &Option<Vec<u8>>) -> &[u8] {
     field.as_deref().unwrap_or_default()

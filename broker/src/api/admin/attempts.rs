@@ -9,7 +9,6 @@ use hqueue_protocol::generated::{TAttempt, TAttemptQuery, TAttempts};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::text::{keyword, trim};
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::messages::MessageAdmin;
@@ -17,7 +16,8 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::peer::{Access, Question, Route, ask_all};
+use crate::peer::calls::ReadAttempts;
+use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
 use crate::subscription::{Attempt, AttemptFilter, AttemptOutcome};
 use crate::webhook::WebhookId;
@@ -25,20 +25,6 @@ use crate::wire::{to_i32, wire_id};
 
 const DEFAULT_LIMIT: i32 = 100;
 const MAX_LIMIT: usize = 1000;
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadAttempts {
-    queue: String,
-    subscriber: String,
-    filter: AttemptFilter,
-    limit: usize,
-}
-
-impl Question for ReadAttempts {
-    const NAME: &'static str = "readAttempts";
-    const AT_OWNER: &'static str = "owner:readAttempts";
-    type Answer = Vec<Attempt>;
-}
 
 #[derive(Debug)]
 pub struct Attempts {

@@ -10,13 +10,13 @@ use hqueue_protocol::generated::{TDelayedPut, TErrorCode};
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
+use crate::peer::ask;
+use crate::peer::calls::{DelayedMessages, ReadDelayed};
 use crate::peer::{Access, Origin, not_owner};
-use crate::peer::{Question, ask};
 use crate::refusal::Refusal;
 
 const MAX_PAGE: usize = 10_000;
@@ -25,27 +25,6 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_READ_BYTES: usize = 1 << 20;
 /// Each holds a whole put in memory.
 const CONCURRENT_READS: usize = 2;
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadDelayed {
-    pub queue: String,
-    pub handle: String,
-    pub limit: usize,
-}
-
-impl Question for ReadDelayed {
-    const NAME: &'static str = "readDelayed";
-    const AT_OWNER: &'static str = "owner:readDelayed";
-    type Answer = DelayedMessages;
-}
-
-/// The first messages of a delayed put.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct DelayedMessages {
-    /// Their stored form, in base64.
-    stored: String,
-    pub more: bool,
-}
 
 impl DelayedMessages {
     fn first_of(put: Bytes, limit: usize) -> Result<Self, Refusal> {

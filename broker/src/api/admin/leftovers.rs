@@ -7,44 +7,21 @@ use std::time::Duration;
 use hqueue_metadata::{Assignment, MetadataError, QueueRecord, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::names::QueueName;
-use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::queue_exists;
-use crate::peer::{Question, ask_all};
+use crate::peer::ask_all;
+use crate::peer::calls::{FindLeftover, ForgetWaiting};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 
 /// A plain `create` continues without a broker that does not answer. That broker quarantines its data.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const ADOPT_TIMEOUT: Duration = Duration::from_secs(50);
-
-/// A call between brokers. The result is a [`Found`] as JSON, or `null`.
-#[derive(Debug)]
-pub struct FindLeftover;
-
-impl Method for FindLeftover {
-    const NAME: &'static str = "findLeftover";
-    const AT_OWNER: &'static str = "owner:findLeftover";
-    type Args = rpc::DescribeQueueArgs;
-    type Success = String;
-}
-
-/// Has a broker delete what the subscribers of an earlier queue recorded about its messages, before they are adopted.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ForgetWaiting {
-    queue: String,
-    uid: Uuid,
-}
-
-impl Question for ForgetWaiting {
-    const NAME: &'static str = "forgetWaiting";
-    const AT_OWNER: &'static str = "owner:forgetWaiting";
-    type Answer = ();
-}
 
 /// What one broker has stored under a queue's name.
 #[derive(Debug, Serialize, Deserialize)]

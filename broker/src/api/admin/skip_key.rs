@@ -8,37 +8,20 @@ use futures_util::future::join_all;
 use hqueue_metadata::Ordering;
 use hqueue_protocol::generated::{TErrorCode, TSkippedKey};
 use hqueue_protocol::rpc;
-use serde::{Deserialize, Serialize};
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
-use crate::peer::{Access, Question, Route, ask};
+use crate::peer::calls::SkipOwnedKey;
+use crate::peer::{Access, Route, ask};
 use crate::refusal::Refusal;
 use crate::subscription::{KeyUnskippable, SkippedKey};
 use crate::wire::to_i64;
 
 /// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
 const PEER_TIMEOUT: Duration = Duration::from_secs(28);
-
-/// One broker's part of the command.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SkipOwnedKey {
-    queue: String,
-    subscriber: String,
-    key: Vec<u8>,
-    is_dry_run: bool,
-    partitions: Vec<i16>,
-}
-
-impl Question for SkipOwnedKey {
-    const NAME: &'static str = "skipOwnedKey";
-    const AT_OWNER: &'static str = "owner:skipOwnedKey";
-    /// The key's messages, and how many of them are not stored as dead letters yet.
-    type Answer = (u64, u64);
-}
 
 #[derive(Debug)]
 pub struct KeySkips {

@@ -19,8 +19,8 @@ use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exi
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit;
-use crate::peer::ReadEvidence;
 use crate::peer::SETTLE_TIMEOUT;
+use crate::peer::calls::ReadEvidence;
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
 use crate::subscription::{Evidence, ResumeVia, Subscription};

@@ -15,15 +15,15 @@ use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::generated::{TErrorCode, TFetched};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{CommitFetchedArgs, FetchArgs};
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::reader::{Reader, limits};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
+use crate::peer::ask;
+use crate::peer::calls::AwaitMessages;
 use crate::peer::{Access, Route};
-use crate::peer::{Question, ask};
 use crate::refusal::Refusal;
 use crate::wire::read_id;
 
@@ -37,22 +37,6 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_COMMITS: usize = 64;
 /// The most warnings in a reply, and the most partitions that one names.
 const MAX_LISTED: usize = 10;
-
-/// Waits until some of these partitions have a message that the subscriber has not consumed, and returns those.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AwaitMessages {
-    queue: String,
-    subscriber: String,
-    /// For each partition, the id before which nothing is of interest.
-    from: Vec<(i16, (i64, i16))>,
-    wait_ms: u64,
-}
-
-impl Question for AwaitMessages {
-    const NAME: &'static str = "awaitMessages";
-    const AT_OWNER: &'static str = "owner:awaitMessages";
-    type Answer = Vec<i16>;
-}
 
 #[derive(Debug)]
 pub struct Polled {

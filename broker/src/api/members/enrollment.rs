@@ -8,7 +8,6 @@ use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
 use crate::api::subscribers::filters;
-use crate::api::subscribers::narrowing::Narrowing;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, apply_options};
 use crate::api::subscribers::widening;
@@ -17,6 +16,7 @@ use crate::cluster::Feature;
 use crate::memory::Retained;
 use crate::memory::limit;
 use crate::peer::Router;
+use crate::peer::calls::Narrowing;
 use crate::reconcile::shown_until;
 use crate::refusal::Refusal;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use hqueue_metadata::SubscriptionRecord;
 use hqueue_protocol::generated::TFetch;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::api::status::subscription_status::MAX_INSPECTED;
 use crate::catalog::Queue;
+use crate::peer::ask_all;
+use crate::peer::calls::Narrowing;
 use crate::peer::{Access, Router};
-use crate::peer::{Question, ask_all};
 use crate::reconcile::shown_until;
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -33,23 +33,6 @@ pub fn note_pull(queue: &Queue, fetch: &TFetch) {
 fn leaves_out(filter: &[Vec<u8>], kept: &[Vec<u8>]) -> bool {
     let kept: HashSet<_> = kept.iter().collect();
     filter.is_empty() || filter.iter().any(|topic| !kept.contains(topic))
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Narrowing {
-    pub queue: String,
-    subscriber: String,
-    /// Empty means all topics.
-    before: Vec<Vec<u8>>,
-    /// Those of `before` that are still delivered. Empty means none.
-    kept: Vec<Vec<u8>>,
-}
-
-impl Question for Narrowing {
-    const NAME: &'static str = "countSkipped";
-    const AT_OWNER: &'static str = "owner:countSkipped";
-    /// `None` if the messages could not be counted.
-    type Answer = Option<u64>;
 }
 
 impl Narrowing {

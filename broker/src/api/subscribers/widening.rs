@@ -4,34 +4,19 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::{FormerTopics, PassedMessages, SubscriberRecord};
+use hqueue_metadata::{PassedMessages, SubscriberRecord};
 use hqueue_protocol::filter::Filter;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::catalog::Queue;
-use crate::peer::{Question, Router, ask_all};
+use crate::peer::calls::FindPassed;
+use crate::peer::{Router, ask_all};
 use crate::reconcile::{FilterChange, passed_warning};
 use crate::refusal::Refusal;
 use crate::time::Moment;
 
 /// Together with the count for a narrower filter, this stays within the 5 s that a consumer allows for `attach`.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct FindPassed {
-    pub queue: String,
-    subscriber: String,
-    /// Empty means all.
-    topics: Vec<Vec<u8>>,
-    former: Option<FormerTopics>,
-}
-
-impl Question for FindPassed {
-    const NAME: &'static str = "findPassed";
-    const AT_OWNER: &'static str = "owner:findPassed";
-    type Answer = Option<PassedMessages>;
-}
 
 impl FindPassed {
     /// Searches this broker's partitions. A search that takes too long finds nothing.

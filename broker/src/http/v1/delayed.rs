@@ -11,7 +11,7 @@ use hqueue_security::Action;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, NoBody, NoQuery, Query, QueuePath, Result, call, page_size};
-use crate::api::ReadDelayed;
+use crate::peer::calls::ReadDelayed;
 use crate::refusal::Refusal;
 
 routes! {

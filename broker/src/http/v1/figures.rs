@@ -8,7 +8,8 @@ use hqueue_security::Action::Monitor;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, NoQuery, Query, QueuePath, Result};
-use crate::api::{INTERVAL_MS, ReadHistory, ReadLag};
+use crate::api::INTERVAL_MS;
+use crate::peer::calls::{ReadHistory, ReadLag};
 
 routes! {
     "/history" => get(history),

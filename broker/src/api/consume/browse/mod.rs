@@ -20,14 +20,14 @@ use tokio::sync::Semaphore;
 
 use self::cursor::Positions;
 use self::page::Page;
-pub use self::search::SearchMessages;
-use self::search::{Search, Span, Summary};
+use self::search::Summary;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::check_partitions;
 use crate::catalog::Queue;
 use crate::memory::{ReplyBudget, Tenant};
+use crate::peer::calls::{Search, SearchMessages, Span};
 use crate::peer::{Access, JsonArgs, Route};
 use crate::refusal::Refusal;
 use crate::time::Moment;

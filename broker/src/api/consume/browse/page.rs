@@ -6,15 +6,10 @@ use std::ops::Range;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
+use crate::peer::calls::IdFields;
+
 /// A page holds this much, unless its only message is larger.
 const MAX_BYTES: usize = 1 << 20;
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "MessageId")]
-pub(super) struct IdFields {
-    timestamp: i64,
-    sequence: i16,
-}
 
 /// Orders the messages of all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,6 +1,5 @@
 //! One broker's share of a page: the search of its own partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +7,14 @@ use std::time::Duration;
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
-use hqueue_protocol::rpc::Method;
 use hqueue_storage::store::{QueueStore, StoreError};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::page::{IdFields, Page, SortKey};
+use super::page::{Page, SortKey};
 use crate::catalog::Queue;
 use crate::partition::{Fill, MessageScanner, TopicFilter};
-use crate::peer::JsonArgs;
+use crate::peer::calls::{Search, Span};
 use crate::refusal::Refusal;
 
 /// Shared equally by the partitions. Each of them makes some progress however little time is left.
@@ -25,43 +23,6 @@ const READ_BYTES: usize = 256 << 10;
 /// Stores read only forward, so a backward search reads windows that grow to about these sizes.
 const WINDOW_BYTES: u64 = 2 << 20;
 const WINDOW_MESSAGES: u64 = 10_000;
-
-/// A call between brokers. The result is the messages in stored form, followed by a [`Summary`] as JSON.
-#[derive(Debug)]
-pub struct SearchMessages;
-
-impl Method for SearchMessages {
-    const NAME: &'static str = "searchMessages";
-    const AT_OWNER: &'static str = "owner:searchMessages";
-    type Args = JsonArgs<Search>;
-    type Success = Vec<Vec<u8>>;
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Search {
-    pub(super) queue: String,
-    pub(super) spans: Vec<Span>,
-    pub(super) topics: Vec<Vec<u8>>,
-    #[serde(default)]
-    pub(super) topic_prefixes: BTreeSet<Vec<u8>>,
-    #[serde(default)]
-    pub(super) headers: BTreeMap<String, Vec<u8>>,
-    pub(super) key: Option<Vec<u8>>,
-    #[serde(default)]
-    pub(super) contains: Option<String>,
-    pub(super) limit: usize,
-    pub(super) newest_first: bool,
-}
-
-/// The ids `from..to` of one partition.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Span {
-    pub partition: i16,
-    #[serde(with = "IdFields")]
-    pub from: MessageId,
-    #[serde(with = "IdFields")]
-    pub to: MessageId,
-}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Summary {

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::AddAssign;
 
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::peer::calls::{Point, Sample};
 use crate::time::Moment;
 
 pub const INTERVAL_MS: i64 = 10_000;
@@ -28,27 +28,12 @@ impl Series {
     }
 }
 
-/// Messages per second, and unconsumed messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Point {
-    pub published: f32,
-    pub delivered: f32,
-    pub lag: u64,
-}
-
 impl AddAssign for Point {
     fn add_assign(&mut self, other: Self) {
         self.published += other.published;
         self.delivered += other.delivered;
         self.lag = self.lag.saturating_add(other.lag);
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Sample {
-    /// The end of the interval. All brokers use the same multiples of [`INTERVAL_MS`].
-    pub time_ms: i64,
-    pub point: Point,
 }
 
 #[derive(Debug)]

@@ -9,70 +9,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
+pub use self::history::INTERVAL_MS;
 use self::history::{History, Series, merge};
-pub use self::history::{INTERVAL_MS, Sample};
 use super::diagnostics::StoreProbe;
 use super::subscription_status::MAX_INSPECTED;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::memory::{MemoryPlan, Use};
-use crate::peer::{Question, ask_all};
+use crate::peer::ask_all;
+use crate::peer::calls::{PartitionLag, ReadHistory, ReadLag, ReadUsage, Sample, Usage};
 use crate::refusal::Refusal;
 use crate::time::Moment;
-
-/// The last hour of a subscriber, a queue or, with neither, all queues.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadHistory {
-    pub queue: Option<String>,
-    pub subscriber: Option<String>,
-}
-
-impl Question for ReadHistory {
-    const NAME: &'static str = "readHistory";
-    const AT_OWNER: &'static str = "owner:readHistory";
-    type Answer = Vec<Sample>;
-}
-
-/// The lag in each partition of one subscriber, or of all together.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadLag {
-    pub queue: String,
-    pub subscriber: Option<String>,
-}
-
-impl Question for ReadLag {
-    const NAME: &'static str = "readLag";
-    const AT_OWNER: &'static str = "owner:readLag";
-    type Answer = BTreeMap<i16, PartitionLag>;
-}
-
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct PartitionLag {
-    pub messages: u64,
-    pub is_estimate: bool,
-    /// The age of the oldest unconsumed message.
-    pub age_ms: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReadUsage {}
-
-impl Question for ReadUsage {
-    const NAME: &'static str = "readUsage";
-    const AT_OWNER: &'static str = "owner:readUsage";
-    type Answer = Usage;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Usage {
-    pub broker: String,
-    /// The size and the free space of the data directory's file system.
-    pub disk: Option<(u64, u64)>,
-    pub resident_bytes: Option<u64>,
-    pub memory_limit: usize,
-}
 
 /// A result for the cluster, and a warning for each broker that is missing from it.
 pub type Gathered<T> = Result<(T, Vec<String>), Refusal>;

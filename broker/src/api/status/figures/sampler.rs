@@ -7,9 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Figures;
-use super::history::{INTERVAL_MS, Point, Sample, Series};
+use super::history::{INTERVAL_MS, Series};
 use crate::api::status::diagnostics::StoreProbe;
 use crate::api::status::subscription_status::count_lag;
+use crate::peer::calls::{Point, Sample};
 use crate::time::Moment;
 
 /// Turns counters into rates. It holds only those that are not zero.

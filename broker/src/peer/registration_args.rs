@@ -1,6 +1,6 @@
-//! `owner:renew` and `owner:unsubscribe`. They add the client's principal to the IDL's arguments, and older brokers skip it.
+//! The arguments of `owner:renew` and `owner:unsubscribe`. They add the client's principal to the IDL's arguments, and older brokers skip it.
 
-use hqueue_protocol::rpc::{self, Arguments, Method};
+use hqueue_protocol::rpc::Arguments;
 use hqueue_security::PrincipalId;
 use thrift::protocol::{TFieldIdentifier, TInputProtocol, TOutputProtocol, TType};
 
@@ -40,24 +40,4 @@ impl Arguments for RegistrationArgs {
         input.read_struct_end()?;
         Ok(id.map(|id| Self { id, principal }).ok_or("registration_id"))
     }
-}
-
-#[derive(Debug)]
-pub struct ForwardedRenew;
-
-impl Method for ForwardedRenew {
-    const NAME: &'static str = rpc::Renew::NAME;
-    const AT_OWNER: &'static str = rpc::Renew::AT_OWNER;
-    type Args = RegistrationArgs;
-    type Success = ();
-}
-
-#[derive(Debug)]
-pub struct ForwardedUnsubscribe;
-
-impl Method for ForwardedUnsubscribe {
-    const NAME: &'static str = rpc::Unsubscribe::NAME;
-    const AT_OWNER: &'static str = rpc::Unsubscribe::AT_OWNER;
-    type Args = RegistrationArgs;
-    type Success = ();
 }

@@ -1,0 +1,126 @@
+//! The table of the calls that clients can make. `access` takes the grants from it, and the Thrift gateway the handlers.
+//!
+//! A row has the form `Method(a: Arguments) -> service.handler [flags] => rule, audit details;`
+//!
+//! - The **handler** is a method of a service of [`Api`](super::Api). The gateway serves a row without one by itself, because the call
+//!   needs its connection or returns stored messages.
+//! - `routed`: a broker forwards the call to the partition's owner, which runs the same handler.
+//! - `filtered`: `access::filter` removes from the result what the caller may not see.
+//! - The **rule** is the grant that the call needs.
+//! - With **audit**, a permitted call is recorded with these details, which never include secrets or messages.
+//!
+//! Puts are not decoded into argument structs, and go through `Caller::authorize_put`.
+
+/// Passes the rows to another macro.
+macro_rules! client_calls {
+    ($expand:ident) => {
+        $expand! {
+            Ping(_: PingArgs) -> status.ping => Authenticated;
+            ReorderReplies(_: ReorderRepliesArgs) => Authenticated;
+            OpenChannels(_: OpenChannelsArgs) => Authenticated;
+            Identify(a: IdentifyArgs) -> greeter.identify
+                => if a.queue_name.is_empty() { Authenticated } else { AnyGrant(&a.queue_name) };
+            ListQueues(_: ListQueuesArgs) -> queues.list [filtered] => Authenticated;
+            ClusterStatus(_: ClusterStatusArgs) -> status.cluster [filtered] => Authenticated;
+            // The id is checked against its `Holder`.
+            MessageScannerGet(_: MessageScannerGetArgs) => Authenticated;
+            MessageScannerGetList(_: MessageScannerGetListArgs) => Authenticated;
+            MessageScannerReport(_: MessageScannerReportArgs) -> scanners.report [routed] => Authenticated;
+            MessageScannerClose(_: MessageScannerCloseArgs) -> scanners.close [routed] => Authenticated;
+            Renew(_: RenewArgs) -> registrations.renew => Authenticated;
+            Unsubscribe(_: UnsubscribeArgs) -> registrations.unsubscribe => Authenticated;
+
+            DescribeQueue(a: DescribeQueueArgs) -> queues.describe => AnyGrant(&a.queue_name);
+            GetQueueLocations(a: GetQueueLocationsArgs) -> status.locations => AnyGrant(&a.queue_name);
+            GetDataLocations(a: GetDataLocationsArgs) -> status.data_locations => AnyGrant(&a.queue_name);
+            ListDelayed(a: ListDelayedArgs) -> delayed.list [routed] => AnyGrant(&a.queue_name);
+
+            QueueStatus(a: QueueStatusArgs) -> status.queue [filtered] => Queue(Monitor, &a.queue_name);
+            SubscriberStatus(a: SubscriberStatusArgs) -> status.subscriber [filtered] => Queue(Monitor, &a.queue_name);
+            ListSubscribers(a: ListSubscribersArgs) -> status.subscribers [filtered] => Queue(Monitor, &a.queue_name);
+            ExplainMessage(a: ExplainMessageArgs) -> messages.explain [routed, filtered] => Queue(Monitor, &a.queue_name);
+            ListAttempts(a: ListAttemptsArgs) -> attempts.list [filtered] => Queue(Monitor, &a.queue_name);
+            PreviewSeek(a: PreviewSeekArgs) -> seeks.preview_seek => Queue(Monitor, &a.queue_name);
+            IsBalancerOn(_: IsBalancerOnArgs) -> cluster.is_balancer_on => Cluster(Monitor);
+
+            GetDefinition(a: GetDefinitionArgs) -> definitions.get => Queue(Monitor, &a.queue_name);
+            // Each of its changes is audited as the command that makes it.
+            ApplyDefinition(a: ApplyDefinitionArgs) => Queue(Admin, &a.queue_name);
+
+            CancelDelayed(a: CancelDelayedArgs) -> delayed.cancel [routed]
+                => Queue(Produce, &a.queue_name), audit shown(&a.handle);
+
+            MessageScannerOpen(a: MessageScannerOpenArgs) -> scanners.open [routed] => Queue(Consume, &a.queue_name);
+            Fetch(a: FetchArgs) => match name(&a.what.subscriber) {
+                [] => Queue(Consume, &a.queue_name),
+                subscriber => Subscriber(Consume, &a.queue_name, subscriber),
+            };
+            Commit(a: CommitArgs) -> reader.commit [routed] => Subscriber(Consume, &a.queue_name, &a.subscriber);
+            CommitFetched(a: CommitFetchedArgs) -> reader.commit_fetched [routed]
+                => Subscriber(Consume, &a.queue_name, &a.subscriber);
+            SeekSubscriber(a: SeekSubscriberArgs) -> seeks.seek => Subscriber(Consume, &a.queue_name, &a.subscriber),
+                audit details::position(&a.position, &a.partitions);
+            Subscribe(a: SubscribeArgs) -> registrations.subscribe
+                => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
+                audit hosts(&a.registration.address);
+            PrepareSubscriber(a: PrepareSubscriberArgs) -> registrations.prepare
+                => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit "";
+            Attach(a: AttachArgs)
+                => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit shown(&a.consumer_id);
+            // A fixed endpoint keeps receiving after its creator is revoked, so a consumer cannot add one.
+            AddSubscriber(a: AddSubscriberArgs) -> subscriptions.add => {
+                let action = if a.spec.addresses.as_ref().is_none_or(Vec::is_empty) { Consume } else { Admin };
+                Subscriber(action, &a.queue_name, name(&a.spec.name))
+            }, audit details::new_subscriber(&a.spec);
+
+            CreateQueue(a: CreateQueueArgs) -> queues.create
+                => Queue(Admin, name(&a.spec.name)), audit details::new_queue(&a.spec);
+            AlterQueue(a: AlterQueueArgs) -> alter.alter => Queue(Admin, &a.queue_name),
+                audit format!("{}{}", details::queue_changes(&a.changes), dry_run(a.dry_run));
+            EnableQueue(a: EnableQueueArgs) -> queues.enable => Queue(Admin, &a.queue_name), audit "";
+            DisableQueue(a: DisableQueueArgs) -> queues.disable => Queue(Admin, &a.queue_name), audit "";
+            TruncateQueue(a: TruncateQueueArgs) -> queues.truncate => Queue(Admin, &a.queue_name), audit "";
+            DropQueue(a: DropQueueArgs) -> queues.drop_queue => Queue(Admin, &a.queue_name), audit "";
+            SetSubscriber(a: SetSubscriberArgs) -> subscriptions.set_options
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit details::option_values(&a.options);
+            UpdateSubscriber(a: UpdateSubscriberArgs) -> subscriptions.update
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit details::subscriber_changes(&a.changes);
+            PauseSubscriber(a: PauseSubscriberArgs) -> subscriptions.pause
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            ResumeSubscriber(a: ResumeSubscriberArgs) -> subscriptions.resume
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            DeleteSubscriber(a: DeleteSubscriberArgs) -> subscriptions.delete
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            RedriveDeadLetters(a: RedriveDeadLettersArgs) -> messages.redrive [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit selection(a.ids.len());
+            ContinueRedrive(a: ContinueRedriveArgs) -> messages.continue_redrive [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
+            SkipMessage(a: SkipMessageArgs) -> messages.skip [routed] => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
+            SkipKey(a: SkipKeyArgs) -> key_skips.skip => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
+            ResendMessage(a: ResendMessageArgs) -> messages.resend [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("partition {} id {}:{}", a.partition, a.id.timestamp.unwrap_or(0), a.id.sequence_i_d.unwrap_or(0));
+            LocateDeadLetters(a: LocateDeadLettersArgs) -> messages.locate_dead_letters [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber);
+            DropDeadLetters(a: DropDeadLettersArgs) -> messages.drop_dead_letters [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
+
+            MovePartition(a: MovePartitionArgs) -> cluster.move_partition => Cluster(Admin),
+                audit format!("{}/{} to {}", shown(&a.queue_name), a.partition, shown(&a.broker));
+            OpenBackup(a: OpenBackupArgs) -> backups.open => Cluster(Admin), audit "";
+            OpenPartialBackup(a: OpenPartialBackupArgs) -> backups.open_partial => Cluster(Admin), audit "";
+            ReadBackup(_: ReadBackupArgs) -> backups.read => Cluster(Admin);
+            CloseBackup(_: CloseBackupArgs) -> backups.close => Cluster(Admin);
+            SwitchBalancer(a: SwitchBalancerArgs) -> cluster.switch_balancer
+                => Cluster(Admin), audit if a.on { "on" } else { "off" };
+            DecommissionBroker(a: DecommissionBrokerArgs) -> cluster.decommission
+                => Cluster(Admin), audit format!("{}{}", shown(&a.broker), dry_run(a.dry_run));
+        }
+    };
+}
+pub(crate) use client_calls;

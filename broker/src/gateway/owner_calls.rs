@@ -1,0 +1,78 @@
+//! The `owner:` methods: this broker's part of a command that another broker is running.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use hqueue_protocol::rpc;
+use hqueue_protocol::server::{Call, Reply, ReplyFuture};
+
+use super::{codec, is};
+use crate::api::{Api, RequestContext};
+use crate::cluster::Greet;
+use crate::peer::{JsonArgs, JsonCall, calls};
+
+/// The caller is known to be a broker.
+pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    macro_rules! handle {
+        ($($name:ty => $service:ident.$handler:ident,)*) => { $(
+            if is::<$name>(method) {
+                let handler = move |args| async move { api.$service().$handler(context, args).await };
+                return codec::handle::<$name, _>(call, handler);
+            }
+        )* };
+    }
+    macro_rules! answer {
+        ($($question:ty => $service:ident.$handler:ident,)*) => { $(
+            if is::<JsonCall<$question>>(method) {
+                let handler = move |JsonArgs(question)| async move {
+                    JsonCall::<$question>::encode(&api.$service().$handler(context, question).await?)
+                };
+                return codec::handle::<JsonCall<$question>, _>(call, handler);
+            }
+        )* };
+    }
+    if is::<Greet>(method) {
+        return codec::handle::<Greet, _>(call, move |_| ready(api.greeter().greet(context)));
+    }
+    if is::<calls::SearchMessages>(method) {
+        let handler = move |JsonArgs(args)| async move { api.browser().search_local(context, args).await };
+        return codec::handle::<calls::SearchMessages, _>(call, handler);
+    }
+    answer! {
+        calls::AwaitMessages => poller.await_local,
+        calls::FindPassed => registrations.find_passed,
+        calls::ForgetWaiting => leftovers.forget_local,
+        calls::Narrowing => registrations.count_skipped,
+        calls::ReadAttempts => attempts.list_local,
+        calls::ReadDelayed => delayed.read,
+        calls::ReadEvidence => subscriptions.evidence_local,
+        calls::ReadHistory => figures.history_local,
+        calls::ReadLag => figures.lag_local,
+        calls::ReadUsage => figures.usage_local,
+        calls::SkipOwnedKey => key_skips.skip_local,
+    }
+    handle! {
+        calls::FindLeftover => leftovers.find_local,
+        calls::ForwardedRenew => registrations.renew_local,
+        calls::ForwardedUnsubscribe => registrations.unsubscribe_local,
+        rpc::EnableQueue => queues.enable_local,
+        rpc::DisableQueue => queues.disable_local,
+        rpc::TruncateQueue => queues.truncate_local,
+        rpc::AlterQueue => alter.alter_local,
+        rpc::AddSubscriber => positions.initialize_local,
+        rpc::SeekSubscriber => seeks.seek_local,
+        rpc::SeekOwned => seeks.seek_owned,
+        rpc::PreviewSeek => seeks.preview_seek_local,
+        rpc::DeleteSubscriber => subscriptions.delete_local,
+        rpc::ResumeSubscriber => subscriptions.resume_local,
+        rpc::UpdateSubscriber => subscriptions.update_local,
+        rpc::QueueStatus => status.queue_local,
+        rpc::SubscriberStatus => status.subscriber_local,
+        rpc::ClusterStatus => status.cluster_local,
+        rpc::AddDeadLetter => messages.add_dead_letter,
+        rpc::FindDeadLetters => messages.find_dead_letters,
+        rpc::Redeliver => messages.redeliver,
+        rpc::OfferLetters => messages.offer_letters,
+    }
+    Box::pin(ready(Reply::UnknownMethod))
+}

@@ -1,0 +1,223 @@
+//! The calls between brokers that the IDL does not declare. Their names and fields are the same in every release.
+//!
+//! The exception is `cluster::Greet`, which is part of opening a connection to a peer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hqueue_metadata::{FormerTopics, PassedMessages};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::{self, Method};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::json_call::{JsonArgs, Question};
+use super::registration_args::RegistrationArgs;
+use crate::subscription::{Attempt, AttemptFilter, Evidence};
+
+macro_rules! questions {
+    ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
+        $(#[$doc])*
+        impl Question for $question {
+            const NAME: &'static str = $name;
+            const AT_OWNER: &'static str = concat!("owner:", $name);
+            type Answer = $answer;
+        }
+    )* };
+}
+
+macro_rules! methods {
+    ($($(#[$doc:meta])* $method:ident = $name:literal ($args:ty) -> $success:ty;)*) => { $(
+        $(#[$doc])*
+        #[derive(Debug)]
+        pub struct $method;
+
+        impl Method for $method {
+            const NAME: &'static str = $name;
+            const AT_OWNER: &'static str = concat!("owner:", $name);
+            type Args = $args;
+            type Success = $success;
+        }
+    )* };
+}
+
+questions! {
+    AwaitMessages = "awaitMessages" -> Vec<i16>;
+    FindPassed = "findPassed" -> Option<PassedMessages>;
+    ForgetWaiting = "forgetWaiting" -> ();
+    /// The answer is `None` if the messages could not be counted.
+    Narrowing = "countSkipped" -> Option<u64>;
+    ReadAttempts = "readAttempts" -> Vec<Attempt>;
+    ReadDelayed = "readDelayed" -> DelayedMessages;
+    ReadEvidence = "readEvidence" -> Option<Evidence>;
+    ReadHistory = "readHistory" -> Vec<Sample>;
+    ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
+    ReadUsage = "readUsage" -> Usage;
+    /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
+    SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
+}
+
+methods! {
+    /// Looks for the data of an earlier queue with this name. The result is what was found as JSON, or `null`.
+    FindLeftover = "findLeftover" (rpc::DescribeQueueArgs) -> String;
+    ForwardedRenew = "renew" (RegistrationArgs) -> ();
+    ForwardedUnsubscribe = "unsubscribe" (RegistrationArgs) -> ();
+    /// The result is the messages in stored form, followed by a summary as JSON.
+    SearchMessages = "searchMessages" (JsonArgs<Search>) -> Vec<Vec<u8>>;
+}
+
+/// Waits until some of these partitions have a message that the subscriber has not consumed, and returns those.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AwaitMessages {
+    pub queue: String,
+    pub subscriber: String,
+    /// For each partition, the id before which nothing is of interest.
+    pub from: Vec<(i16, (i64, i16))>,
+    pub wait_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FindPassed {
+    pub queue: String,
+    pub subscriber: String,
+    /// Empty means all.
+    pub topics: Vec<Vec<u8>>,
+    pub former: Option<FormerTopics>,
+}
+
+/// Has a broker delete what the subscribers of an earlier queue recorded about its messages, before they are adopted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ForgetWaiting {
+    pub queue: String,
+    pub uid: Uuid,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Narrowing {
+    pub queue: String,
+    pub subscriber: String,
+    /// Empty means all topics.
+    pub before: Vec<Vec<u8>>,
+    /// Those of `before` that are still delivered. Empty means none.
+    pub kept: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadAttempts {
+    pub queue: String,
+    pub subscriber: String,
+    pub filter: AttemptFilter,
+    pub limit: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadDelayed {
+    pub queue: String,
+    pub handle: String,
+    pub limit: usize,
+}
+
+/// The first messages of a delayed put.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DelayedMessages {
+    /// Their stored form, in base64.
+    pub stored: String,
+    pub more: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadEvidence {
+    pub queue: String,
+    pub subscriber: String,
+}
+
+/// The last hour of a subscriber, a queue or, with neither, all queues.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadHistory {
+    pub queue: Option<String>,
+    pub subscriber: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Sample {
+    /// The end of the interval. All brokers use the same multiples of its length.
+    pub time_ms: i64,
+    pub point: Point,
+}
+
+/// Messages per second, and unconsumed messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Point {
+    pub published: f32,
+    pub delivered: f32,
+    pub lag: u64,
+}
+
+/// The lag in each partition of one subscriber, or of all together.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadLag {
+    pub queue: String,
+    pub subscriber: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct PartitionLag {
+    pub messages: u64,
+    pub is_estimate: bool,
+    /// The age of the oldest unconsumed message.
+    pub age_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadUsage {}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Usage {
+    pub broker: String,
+    /// The size and the free space of the data directory's file system.
+    pub disk: Option<(u64, u64)>,
+    pub resident_bytes: Option<u64>,
+    pub memory_limit: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Search {
+    pub queue: String,
+    pub spans: Vec<Span>,
+    pub topics: Vec<Vec<u8>>,
+    #[serde(default)]
+    pub topic_prefixes: BTreeSet<Vec<u8>>,
+    #[serde(default)]
+    pub headers: BTreeMap<String, Vec<u8>>,
+    pub key: Option<Vec<u8>>,
+    #[serde(default)]
+    pub contains: Option<String>,
+    pub limit: usize,
+    pub newest_first: bool,
+}
+
+/// The ids `from..to` of one partition.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Span {
+    pub partition: i16,
+    #[serde(with = "IdFields")]
+    pub from: MessageId,
+    #[serde(with = "IdFields")]
+    pub to: MessageId,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "MessageId")]
+pub struct IdFields {
+    pub timestamp: i64,
+    pub sequence: i16,
+}
+
+/// One broker's part of `skipKey`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SkipOwnedKey {
+    pub queue: String,
+    pub subscriber: String,
+    pub key: Vec<u8>,
+    pub is_dry_run: bool,
+    pub partitions: Vec<i16>,
+}
