@@ -86,7 +86,7 @@ fn a_call_beyond_the_limits_stores_nothing() {
     let call = |queue: &str, requests| broker.gateway().publish_many(queue.into(), requests);
     assert_eq!(refusal(call("q", vec![request(None, "v"); MAX_PUBLISH_REQUESTS + 2])).code, TErrorCode::TOO_LARGE);
     let long_key = TPublishRequest { key: Some(vec![1; 1000]), messages: Some(vec![to_put("t", ""); 600]), ..request(None, "") };
-    assert_eq!(refusal(call("q", vec![long_key; 2])).code, TErrorCode::INVALID);
+    assert_eq!(refusal(call("q", vec![long_key; 2])).code, TErrorCode::TOO_LARGE);
     assert_eq!(refusal(call("missing", vec![request(None, "v")])).code, TErrorCode::NOT_FOUND);
     assert!(call("q", Vec::new()).unwrap().is_empty() && values(&broker, 0).is_empty());
     assert!(call("q", vec![request(None, "v"); MAX_PUBLISH_REQUESTS]).unwrap().iter().all(|outcome| outcome.result.is_some()));

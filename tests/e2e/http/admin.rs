@@ -143,3 +143,23 @@ fn the_status_shows_each_brokers_version() {
     assert_eq!(http.get("status")["brokers"][0]["version"], env!("CARGO_PKG_VERSION"));
     assert!(broker.run(&["status"]).text().contains(env!("CARGO_PKG_VERSION")));
 }
+
+#[test]
+fn a_mistyped_subscriber_has_neither_lag_nor_history() {
+    let (_broker, http) = start(1);
+    for route in ["lag", "history"] {
+        http.send("GET", &format!("queues/q/{route}?subscriber=bilng"), "").problem(404, "bilng");
+    }
+}
+
+#[test]
+fn every_put_uses_or_refuses_the_key_header() {
+    let (_broker, http) = start(4);
+    let keyed = http.header("hq-key: a%20b");
+    keyed.post(MESSAGES, ONE_MESSAGE);
+    assert_eq!(http.get(MESSAGES)["messages"][0]["headers"], json!({"hq-key": "a b"}));
+    keyed.send("POST", MESSAGES, json!({"key": "c", "messages": [{"topic": "t", "value": ""}]})).problem(400, "differs");
+    keyed.send("POST", "queues/q/batch", json!({"requests": []})).problem(400, "hq-key");
+    let copies = json!({"key": "k".repeat(1000), "messages": vec![json!({"topic": "t", "value": ""}); 2000]});
+    http.send("POST", MESSAGES, copies).problem(413, "copies of a key");
+}

@@ -29,9 +29,9 @@ pub(super) fn prepare(request: &mut PutRequest<'_>, options: &PublishOptions) ->
 fn check_key_copies(count: usize, length: usize, message_bytes: usize) -> Result<(), Refusal> {
     let limit = key_copy_limit(message_bytes);
     if count > 1 && count.saturating_mul(length) > limit {
-        return Err(Refusal::invalid(format!(
-            "{count} copies of a key of {length} bytes exceed the limit of {limit} bytes; use a shorter key or a smaller batch"
-        )));
+        let advice = "use a shorter key or a smaller batch";
+        let message = format!("{count} copies of a key of {length} bytes exceed the limit of {limit} bytes; {advice}");
+        return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
     }
     Ok(())
 }
@@ -54,9 +54,9 @@ pub(super) fn check_call(parts: &[PublishPart]) -> Result<(), Refusal> {
     }
     let limit = key_copy_limit(message_bytes);
     if copies > limit {
-        return Err(Refusal::invalid(format!(
-            "the copies of the keys have {copies} bytes, and the limit is {limit}; use shorter keys or smaller batches"
-        )));
+        let advice = "use shorter keys or smaller batches";
+        let message = format!("the copies of the keys have {copies} bytes, and the limit is {limit}; {advice}");
+        return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
     }
     Ok(())
 }

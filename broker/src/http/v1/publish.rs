@@ -7,9 +7,11 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
 use hqueue_json::{NewMessage, Published};
+use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
 use hqueue_protocol::stored::{PublishOptions, PutBatch, PutError, PutRequest};
 use hqueue_protocol::values;
+use percent_encoding::percent_decode;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -141,7 +143,13 @@ impl<'t> PublishRequest<'t> {
             return Err(Problem::invalid("the key is empty"));
         }
         let mut options = PublishOptions::default();
-        options.key = self.key.clone().map(String::into_bytes);
+        let in_header = headers.get(KEY_HEADER).filter(|key| !key.is_empty()).map(|key| percent_decode(key.as_bytes()).collect());
+        options.key = match (self.key.clone().map(String::into_bytes), in_header) {
+            (Some(key), Some(other)) if key != other => {
+                return Err(invalid_field("key", "it differs from the hq-key header; give only one of them"));
+            }
+            (key, in_header) => key.or(in_header),
+        };
         options.idempotency_key = headers.get("idempotency-key").map(|key| match key.as_bytes() {
             [b'"', key @ .., b'"'] | key => key.to_vec(),
         });

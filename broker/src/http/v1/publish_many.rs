@@ -117,6 +117,9 @@ fn parse(body: &[u8], headers: &HeaderMap, max_message_bytes: usize, trace: Trac
     if headers.contains_key("idempotency-key") {
         return Err(Problem::invalid("a batch takes no Idempotency-Key header: set `idempotency_key` in each request"));
     }
+    if headers.get("hq-key").is_some_and(|key| !key.is_empty()) {
+        return Err(Problem::invalid("a batch takes no hq-key header: set `key` in each request"));
+    }
     let text = json_text::<PublishBatch<'_>>(body)?;
     let mut json = serde_json::Deserializer::from_str(text);
     let new = || PublishBatch { requests: Requests { trace, parts: Vec::new(), max_message_bytes, rejection: None } };

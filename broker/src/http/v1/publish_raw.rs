@@ -90,19 +90,13 @@ fn to_put(
             return Err(invalid_field(header, format_args!("there is no such header; use ?{parameter}= in the query")));
         }
     }
-    let [in_query, in_header] =
-        [query.key.map(String::into_bytes), decoded("hq-key")].map(|key| key.filter(|key| !key.is_empty()));
-    if in_query.is_some() && in_header.is_some() && in_query != in_header {
-        return Err(invalid_field("key", "it differs from the hq-key header; give only one of them"));
-    }
     let trace = TraceContext::of(client, headers, value.len(), MAX_STORED_MESSAGE_BYTES.saturating_sub(value.len()));
     let mut request = PublishRequest::new(value.len(), client.backend.max_message_bytes, trace);
     request.messages.add(&topic, value, message_headers(headers)?.iter().map(|(name, value)| (&**name, &**value)))?;
     (request.partition, request.delay) = (query.partition, query.delay);
     request.deliver_at = query.deliver_at.map(restore_offset);
-    let (partition, mut options, batch) = request.finish(headers)?;
-    options.key = in_query.or(in_header);
-    Ok((partition, options, batch))
+    request.key = query.key.filter(|key| !key.is_empty());
+    request.finish(headers)
 }
 
 fn message_headers(request: &HeaderMap) -> Result<BTreeMap<String, Vec<u8>>> {

@@ -40,6 +40,9 @@ impl Figures {
     }
 
     pub async fn history(&self, context: RequestContext, question: ReadHistory) -> Gathered<Vec<Sample>> {
+        if let (Some(queue), Some(subscriber)) = (&question.queue, &question.subscriber) {
+            self.broker.registry.find(queue.as_bytes()).await?.subscription(subscriber)?;
+        }
         let local = self.history_local(context, question.clone()).await?;
         let (mut all, warnings) = ask_all(&self.broker.router, question).await;
         all.push(local);
