@@ -38,6 +38,18 @@ pub struct Values {
     pub get: fn(&SubscriptionConfig) -> Option<String>,
 }
 
+impl Values {
+    /// Sets the option. The error says what was expected instead of `text`.
+    pub fn apply(&self, config: &mut SubscriptionConfig, text: &str) -> Result<(), &'static str> {
+        if (self.set)(config, text).is_some() {
+            return Ok(());
+        }
+        let is_valid_with = |unit| (self.set)(&mut config.clone(), &format!("{}{unit}", text.trim())).is_some();
+        let lacks_unit = text.trim().parse::<f64>().is_ok() && ["s", "ms"].into_iter().any(is_valid_with);
+        Err(if lacks_unit { "a duration with a unit, such as 500ms, 30s or 5m" } else { self.wanted })
+    }
+}
+
 macro_rules! range {
     ($field:ident, $parse:expr, $format:expr, $min:expr, $max:expr, $wanted:expr) => {
         Values {
@@ -262,8 +274,12 @@ impl SubscriptionConfig {
     /// Sets one option from its text. Names and keywords ignore letter case.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let option = OPTIONS.iter().find(|option| is_keyword(name, option.name));
-        let Values { set, wanted, .. } = option.ok_or_else(|| OptionError::Unknown(name.to_owned()))?.values;
-        set(self, value).ok_or_else(|| OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted })
+        let values = &option.ok_or_else(|| OptionError::Unknown(name.to_owned()))?.values;
+        values.apply(self, value).map_err(|wanted| OptionError::BadValue {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            wanted,
+        })
     }
 
     /// Validates every option's limits, and the rules between options.

@@ -289,3 +289,13 @@ fn only_a_narrower_filter_needs_confirmation() {
         assert!(printed.contains(line), "{line} is not in {printed}");
     }
 }
+
+#[test]
+fn a_duration_without_a_unit_says_so() {
+    let broker = Broker::start();
+    let in_file = apply(&broker, "[queues.q.subscribers.s]\ncall-timeout = 30\n", &[]);
+    let as_flag = broker.run(&["add_subscriber", "q", "s", "--call-timeout", "30"]);
+    for done in [in_file, as_flag] {
+        assert!(done.err.contains("a duration with a unit"), "{}", done.err);
+    }
+}

@@ -159,3 +159,12 @@ fn a_filter_applies_as_soon_as_its_subscriber_has_been_added() {
         }
     });
 }
+
+#[test]
+fn a_match_that_is_not_the_key_gets_a_warning() {
+    let broker = start();
+    for (condition, warning) in [("HQ-Key=acme", "is not the key"), ("hq-key=", "an empty key")] {
+        let done = broker.run(&["scan", "q", "--match", condition]);
+        assert!(done.err.contains(warning), "{}", done.err);
+    }
+}

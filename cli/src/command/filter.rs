@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
 use clap::Args;
-use hqueue::Filter;
-use hqueue_protocol::text::trim;
+use hqueue::{Filter, KEY_HEADER};
+use hqueue_protocol::text::{is_keyword, trim};
 
 use crate::failure::Failure;
 use crate::stderr::warn;
@@ -46,6 +46,10 @@ impl FilterFlags {
             let has_operator = name.ends_with(['!', '<', '>', '~']) || value.starts_with(['=', '~']);
             if has_operator || value.contains([',', '*']) || trim(name) != name || trim(value) != value {
                 warn(format_args!("--match is literal: header {name:?} must have exactly the value {value:?}"));
+            } else if name != KEY_HEADER && is_keyword(name, KEY_HEADER) {
+                warn(format_args!("the header {name} is not the key; write {KEY_HEADER}"));
+            } else if name == KEY_HEADER && value.is_empty() {
+                warn(format_args!("--match {KEY_HEADER}= selects an empty key, and not the messages that have none"));
             }
         }
         Ok((values::topic_filter(&self.topics), filter))

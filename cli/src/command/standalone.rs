@@ -5,6 +5,7 @@ use hqueue_broker::Coordination;
 
 use super::serving::Serving;
 use crate::failure::Failure;
+use crate::stderr::warn;
 
 /// Run a single broker that stores everything in one directory.
 ///
@@ -17,6 +18,11 @@ pub(crate) struct Standalone {
 
 impl Standalone {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if std::env::var_os("HQUEUE_POSTGRES").is_some_and(|url| !url.is_empty()) {
+            warn(
+                "HQUEUE_POSTGRES is ignored: standalone stores everything in its directory, and `hqueue broker` uses the database",
+            );
+        }
         self.serving.run(Coordination::Embedded, None, None).await
     }
 }

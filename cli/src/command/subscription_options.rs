@@ -55,9 +55,9 @@ fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionS
         let keywords = values.keywords.iter().map(|word| PossibleValue::new(word).alias(word.replace('-', "_")));
         return flag.value_parser(PossibleValuesParser::new(keywords));
     }
-    flag.value_parser(|text: &str| match (values.set)(&mut SubscriptionConfig::default(), text) {
-        Some(()) => Ok(text.to_owned()),
-        None => Err(format!("expected {}", values.wanted)),
+    flag.value_parser(|text: &str| match values.apply(&mut SubscriptionConfig::default(), text) {
+        Ok(()) => Ok(text.to_owned()),
+        Err(wanted) => Err(format!("expected {wanted}")),
     })
 }
 

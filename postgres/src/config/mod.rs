@@ -72,8 +72,18 @@ pub(crate) enum SslMode {
 
 /// Why a URL is invalid. It quotes no value, because a badly escaped password can end up in any part.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid PostgreSQL URL: {0}")]
-pub struct UrlError(String);
+#[error("invalid {}: {reason}", .variable.map_or("PostgreSQL URL".to_owned(), |name| format!("environment variable {name}")))]
+pub struct UrlError {
+    reason: String,
+    /// The variable without which the URL would be valid.
+    variable: Option<&'static str>,
+}
+
+impl UrlError {
+    const fn new(reason: String) -> Self {
+        Self { reason, variable: None }
+    }
+}
 
 impl FromStr for PostgresUrl {
     type Err = UrlError;

@@ -52,6 +52,15 @@ const IGNORED: [&str; 6] =
 struct Parameters(HashMap<&'static str, String>);
 
 pub(super) fn parse(url: &str, environment: Environment<'_>, purpose: Purpose) -> Result<PostgresUrl, UrlError> {
+    let is_to_blame = |variable: &&str| {
+        let without = |name: &str| environment(name).filter(|_| name != *variable);
+        parse_with(url, &without, purpose).is_ok()
+    };
+    let variables = || PARAMETERS.into_iter().filter_map(|(_, variable)| variable);
+    parse_with(url, environment, purpose).map_err(|error| UrlError { variable: variables().find(is_to_blame), ..error })
+}
+
+fn parse_with(url: &str, environment: Environment<'_>, purpose: Purpose) -> Result<PostgresUrl, UrlError> {
     let mut given = Parameters::of(url.trim(), purpose)?;
     for (name, variable) in PARAMETERS {
         if !given.0.contains_key(name) {
@@ -233,5 +242,5 @@ fn decode(text: &str) -> Result<String, UrlError> {
 }
 
 fn invalid(reason: impl Into<String>) -> UrlError {
-    UrlError(reason.into())
+    UrlError::new(reason.into())
 }

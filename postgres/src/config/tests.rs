@@ -69,6 +69,16 @@ fn an_invalid_url_says_why() {
 }
 
 #[test]
+fn an_invalid_variable_is_named_instead_of_the_url() {
+    for variable in ["PGSSLMODE", "PGPORT", "PGCONNECT_TIMEOUT", "PGCHANNELBINDING"] {
+        let error = parse_in("postgres://a@db", &[(variable, "x"), ("PGDATABASE", "shop")]).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("invalid environment variable {variable}: ")), "{error}");
+    }
+    let error = parse_in("postgres://a@db?sslmode=x", &[("PGSSLMODE", "require")]).unwrap_err().to_string();
+    assert!(error.starts_with("invalid PostgreSQL URL: "), "{error}");
+}
+
+#[test]
 fn no_part_of_a_badly_escaped_password_is_shown() {
     let separators = ["", "/", "?", "@", "#", ":", "&", "=", ",", "%", "[", " "];
     for (first, second) in separators.iter().flat_map(|first| separators.map(|second| (first, second))) {

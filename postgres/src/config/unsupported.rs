@@ -97,7 +97,7 @@ fn check_demands(url: &PostgresUrl, variable: Environment<'_>) -> Result<(), Url
 }
 
 fn unmet(name: &str, reason: &str) -> UrlError {
-    UrlError(format!("{name} cannot be honoured, because HQueue {reason}. Remove it to connect without that check"))
+    UrlError::new(format!("{name} cannot be honoured, because HQueue {reason}. Remove it to connect without that check"))
 }
 
 /// Fails if a `search_path` suggests that the user expects another schema.
@@ -112,7 +112,7 @@ pub(super) fn check_schema(url: &PostgresUrl, environment: Environment<'_>) -> R
     if first.is_empty() || unquoted.map_or_else(|| first.to_ascii_lowercase(), |name| name.replace("\"\"", "\"")) == url.schema {
         return Ok(());
     }
-    Err(UrlError(format!(
+    Err(UrlError::new(format!(
         "the search_path in {source} names another schema than the one that HQueue would use. \
          Remove it, and select the schema with schema=NAME (the default is hqueue)"
     )))

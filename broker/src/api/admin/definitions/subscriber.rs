@@ -118,7 +118,7 @@ impl SubscriberPlan {
         record.paused = given.parse("paused", values::boolean)?.unwrap_or(record.paused);
         for option in OPTIONS {
             given.parse(option.name, |text| {
-                (option.values.set)(&mut record.options, text).ok_or(format!("expected {}", option.values.wanted))
+                option.values.apply(&mut record.options, text).map_err(|wanted| format!("expected {wanted}"))
             })?;
         }
         let omitted = given.finish()?;
