@@ -84,15 +84,16 @@ impl Server {
         let limit = self.url.connect_timeout;
         let late = |_| Error::new(ErrorKind::Unavailable, format!("no answer within {limit:?}"));
         let connection = tokio::time::timeout(limit, Box::pin(self.log_in(host, listener))).await.map_err(late)??;
-        // A backend that waits for a standby outlives its connection, so replacing each one would use up `max_connections`. The
-        // standby may also have been promoted while this server kept running.
+        // A backend that waits for a standby or for the disk outlives its connection, so replacing each one would use up
+        // `max_connections`. The standby may also have been promoted while this server kept running.
         let stalled = format!(
-            "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = session_user
-             AND (pid = {} OR query_start < now() - interval '10 s')",
+            "SELECT CASE wait_event WHEN 'SyncRep' THEN 'its synchronous standby' ELSE 'its disk' END FROM pg_stat_activity
+             WHERE usename = session_user AND (pid = {} AND wait_event_type IN ('IO', 'LWLock', 'IPC')
+                 OR wait_event = 'SyncRep' AND query_start < now() - interval '10 s')",
             former.unwrap_or(0)
         );
         match connection.text(&stalled).await? {
-            Some(_) => Err(Error::new(ErrorKind::Unavailable, "the server is waiting for its synchronous standby")),
+            Some(cause) => Err(Error::new(ErrorKind::Unavailable, format!("the server is waiting for {cause}"))),
             None => Ok(connection),
         }
     }
