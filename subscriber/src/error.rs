@@ -75,10 +75,27 @@ impl Error {
         }
     }
 
-    /// Whether no valid reply came, so that the broker may have applied the request. A put that is refused as offline, busy or failed may
-    /// have been stored too.
+    /// Whether the broker may have applied the request: no valid reply came, or the request failed after the broker had begun it.
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
+        match self {
+            Self::Refused { code, .. } => !matches!(
+                code,
+                ErrorCode::Invalid
+                    | ErrorCode::NotFound
+                    | ErrorCode::Exists
+                    | ErrorCode::WrongState
+                    | ErrorCode::TooLarge
+                    | ErrorCode::NoSpace
+                    | ErrorCode::Unauthenticated
+                    | ErrorCode::Forbidden
+            ),
+            _ => self.is_unanswered(),
+        }
+    }
+
+    /// The request was sent, and no valid reply came.
+    pub(crate) const fn is_unanswered(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Protocol(_))
     }
 

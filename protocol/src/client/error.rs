@@ -35,7 +35,23 @@ impl ClientError {
     /// Nobody knows whether the broker did what it was asked to.
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
-        matches!(self, Self::Lost { sent: true, .. } | Self::Timeout { .. } | Self::BadReply { .. })
+        match self {
+            Self::Lost { sent, .. } => *sent,
+            Self::Timeout { .. } | Self::BadReply { .. } => true,
+            // An unknown code counts like `FAILED`.
+            Self::Refused { code, .. } => !matches!(
+                *code,
+                TErrorCode::INVALID
+                    | TErrorCode::NOT_FOUND
+                    | TErrorCode::EXISTS
+                    | TErrorCode::WRONG_STATE
+                    | TErrorCode::TOO_LARGE
+                    | TErrorCode::NO_SPACE
+                    | TErrorCode::UNAUTHENTICATED
+                    | TErrorCode::FORBIDDEN
+            ),
+            Self::Connect { .. } | Self::Exception { .. } => false,
+        }
     }
 
     /// A later try of the same may succeed. It may also do the same a second time if

@@ -394,3 +394,12 @@ async fn a_forgotten_connection_is_replaced_even_if_the_first_caller_gives_up() 
     tokio::time::resume();
     assert_ne!(client.local_address().await.unwrap(), first);
 }
+
+#[test]
+fn a_refusal_may_have_taken_effect_only_if_the_broker_had_begun_the_request() {
+    let is_uncertain = |code: &i32| {
+        ClientError::Refused { code: crate::generated::TErrorCode(*code), message: String::new() }.may_have_been_carried_out()
+    };
+    // OFFLINE, BUSY, FAILED, and a code of a later release.
+    assert_eq!((1..=12).filter(is_uncertain).collect::<Vec<_>>(), [6, 8, 9, 12]);
+}

@@ -328,7 +328,7 @@ impl Sender {
     }
 
     fn fail(&self, failed: Sequenced, mut error: Error) {
-        if failed.may_be_stored && !error.may_have_been_carried_out() {
+        if failed.may_be_stored && !error.is_unanswered() {
             error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
         }
         self.buffer.set_retrying(None);
@@ -343,5 +343,5 @@ fn slot_of(sent: &[Sequenced]) -> Option<(i16, i16)> {
 
 /// `Offline` includes an owner that failed during the put.
 fn is_uncertain(error: &Error) -> bool {
-    error.may_have_been_carried_out() || error.code() == Some(ErrorCode::Offline)
+    error.is_unanswered() || error.code() == Some(ErrorCode::Offline)
 }
