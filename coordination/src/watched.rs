@@ -158,7 +158,12 @@ impl Watched {
         }
     }
 
-    /// The same for a list of children.
+    /// Stops watching a node, for a reader that does not read everything in every run.
+    pub fn forget_node(&mut self, path: &str) {
+        self.nodes.remove(path);
+    }
+
+    /// Says that a list of children will be read in this run.
     pub fn expect_children(&mut self, path: &str) {
         let run = self.run;
         if let Some(entry) = self.children.get_mut(path) {

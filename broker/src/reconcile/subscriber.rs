@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Reconciler;
 use super::checkpoint::{CheckpointSlot, Target};
-use super::members::{Members, TopicSelector};
+use super::members::{Members, Registrations, TopicSelector};
 use super::passed::{FilterChange, passed_warning};
 use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
@@ -68,6 +68,7 @@ pub(super) struct Subscriber<'a> {
     queue: Arc<Queue>,
     name: Arc<str>,
     watched: Watched,
+    registrations: Registrations,
     slots: BTreeMap<i16, CheckpointSlot>,
     /// What is wrong with each unusable znode, by path.
     faults: BTreeMap<String, String>,
@@ -88,6 +89,7 @@ impl<'a> Subscriber<'a> {
             queue,
             name,
             watched: parent.watched(),
+            registrations: Registrations::new(parent.watched()),
             slots: BTreeMap::new(),
             faults: BTreeMap::new(),
             topics: TopicSelector::default(),
@@ -106,7 +108,8 @@ impl<'a> Subscriber<'a> {
     /// Rereads and applies all of the subscriber's znodes.
     pub(super) async fn reconcile(&mut self, listed: Listed) -> Result<(), Refusal> {
         self.faults.clear();
-        self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
+        let waker = self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
+        self.watched.wake_on_change(waker.clone()).begin();
         let stored = if listed.has_record { self.read_record().await? } else { None };
         let notice = stored.as_ref().and_then(SubscriberRecord::warning).map(|(text, until)| (text.to_owned(), Moment(until)));
         let passed = stored.as_ref().and_then(|stored| stored.passed.as_ref());
@@ -140,7 +143,8 @@ impl<'a> Subscriber<'a> {
         // A subscriber that was registered by hand has no record and gets the defaults.
         let (is_stored, mut record) = (is_readable && record.is_some(), record.unwrap_or_default());
         let coordinator = &**self.parent.metadata.coordinator();
-        let members = Members::read(coordinator, &mut self.watched, &checkpoints, &record.options, &mut self.faults).await?;
+        self.registrations.update(coordinator, &mut self.watched, &checkpoints, &record.options, &waker).await?;
+        let members = Members::of(&self.registrations, &mut self.faults);
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);
