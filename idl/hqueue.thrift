@@ -811,7 +811,9 @@ struct TSubscriptionStatus {
   24: optional list<TBlockedPartition> blockedPartitions,
   30: optional TFilter filter,
   /** Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list. */
-  31: optional list<binary> exactTopics
+  31: optional list<binary> exactTopics,
+  /** The partitions that it is bound to. Empty means all. */
+  32: optional list<i16> partitions
 }
 
 struct TPartitionStatus {
@@ -1046,6 +1048,8 @@ service HQueueAdminService {
   void updateSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error),
   /** The settings of a queue and its subscribers, as the JSON that docs/definitions.md describes. Secrets are masked. */
   string getDefinition(1: Text queueName) throws (1: HQueueError error),
+  /** Like getDefinition, without the settings that have their default. The queue's partitions and ttl are always included. */
+  string getBriefDefinition(1: Text queueName) throws (1: HQueueError error),
   /**
    * Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
    * nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.

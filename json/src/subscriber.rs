@@ -118,6 +118,8 @@ pub struct SubscriberDetails {
     options: BTreeMap<String, String>,
     /// The endpoints that were configured, as opposed to registered.
     addresses: Vec<String>,
+    /// The partitions that it is bound to. Empty means all.
+    partitions: Vec<i16>,
     /// A moving average of recent calls, on the slowest broker.
     call_latency_ms: Option<f64>,
     /// Dead letters waiting to be redriven or dropped.
@@ -131,6 +133,7 @@ impl SubscriberDetails {
         Self {
             options: status.options.take().unwrap_or_default(),
             addresses: status.addresses.take().unwrap_or_default(),
+            partitions: status.partitions.take().unwrap_or_default(),
             call_latency_ms: status.call_latency_ms.map(f64::from),
             dead_letters,
             status: status.into(),

@@ -21,7 +21,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 
 /// The principals that may call each group of methods.
 const RULES: &[(&str, &str)] = &[
-    ("monitor operator consumer mailer billing owner root", "getDefinition"),
+    ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
     ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (

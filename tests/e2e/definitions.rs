@@ -299,3 +299,29 @@ fn a_duration_without_a_unit_says_so() {
         assert!(done.err.contains("a duration with a unit"), "{}", done.err);
     }
 }
+
+#[test]
+fn the_brief_form_has_only_what_differs_and_makes_the_same_queues() {
+    let [broker, copy] = [Broker::start(), Broker::start()];
+    apply(&broker, FILE, &[]).text();
+    let brief = broker.run(&["definitions", "--brief"]).text().to_owned();
+    assert!(brief.contains("max-attempts = 7") && brief.contains("ttl = ") && !brief.contains("call-timeout"), "{brief}");
+    apply(&copy, brief, &[]).text();
+    assert_eq!(definitions(&copy), definitions(&broker));
+    let api = Http::new(&broker);
+    assert_eq!(api.get("queues/off/definition?brief=true")["subscribers"], json!({"s": {}}));
+    assert_eq!(api.get("queues/eu.orders/subscribers/s")["partitions"], json!([1]));
+}
+
+#[test]
+fn http_takes_a_definition_that_is_larger_than_other_commands() {
+    let broker = Broker::start();
+    apply(&broker, FILE, &[]).text();
+    let api = Http::new(&broker);
+    let mut definition = api.get("queues/off/definition");
+    for number in 0..1000 {
+        definition["subscribers"][format!("s{number}")] = definition["subscribers"]["s"].clone();
+    }
+    assert!(definition.to_string().len() > 256 << 10);
+    assert_eq!(api.post("queues/off/definition?dry_run=true", definition)["changes"].as_array().unwrap().len(), 1000);
+}

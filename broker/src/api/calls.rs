@@ -44,6 +44,7 @@ macro_rules! client_calls {
             IsBalancerOn(_: IsBalancerOnArgs) -> cluster.is_balancer_on => Cluster(Monitor);
 
             GetDefinition(a: GetDefinitionArgs) -> definitions.get => Queue(Monitor, &a.queue_name);
+            GetBriefDefinition(a: GetBriefDefinitionArgs) -> definitions.get_brief => Queue(Monitor, &a.queue_name);
             // Each of its changes is audited as the command that makes it.
             ApplyDefinition(a: ApplyDefinitionArgs) => Queue(Admin, &a.queue_name);
 

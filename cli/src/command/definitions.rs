@@ -16,7 +16,7 @@ use crate::stderr::warn;
 use crate::stdout::stdout;
 use crate::values;
 
-/// Print queues and subscribers, with all their settings, as TOML for apply.
+/// Print queues and subscribers, with their settings, as TOML for apply.
 ///
 /// The order is stable, so the output can be kept in version control. Secrets are printed as references to files.
 #[derive(Args, Debug)]
@@ -24,6 +24,11 @@ pub(crate) struct Definitions {
     /// The queues to print. By default, all are printed.
     #[arg(value_name = "QUEUE", value_parser = values::queue)]
     queues: Vec<String>,
+    /// Leave out the settings that have their default.
+    ///
+    /// By default, all settings are printed, so applying the output also undoes later changes to them.
+    #[arg(long)]
+    brief: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -38,7 +43,13 @@ impl Definitions {
         // Nothing is printed before all are read, so a failure cannot leave a file that looks complete.
         let mut queues = BTreeMap::new();
         for name in names {
-            match admin.call::<rpc::GetDefinition>(&rpc::GetDefinitionArgs { queue_name: name.clone().into() }).await {
+            let queue_name = name.clone().into();
+            let result = if self.brief {
+                admin.call::<rpc::GetBriefDefinition>(&rpc::GetBriefDefinitionArgs { queue_name }).await
+            } else {
+                admin.call::<rpc::GetDefinition>(&rpc::GetDefinitionArgs { queue_name }).await
+            };
+            match result {
                 Err(error) if is_all && matches!(error.code(), Some(ErrorCode::NotFound | ErrorCode::Forbidden)) => {
                     warn(format_args!("queue {name} is left out: {error}"));
                 }

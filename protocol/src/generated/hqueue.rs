@@ -6096,10 +6096,12 @@ pub struct TSubscriptionStatus {
   pub filter: Option<TFilter>,
   /// Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list.
   pub exact_topics: Option<Vec<Vec<u8>>>,
+  /// The partitions that it is bound to. Empty means all.
+  pub partitions: Option<Vec<i16>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -6127,6 +6129,7 @@ impl TSubscriptionStatus {
       blocked_partitions: blocked_partitions.into(),
       filter: filter.into(),
       exact_topics: exact_topics.into(),
+      partitions: partitions.into(),
     }
   }
 }
@@ -6160,6 +6163,7 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_24: Option<Vec<TBlockedPartition>> = None;
     let mut f_30: Option<TFilter> = None;
     let mut f_31: Option<Vec<Vec<u8>>> = None;
+    let mut f_32: Option<Vec<i16>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6332,6 +6336,16 @@ impl TSerializable for TSubscriptionStatus {
           i_prot.read_list_end()?;
           f_31 = Some(val);
         },
+        32 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_61 = i_prot.read_i16()?;
+            val.push(list_elem_61);
+          }
+          i_prot.read_list_end()?;
+          f_32 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6366,6 +6380,7 @@ impl TSerializable for TSubscriptionStatus {
       blocked_partitions: f_24,
       filter: f_30,
       exact_topics: f_31,
+      partitions: f_32,
     };
     Ok(ret)
   }
@@ -6543,6 +6558,15 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 32))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::I16, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_i16(*e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6577,6 +6601,7 @@ impl Default for TSubscriptionStatus {
       blocked_partitions: Some(Vec::new()),
       filter: None,
       exact_topics: Some(Vec::new()),
+      partitions: Some(Vec::new()),
     }
   }
 }
@@ -6814,8 +6839,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_62 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6824,8 +6849,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_63 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6834,8 +6859,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_string()?;
-            val.push(list_elem_63);
+            let list_elem_64 = i_prot.read_string()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -6852,9 +6877,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_64 = i_prot.read_string()?;
-            let map_val_65 = i_prot.read_i64()?;
-            val.insert(map_key_64, map_val_65);
+            let map_key_65 = i_prot.read_string()?;
+            let map_val_66 = i_prot.read_i64()?;
+            val.insert(map_key_65, map_val_66);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -6863,9 +6888,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_66 = i_prot.read_string()?;
-            let map_val_67 = i_prot.read_i64()?;
-            val.insert(map_key_66, map_val_67);
+            let map_key_67 = i_prot.read_string()?;
+            let map_val_68 = i_prot.read_i64()?;
+            val.insert(map_key_67, map_val_68);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7230,8 +7255,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_69 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -7240,9 +7265,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_69 = i_prot.read_string()?;
-            let map_val_70 = i_prot.read_i64()?;
-            val.insert(map_key_69, map_val_70);
+            let map_key_70 = i_prot.read_string()?;
+            let map_val_71 = i_prot.read_i64()?;
+            val.insert(map_key_70, map_val_71);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7578,8 +7603,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_72 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7588,8 +7613,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_73 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7602,8 +7627,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = i_prot.read_string()?;
-            val.push(list_elem_73);
+            let list_elem_74 = i_prot.read_string()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7616,15 +7641,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_74 = i_prot.read_string()?;
+            let map_key_75 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_75: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_76: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_76 = i_prot.read_string()?;
-              map_val_75.push(list_elem_76);
+              let list_elem_77 = i_prot.read_string()?;
+              map_val_76.push(list_elem_77);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_74, map_val_75);
+            val.insert(map_key_75, map_val_76);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -7633,8 +7658,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_78 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -7875,9 +7900,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_78 = i_prot.read_string()?;
-            let map_val_79 = i_prot.read_string()?;
-            val.insert(map_key_78, map_val_79);
+            let map_key_79 = i_prot.read_string()?;
+            let map_val_80 = i_prot.read_string()?;
+            val.insert(map_key_79, map_val_80);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -8076,8 +8101,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = i_prot.read_i16()?;
-            val.push(list_elem_80);
+            let list_elem_81 = i_prot.read_i16()?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8325,8 +8350,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = i_prot.read_string()?;
-            val.push(list_elem_81);
+            let list_elem_82 = i_prot.read_string()?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8335,8 +8360,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = i_prot.read_bytes()?;
-            val.push(list_elem_82);
+            let list_elem_83 = i_prot.read_bytes()?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8345,9 +8370,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_83 = i_prot.read_string()?;
-            let map_val_84 = i_prot.read_string()?;
-            val.insert(map_key_83, map_val_84);
+            let map_key_84 = i_prot.read_string()?;
+            let map_val_85 = i_prot.read_string()?;
+            val.insert(map_key_84, map_val_85);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -8356,8 +8381,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = i_prot.read_string()?;
-            val.push(list_elem_85);
+            let list_elem_86 = i_prot.read_string()?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8699,8 +8724,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8709,8 +8734,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_88 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8980,8 +9005,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12588,8 +12613,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12882,8 +12907,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_91 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13139,8 +13164,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -13329,8 +13354,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = i_prot.read_bytes()?;
-            val.push(list_elem_92);
+            let list_elem_93 = i_prot.read_bytes()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13464,8 +13489,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = i_prot.read_bytes()?;
-            val.push(list_elem_93);
+            let list_elem_94 = i_prot.read_bytes()?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13545,8 +13570,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14863,8 +14888,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_96 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15222,8 +15247,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_97 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -15303,8 +15328,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_98 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16047,6 +16072,8 @@ pub trait THQueueAdminServiceSyncClient {
   fn update_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// The settings of a queue and its subscribers, as the JSON that docs/definitions.md describes. Secrets are masked.
   fn get_definition(&mut self, queue_name: Text) -> thrift::Result<String>;
+  /// Like getDefinition, without the settings that have their default. The queue's partitions and ttl are always included.
+  fn get_brief_definition(&mut self, queue_name: Text) -> thrift::Result<String>;
   /// Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
   /// nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
   fn apply_definition(&mut self, queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> thrift::Result<String>;
@@ -16929,6 +16956,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn get_brief_definition(&mut self, queue_name: Text) -> thrift::Result<String> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceGetBriefDefinitionArgs { queue_name };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("getBriefDefinition", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceGetBriefDefinitionResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn apply_definition(&mut self, queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> thrift::Result<String> {
     (
       {
@@ -17212,6 +17266,8 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_update_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// The settings of a queue and its subscribers, as the JSON that docs/definitions.md describes. Secrets are masked.
   fn handle_get_definition(&self, queue_name: Text) -> thrift::Result<String>;
+  /// Like getDefinition, without the settings that have their default. The queue's partitions and ttl are always included.
+  fn handle_get_brief_definition(&self, queue_name: Text) -> thrift::Result<String>;
   /// Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
   /// nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
   fn handle_apply_definition(&self, queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> thrift::Result<String>;
@@ -17335,6 +17391,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_get_definition(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_get_definition(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_get_brief_definition(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_get_brief_definition(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_apply_definition(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_apply_definition(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -19225,6 +19284,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_get_brief_definition<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceGetBriefDefinitionArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_get_brief_definition(args.queue_name) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceGetBriefDefinitionResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceGetBriefDefinitionResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("getBriefDefinition", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_apply_definition<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueAdminServiceApplyDefinitionArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_apply_definition(args.queue_name, args.definition, args.dry_run, args.confirmed) {
@@ -19804,6 +19923,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "getDefinition" => {
         self.process_get_definition(message_ident.sequence_number, i_prot, o_prot)
       },
+      "getBriefDefinition" => {
+        self.process_get_brief_definition(message_ident.sequence_number, i_prot, o_prot)
+      },
       "applyDefinition" => {
         self.process_apply_definition(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -19933,8 +20055,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_string()?;
-            val.push(list_elem_98);
+            let list_elem_99 = i_prot.read_string()?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20056,8 +20178,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_100 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20908,9 +21030,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_100 = i_prot.read_string()?;
-            let map_val_101 = i_prot.read_string()?;
-            val.insert(map_key_100, map_val_101);
+            let map_key_101 = i_prot.read_string()?;
+            let map_val_102 = i_prot.read_string()?;
+            val.insert(map_key_101, map_val_102);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -21282,8 +21404,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = i_prot.read_i16()?;
-            val.push(list_elem_102);
+            let list_elem_103 = i_prot.read_i16()?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21423,8 +21545,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21580,8 +21702,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21949,8 +22071,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_106 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22812,8 +22934,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_107 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23173,8 +23295,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_108 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23434,8 +23556,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = i_prot.read_string()?;
-            val.push(list_elem_108);
+            let list_elem_109 = i_prot.read_string()?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23731,6 +23853,131 @@ impl HQueueAdminServiceGetDefinitionResult {
 }
 
 //
+// HQueueAdminServiceGetBriefDefinitionArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceGetBriefDefinitionArgs {
+  queue_name: Text,
+}
+
+impl HQueueAdminServiceGetBriefDefinitionArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceGetBriefDefinitionArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceGetBriefDefinitionArgs.queue_name", &f_1)?;
+    let ret = HQueueAdminServiceGetBriefDefinitionArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("getBriefDefinition_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceGetBriefDefinitionResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceGetBriefDefinitionResult {
+  result_value: Option<String>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceGetBriefDefinitionResult {
+  fn ok_or(self) -> thrift::Result<String> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceGetBriefDefinition"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceGetBriefDefinitionResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<String> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = i_prot.read_string()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceGetBriefDefinitionResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceGetBriefDefinitionResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::String, 0))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminServiceApplyDefinitionArgs
 //
 
@@ -23930,8 +24177,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = i_prot.read_i16()?;
-            val.push(list_elem_109);
+            let list_elem_110 = i_prot.read_i16()?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -24399,8 +24646,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_111 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24734,8 +24981,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_112 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24820,8 +25067,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_113 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27444,8 +27691,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_114 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27682,8 +27929,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_115 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27769,8 +28016,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = i_prot.read_i16()?;
-            val.push(list_elem_115);
+            let list_elem_116 = i_prot.read_i16()?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27860,8 +28107,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = i_prot.read_i16()?;
-            val.push(list_elem_116);
+            let list_elem_117 = i_prot.read_i16()?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27945,8 +28192,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_118 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

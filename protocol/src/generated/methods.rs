@@ -63,6 +63,7 @@ methods! {
     AlterQueue = "alterQueue" AlterQueueArgs(1: queue_name: Vec<u8>, 2: changes: TQueueChanges, 3: dry_run: bool) -> Vec<String>;
     UpdateSubscriber = "updateSubscriber" UpdateSubscriberArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: changes: TSubscriberChanges) -> (), filter in changes;
     GetDefinition = "getDefinition" GetDefinitionArgs(1: queue_name: Vec<u8>) -> String;
+    GetBriefDefinition = "getBriefDefinition" GetBriefDefinitionArgs(1: queue_name: Vec<u8>) -> String;
     ApplyDefinition = "applyDefinition" ApplyDefinitionArgs(1: queue_name: Vec<u8>, 2: definition: String, 3: dry_run: bool, 4: confirmed: bool) -> String;
     PreviewSeek = "previewSeek" PreviewSeekArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: position: String, 4: partitions: Vec<i16>) -> TSeekPreview;
     ListAttempts = "listAttempts" ListAttemptsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: query: TAttemptQuery) -> TAttempts;

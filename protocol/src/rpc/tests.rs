@@ -235,6 +235,7 @@ same_bytes! {
     UpdateSubscriber update_subscriber handle_update_subscriber
         UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();
     GetDefinition get_definition handle_get_definition GetDefinitionArgs(queue_name: Text) -> String;
+    GetBriefDefinition get_brief_definition handle_get_brief_definition GetBriefDefinitionArgs(queue_name: Text) -> String;
     ApplyDefinition apply_definition handle_apply_definition
         ApplyDefinitionArgs(queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> String;
     PreviewSeek preview_seek handle_preview_seek

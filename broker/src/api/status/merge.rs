@@ -106,6 +106,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         options: a.options.or(b.options),
         call_latency_ms: a.call_latency_ms.max(b.call_latency_ms),
         addresses: a.addresses.or(b.addresses),
+        partitions: a.partitions.or(b.partitions),
     }
 }
 

@@ -71,6 +71,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
     let latency = Duration::from_micros(counters.recent_call_micros.load(Ordering::Relaxed));
     let filter = subscription.filter();
+    let record = subscription.record();
     let last_error = reporter.last_error();
     TSubscriptionStatus {
         name: Some(reporter.name.as_bytes().to_vec()),
@@ -98,7 +99,8 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         connections: status.connections().try_into().ok(),
         options: Some(subscription.options().texts()),
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
-        addresses: Some(subscription.record().addresses),
+        addresses: Some(record.addresses),
+        partitions: Some(record.partitions),
     }
 }
 

@@ -1,15 +1,17 @@
 //! A queue and its subscribers as one document.
 
 use axum::Json;
+use axum::body::Body;
 use axum::extract::Path;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use hqueue_json::definition::{Applied, Definition, InvalidSetting};
+use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc;
 use serde::Deserialize;
 
-use super::extract::{Client, JsonBody, NoQuery, Query, QueuePath, Result, boolean, call};
-use super::invalid_body::Example;
+use super::extract::{Client, Query, QueuePath, Result, boolean, call};
+use super::invalid_body::{Example, parse_command};
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
 
@@ -21,10 +23,30 @@ impl Example for Definition {
     const EXAMPLE: &'static str = r#"{"settings": {"ttl": "7d"}, "subscribers": {"billing": {"topics": ["paid"]}}}"#;
 }
 
-/// Show all settings of a queue and its subscribers
-#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/definition", params(QueuePath), responses((status = 200, body = Definition))))]
-async fn get_definition(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Response> {
-    let json = call!(client.definitions.get(rpc::GetDefinitionArgs { queue_name: path.queue.into() }))?;
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct GetQuery {
+    /// Leave out the settings that have their default.
+    #[serde(default, deserialize_with = "boolean")]
+    brief: bool,
+}
+
+/// Show the settings of a queue and its subscribers
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/queues/{queue}/definition",
+    params(QueuePath, GetQuery),
+    responses((status = 200, body = Definition))
+))]
+async fn get_definition(client: Client, Path(path): Path<QueuePath>, Query(query): Query<GetQuery>) -> Result<Response> {
+    let queue_name = path.queue.into();
+    let json = if query.brief {
+        call!(client.definitions.get_brief(rpc::GetBriefDefinitionArgs { queue_name }))?
+    } else {
+        call!(client.definitions.get(rpc::GetDefinitionArgs { queue_name }))?
+    };
     Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
 }
 
@@ -53,10 +75,15 @@ async fn apply_definition(
     client: Client,
     Path(path): Path<QueuePath>,
     Query(ApplyQuery { dry_run, confirmed }): Query<ApplyQuery>,
-    JsonBody(body): JsonBody<Definition>,
+    body: Body,
 ) -> Result<Json<Applied>> {
-    let definition = serde_json::to_string(&body).map_err(Refusal::failed)?;
-    let args = rpc::ApplyDefinitionArgs { queue_name: path.queue.into(), definition, dry_run, confirmed };
+    let mut args = rpc::ApplyDefinitionArgs { queue_name: path.queue.into(), definition: String::new(), dry_run, confirmed };
+    // A definition can be far larger than other commands, so it is read only for a caller that may apply it.
+    client.caller.check(&args)?;
+    let body = client.backend.bodies.read(client.caller.tenant(&args.queue_name), body, MAX_REQUEST_BYTES).await?;
+    args.definition = serde_json::to_string(&parse_command::<Definition>(&body.bytes)?).map_err(Refusal::failed)?;
+    // Applying it can take long, and uploads would wait for the memory.
+    drop(body);
     let applied = client.backend.api.definitions().apply(&client.caller, args).await?;
     match &applied.invalid {
         Some(InvalidSetting { subscriber: Some(name), reason, .. }) => {

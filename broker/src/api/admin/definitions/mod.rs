@@ -44,18 +44,33 @@ struct Plan {
 }
 
 impl Definitions<'_> {
-    /// Returns a [`Definition`] as JSON. Each subscriber is encoded as soon as it is read, because the text is much smaller.
+    /// Returns a [`Definition`] as JSON.
     pub async fn get(self, _: RequestContext, args: rpc::GetDefinitionArgs) -> Result<String, Refusal> {
-        let name = &queue_name(&args.queue_name)?;
+        self.export(&queue_name(&args.queue_name)?, &Settings::new(), &Settings::new()).await
+    }
+
+    /// The same without the defaults.
+    pub async fn get_brief(self, _: RequestContext, args: rpc::GetBriefDefinitionArgs) -> Result<String, Refusal> {
+        let name = queue_name(&args.queue_name)?;
+        let mut queue_defaults = queue::defaults(&queue::default_record(&name)?);
+        // A reader needs these two to understand a queue.
+        queue_defaults.retain(|name, _| name != "partitions" && name != "ttl");
+        self.export(&name, &queue_defaults, &Subscriber::with_defaults().settings()).await
+    }
+
+    /// Leaves out the given settings. Each subscriber is encoded as soon as it is read, because the text is much smaller.
+    async fn export(self, name: &str, of_queue: &Settings, of_subscribers: &Settings) -> Result<String, Refusal> {
         let record = self.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?;
         let names = self.subscriber_names(name).await?;
         let read = |subscriber: String| async move {
-            let settings = self.subscriber(name, &subscriber).await?.map(|found| to_raw_value(&exported(found.settings())));
+            let settings =
+                self.subscriber(name, &subscriber).await?.map(|found| to_raw_value(&exported(found.settings(), of_subscribers)));
             Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
         };
         let found: Vec<_> = stream::iter(names).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         let subscribers = to_raw_value(&BTreeMap::from_iter(found.into_iter().flatten())).map_err(Refusal::failed)?;
-        Ok(format!(r#"{{"settings":{},"subscribers":{subscribers}}}"#, Value::from_iter(exported(queue::settings_of(&record)))))
+        let settings = Value::from_iter(exported(queue::settings_of(&record), of_queue));
+        Ok(format!(r#"{{"settings":{settings},"subscribers":{subscribers}}}"#))
     }
 
     /// [`apply`](Self::apply), with the result as JSON.
@@ -269,8 +284,9 @@ fn queue_name(name: &[u8]) -> Result<String, Refusal> {
 }
 
 /// Leaves out what would, when applied later, end an operator's pause or remove a secret that was added since.
-fn exported(mut settings: Settings) -> Settings {
+fn exported(mut settings: Settings, omitted: &Settings) -> Settings {
     settings.retain(|name, value| match name.as_str() {
+        _ if omitted.get(name) == Some(value) => false,
         "paused" | "disabled" => value.as_bool() == Some(true),
         "secrets" | "headers" => value.is_string(),
         _ => true,

@@ -48,7 +48,7 @@ impl QueuePlan {
         let omitted = given.finish()?;
 
         let is_new = stored.is_none();
-        let default = QueueRecord::from_spec(&hqueue_json::NewQueue::named(name).into(), 0).map_err(Refusal::invalid)?.1;
+        let default = default_record(name)?;
         let old = stored.unwrap_or_else(|| default.clone());
         let mut record = old.clone();
         record.configuration.extend(configuration.clone());
@@ -75,8 +75,12 @@ impl QueuePlan {
     }
 }
 
+pub(super) fn default_record(name: &str) -> Result<QueueRecord, Refusal> {
+    Ok(QueueRecord::from_spec(&hqueue_json::NewQueue::named(name).into(), 0).map_err(Refusal::invalid)?.1)
+}
+
 /// Includes the settings that a queue has only with a size limit.
-fn defaults(default: &QueueRecord) -> Settings {
+pub(super) fn defaults(default: &QueueRecord) -> Settings {
     let mut all = settings([("when-full", json!(FullPolicy::Reject.name())), ("keep-unread", json!(false))]);
     all.extend(settings_of(default));
     all

@@ -41,7 +41,7 @@ impl Subscriber {
         Self { record: if is_from_consumer { stored.subscription } else { chosen.subscription }, secrets, is_from_consumer }
     }
 
-    fn with_defaults() -> Self {
+    pub(super) fn with_defaults() -> Self {
         let record = SubscriptionRecord { options: SubscriptionConfig::for_new_subscription(), ..Default::default() };
         Self { record, secrets: Some(Secrets::default()), is_from_consumer: false }
     }

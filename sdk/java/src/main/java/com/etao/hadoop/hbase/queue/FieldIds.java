@@ -335,6 +335,7 @@ final class FieldIds {
   static final int SUBSCRIPTION_STATUS_BLOCKED_PARTITIONS = 24;
   static final int SUBSCRIPTION_STATUS_FILTER = 30;
   static final int SUBSCRIPTION_STATUS_EXACT_TOPICS = 31;
+  static final int SUBSCRIPTION_STATUS_PARTITIONS = 32;
 
   // TPartitionStatus
   static final int PARTITION_STATUS_PARTITION = 1;
@@ -661,6 +662,9 @@ final class FieldIds {
 
   // The arguments of getDefinition
   static final int GET_DEFINITION_ARGS_QUEUE_NAME = 1;
+
+  // The arguments of getBriefDefinition
+  static final int GET_BRIEF_DEFINITION_ARGS_QUEUE_NAME = 1;
 
   // The arguments of applyDefinition
   static final int APPLY_DEFINITION_ARGS_QUEUE_NAME = 1;
