@@ -151,7 +151,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Show all settings of a queue and its subscribers */
+        /** Show the settings of a queue and its subscribers */
         get: operations["get_definition"];
         put?: never;
         /** Create or change a queue and its subscribers to match a definition */
@@ -1565,6 +1565,8 @@ export interface components {
             options: {
                 [key: string]: string;
             };
+            /** @description The partitions that it is bound to. Empty means all. */
+            partitions: number[];
         };
         SubscriberList: {
             subscribers: components["schemas"]["Subscription"][];
@@ -2075,7 +2077,10 @@ export interface operations {
     };
     get_definition: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Leave out the settings that have their default. */
+                brief?: boolean;
+            };
             header?: never;
             path: {
                 queue: string;
