@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_coordination::Coordinator;
+use hqueue_metadata::paths;
 use hqueue_protocol::generated::TPushFailure;
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
@@ -214,5 +216,25 @@ fn a_redriven_job_runs_once_and_holds_up_only_its_key() {
         assert_eq!((redriven.accepted, redriven.failed), (Some(outcome.is_none().into()), Some(outcome.is_some().into())));
         seconds(5).await;
         assert_eq!(scene.runs(), [2, 1, 1, 1]);
+    });
+}
+
+#[test]
+fn a_worker_that_dies_while_it_attaches_does_not_keep_the_next_one_out() {
+    simulate(seeds(1), async || {
+        let (mut scene, brokers) = Scene::new(3, &[("ordering", "key")], |_| Duration::ZERO).await;
+        for round in 0..40 {
+            let host = Host::new(20 + round);
+            let doomed = Worker::start(&scene.consumer, 1, &scene.cluster, &host);
+            sleep(millis(20..400)).await;
+            host.crashed.cancel();
+            drop(doomed);
+            seconds(1).await;
+            let lock = paths::changing_subscriber("q", "s");
+            assert_eq!(brokers[0].session.get(&lock).await.unwrap(), None, "round {round}");
+        }
+        scene.add_workers(1, 1).await;
+        scene.put(0..6, 1).await;
+        scene.cluster.drained_within("q", Duration::from_secs(5)).await;
     });
 }

@@ -9,7 +9,7 @@ use hqueue_coordination::{Claim, Node, Observed, claim};
 use hqueue_metadata::{OptionError, SubscriberRecord, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
-use tokio::sync::MutexGuard;
+use tokio::sync::{MutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::CONCURRENT_REQUESTS;
@@ -26,15 +26,42 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// In a cluster this includes an ephemeral node, which disappears if the broker dies.
 pub struct SubscriberLock<'a> {
-    records: &'a SubscriberRecords,
-    path: Option<String>,
+    _node: Option<LockNode>,
     _local: MutexGuard<'a, ()>,
 }
 
-impl Drop for SubscriberLock<'_> {
+/// Deletes the node on drop.
+struct LockNode {
+    broker: Arc<Context>,
+    path: String,
+}
+
+impl LockNode {
+    /// Returns the node of another holder if there is one. The request runs in a task of its own: a node that was created for a
+    /// cancelled command, such as the `attach` of a worker that has just crashed, would keep every other command waiting.
+    async fn create(broker: &Arc<Context>, path: &str) -> Result<Result<Self, Node>, Refusal> {
+        let (sender, receiver) = oneshot::channel();
+        let request = Self::claim(Arc::clone(broker), path.to_owned());
+        broker.scope.spawn_until_abort(async move { drop(sender.send(request.await)) });
+        receiver.await.map_err(|_| Refusal::busy("the broker is stopping"))?
+    }
+
+    async fn claim(broker: Arc<Context>, path: String) -> Result<Result<Self, Node>, Refusal> {
+        let Cluster { claims, .. } = broker.router.placement().cluster().ok_or_else(|| Refusal::failed("there is no cluster"))?;
+        let is_stale =
+            |node: &Node| node.owner_session.is_none_or(|s| Some(s) != claims.lease.last_session() && claims.book.contains(s));
+        match claim(&**broker.metadata.coordinator(), &path, claims.broker.as_bytes(), is_stale).await? {
+            Claim::Held { .. } => Ok(Ok(Self { broker, path })),
+            Claim::Taken(node) => Ok(Err(node)),
+        }
+    }
+}
+
+impl Drop for LockNode {
     fn drop(&mut self) {
-        let (Some(path), metadata) = (self.path.take(), self.records.broker.metadata.clone()) else { return };
-        self.records.broker.scope.spawn(async move {
+        let path = std::mem::take(&mut self.path);
+        let metadata = self.broker.metadata.clone();
+        self.broker.scope.spawn(async move {
             if let Err(error) = metadata.delete(&path).await {
                 tracing::debug!(path, "the lock stays until the session ends: {error}");
             }
@@ -61,25 +88,29 @@ impl SubscriberRecords {
 
     pub async fn lock<'a>(&'a self, queue: &'a Queue, name: &str) -> Result<SubscriberLock<'a>, Refusal> {
         record_path(queue, name)?;
-        let mut lock = SubscriberLock { records: self, path: None, _local: queue.commands.lock().await };
-        let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else { return Ok(lock) };
-        let (queue, coordinator) = (queue.name.as_str(), self.broker.metadata.coordinator());
+        let local = queue.commands.lock().await;
+        let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else {
+            return Ok(SubscriberLock { _node: None, _local: local });
+        };
+        let queue = queue.name.as_str();
         self.broker.metadata.create_node(&paths::changing(queue), &[]).await?;
-        let (path, deadline) = (paths::changing_subscriber(queue, name), Instant::now() + LOCK_TIMEOUT);
-        let is_stale =
-            |node: &Node| node.owner_session.is_none_or(|s| Some(s) != claims.lease.last_session() && claims.book.contains(s));
-        while let Claim::Taken(held) = claim(&**coordinator, &path, claims.broker.as_bytes(), is_stale).await? {
-            let mut node = coordinator.watch_node(&path);
+        let path = paths::changing_subscriber(queue, name);
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        let node = loop {
+            let held = match LockNode::create(&self.broker, &path).await? {
+                Ok(node) => break node,
+                Err(held) => held,
+            };
+            let mut node = self.broker.metadata.coordinator().watch_node(&path);
             if timeout_at(deadline, node.wait_for(|seen| matches!(seen, Observed::Seen(None)))).await.is_err() {
                 if held.owner_session == claims.lease.last_session() {
-                    // No other command runs on this broker, so a cancelled one has left the node.
-                    break;
+                    // No other command runs on this broker, so a request that failed has left the node.
+                    break LockNode { broker: Arc::clone(&self.broker), path };
                 }
                 return Err(Refusal::busy(format!("subscriber {name} of queue {queue} is being changed by another command")));
             }
-        }
-        lock.path = Some(path);
-        Ok(lock)
+        };
+        Ok(SubscriberLock { _node: Some(node), _local: local })
     }
 
     /// Whether any broker holds the subscriber's lock.
