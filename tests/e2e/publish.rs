@@ -78,11 +78,6 @@ fn invalid_options_store_nothing() {
     for request in [
         TPublishRequest { idempotency_key: Some(vec![1; 256]), ..request("v") },
         TPublishRequest { delay_ms: Some(1), deliver_at_ms: Some(1), ..request("v") },
-        TPublishRequest {
-            key: Some(vec![1; 100_000]),
-            messages: request("v").messages.map(|one| vec![one; 11].concat()),
-            ..request("v")
-        },
         TPublishRequest { delay_ms: Some(-1), ..request("v") },
         TPublishRequest { producer_i_d: Some("p".into()), sequence_number: Some(1), ..request("v") },
         TPublishRequest { sequence_number: Some(1), ..request("v") },
@@ -90,6 +85,9 @@ fn invalid_options_store_nothing() {
     ] {
         assert_eq!(refusal(broker.gateway().publish("q".into(), request)).code, TErrorCode::INVALID);
     }
+    let messages = request("v").messages.map(|one| vec![one; 11].concat());
+    let copies = TPublishRequest { key: Some(vec![1; 100_000]), messages, ..request("v") };
+    assert_eq!(refusal(broker.gateway().publish("q".into(), copies)).code, TErrorCode::TOO_LARGE);
     broker.run(&["put", "q", "--topic", "t", "--idempotency-key", "", "v"]).refused(2, &["1 to 255"]);
     broker.run(&["put", "q", "--topic", "t", "--deliver-at", "30m", "v"]).refused(2, &["--deliver-at"]);
     assert!(broker.scan("q", 0).is_empty());
