@@ -168,7 +168,7 @@ pub struct Capacity {
     pub connections: u32,
     /// Other calls are late, so the oldest messages may be ones that hang.
     pub prefers_newest: bool,
-    /// Messages that need not wait for each other are spread over this many calls, so that few share one that hangs.
+    /// A call takes this fraction of the keys or unordered messages that it could, so that few share one that hangs.
     pub parts: u32,
 }
 

@@ -130,7 +130,7 @@ impl Selector {
             let shares = capacity.connections + capacity.connections / 4 + 1;
             let keys = lanes.index().count_all(head.company) + lanes.index().tally().lanes_in_flight;
             messages = messages.min(window.div_ceil(shares));
-            max_lanes = keys.div_ceil(shares.max(capacity.parts) as usize).min(messages as usize);
+            max_lanes = keys.div_ceil(shares as usize).min(messages as usize).div_ceil(capacity.parts as usize);
         }
         let mut members = self.members(head, lanes, max_lanes);
         let mut next: BinaryHeap<_> = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at))).collect();
@@ -207,8 +207,8 @@ impl Selector {
             return limit.max(1);
         }
         let quiet = u32::try_from(lanes.index().tally().quiet_messages).unwrap_or(u32::MAX);
-        let ready = if head.lane.history() == History::Clean { quiet } else { limit };
-        limit.min(ready.div_ceil(capacity.parts)).max(1)
+        let ready = if head.lane.history() == History::Clean { limit.min(quiet) } else { limit };
+        ready.div_ceil(capacity.parts).max(1)
     }
 }
 

@@ -25,9 +25,9 @@ const MAX_PACE: Duration = Duration::from_secs(1);
 /// Each request that hangs adds a spare connection, which carries new messages past the ones that are about to hang. There can be
 /// this many, or as many as the healthy requests need.
 const MIN_SPARE_LIMIT: u32 = 8;
-/// Each late request spreads the ready messages over this many more JSON batches. One such request leaves them large, and with a
-/// hundred, a message is alone unless there is a backlog.
-const PARTS_PER_LATE: u32 = 8;
+/// Each late request divides the size of JSON batches by this. One straggler leaves them efficient, and with three, even a backlog
+/// is sent one key at a time.
+const PARTS_PER_LATE: u32 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consumer {
@@ -125,9 +125,9 @@ impl Lateness {
         self.consumer == Consumer::Webhook && !self.is_empty() && in_flight >= limit + self.hanging
     }
 
-    /// Over how many requests the ready messages are spread, if a request that hangs holds up all of its messages.
+    /// Into how many parts a batch is divided, if a request that hangs holds up all of its messages.
     pub fn parts(&self) -> u32 {
-        if self.consumer == Consumer::Webhook { 1 + PARTS_PER_LATE * self.len() } else { 1 }
+        if self.consumer == Consumer::Webhook { PARTS_PER_LATE.saturating_pow(self.len()) } else { 1 }
     }
 
     /// How many calls have made no progress for this long.
