@@ -149,6 +149,21 @@ fn a_job_runs_again_only_after_its_worker_dies_or_its_time_is_up() {
 }
 
 #[test]
+fn a_worker_that_is_out_of_reach_keeps_its_job_no_longer_than_it_may_run() {
+    simulate(seeds(1), async || {
+        let (mut scene, _brokers) = Scene::new(1, &[("worker-timeout", "10m"), ("max-run-time", "1m")], |_| HOUR).await;
+        scene.put(0..1, 1).await;
+        scene.add_workers(1, 1).await;
+        scene.add_workers(1, 1).await;
+        scene.workers[0].0.sending.begin(HOUR);
+        seconds(50).await;
+        assert_eq!(scene.runs(), [1]);
+        seconds(15).await;
+        assert_eq!(scene.runs(), [2]);
+    });
+}
+
+#[test]
 fn neither_a_handover_nor_a_new_ordering_waits_for_a_job() {
     simulate(seeds(1), async || {
         let (mut scene, _brokers) = Scene::new(1, &[], |label| if label.key == 0 { HOUR } else { millis(1..10) }).await;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | The worker reports progress | continues with the messages that the worker keeps |
 //! | The worker's connection closes | continues on its next stream, or is lost after [`JOB_GRACE`] |
-//! | The worker is silent or out of reach | is lost after `--worker-timeout` |
+//! | The worker is silent or out of reach | is lost after `--worker-timeout`, or when `--max-run-time` has passed |
 //! | The worker leaves before the job has ended | is given back |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
 //! | `--max-run-time` passes | is cancelled |
@@ -47,7 +47,7 @@ impl Supervisor<'_> {
                     self.0.keep(consumed, kept);
                     self.note(&job);
                 }
-                Ok(Err(lost)) => match self.find_again(&job, &lost).await {
+                Ok(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await {
                     Ok((found, named_age)) => {
                         job = found;
                         age = age.max(named_age.saturating_sub(since.elapsed()));
@@ -81,8 +81,8 @@ impl Supervisor<'_> {
         self.0.context.gate.is_leaving(self.0.source.partition()) || self.0.source.is_obsolete(self.0.batch)
     }
 
-    /// Waits for the worker to name the job on a new stream. Also returns how long the job has run by the worker's count.
-    async fn find_again(&mut self, job: &Job, lost: &Lost) -> Result<(Job, Duration), Outcome> {
+    /// Waits for the worker to name the job on a new stream. It has run for `age`. Also returns that time by the worker's count.
+    async fn find_again(&mut self, job: &Job, lost: &Lost, age: Duration) -> Result<(Job, Duration), Outcome> {
         let SenderContext { attached, reporter, scope, .. } = self.0.context;
         let partition = self.0.source.partition();
         let worker = job.handle.link().worker().map_or(0, |worker| worker.id);
@@ -92,7 +92,11 @@ impl Supervisor<'_> {
                 self.0.source.clone().note_job(self.0.batch, None);
                 Instant::now() + JOB_GRACE
             }
-            Ending::OutOfReach { since } => since + self.0.context.options().worker_timeout(),
+            Ending::OutOfReach { since } => {
+                let options = self.0.context.options();
+                let time_left = options.run_time_limit().saturating_sub(age).min(options.worker_timeout()).max(JOB_GRACE);
+                (since + options.worker_timeout()).min(Instant::now() + time_left)
+            }
         };
         loop {
             for link in attached.of_worker(worker, &reporter.queue, &reporter.name) {
