@@ -126,6 +126,10 @@ impl Replies<'_> {
         if !is_alone && matches!(reply, Reply::Deferred(_) | Reply::Rejected) {
             self.retry.on_declined(call.messages());
         }
+        let is_crash = matches!(reply, Reply::Failed(failure) if failure.is_crash);
+        if is_crash && !is_alone && self.lanes.get(id)?.history() == History::Suspect {
+            self.retry.on_crash_in_search(call.messages());
+        }
         if let Some(rest) = self.lanes.split(id, first + 1) {
             let (_, to) = call.lanes.iter_mut().find(|(other, _)| *other == id)?;
             let end = std::mem::replace(to, first + 1);

@@ -2,7 +2,7 @@
 //!
 //! When a call fails, its first message is retried alone. The others become suspects, which are resent in
 //! calls of 1, 2, 4, ... messages, starting again from 1 after each failure. A healthy neighbour of one poison message is therefore
-//! handled fewer than three times on average.
+//! handled fewer than three times on average. If such a call crashes the consumer, its messages are resent one by one.
 //!
 //! Without partition ordering, an outage would make every suspect fail and retry on its own. So after a streak of failures of
 //! different messages, resends are throttled until a call succeeds. Only a new message can show that the consumer works, so those are
@@ -34,6 +34,8 @@ pub struct RetryState {
     max: Duration,
     pub random: fastrand::Rng,
     suspect_batch: u32,
+    /// This many suspects are sent one by one before `suspect_batch` grows again.
+    singles: u64,
     /// The largest call while the consumer defers or rejects single messages, each of which makes it give back the rest of its call.
     declined_batch: u32,
     /// Unsuccessful calls since the last success.
@@ -61,6 +63,7 @@ impl RetryState {
             max: options.retry_max,
             random: fastrand::Rng::with_seed(seed),
             suspect_batch: 1,
+            singles: 0,
             declined_batch: u32::MAX,
             misses: 0,
             streak: 0,
@@ -148,9 +151,19 @@ impl RetryState {
     pub fn on_success(&mut self, history: History) {
         self.reset();
         self.declined_batch = self.declined_batch.saturating_mul(2);
-        if history == History::Suspect {
-            self.suspect_batch = self.suspect_batch.saturating_mul(2);
+        if history != History::Suspect {
+            return;
         }
+        match self.singles.checked_sub(1) {
+            Some(left) => self.singles = left,
+            None => self.suspect_batch = self.suspect_batch.saturating_mul(2),
+        }
+    }
+
+    /// A call with this many suspects has crashed the consumer again. A crash costs more than sending each of them alone.
+    pub const fn on_crash_in_search(&mut self, messages: u64) {
+        self.suspect_batch = 1;
+        self.singles = messages;
     }
 
     /// The consumer has deferred or rejected the first of this many messages.

@@ -150,6 +150,28 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
 }
 
 #[test]
+fn a_message_that_crashes_its_consumer_is_alone_after_two_crashes() {
+    let crash = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: true });
+    for ordering in ORDERINGS {
+        for poison in [2, 63, 100, 127, 200] {
+            let mut fixture = Fixture::new(ordering, 200, 200);
+            let mut shared_crashes = 0;
+            let mut letters = Vec::new();
+            while fixture.checkpoint() < id(200) {
+                letters.extend(fixture.drain(|ids| {
+                    let crashes = ids.contains(&id(poison));
+                    shared_crashes += u32::from(crashes && ids.len() > 1);
+                    if crashes { crash } else { Reply::All }
+                }));
+                fixture.now += Duration::from_secs(100);
+            }
+            assert_eq!(letters, [(id(poison), 16)], "{ordering:?}");
+            assert!(shared_crashes <= 2, "{ordering:?}: {shared_crashes} crashes before message {poison} was alone");
+        }
+    }
+}
+
+#[test]
 fn a_failing_key_blocks_only_itself_up_to_the_span() {
     let mut fixture = Fixture::new(Ordering::Key, 3000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
