@@ -144,7 +144,7 @@ impl<'a> Subscriber<'a> {
         let (is_stored, mut record) = (is_readable && record.is_some(), record.unwrap_or_default());
         let coordinator = &**self.parent.metadata.coordinator();
         self.registrations.update(coordinator, &mut self.watched, &checkpoints, &record.options, &waker).await?;
-        let members = Members::of(&self.registrations, &mut self.faults);
+        let members = self.registrations.members(&mut self.faults);
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);

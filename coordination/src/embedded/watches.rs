@@ -1,11 +1,12 @@
 //! Who watches what. One session's watches; a path costs something only while somebody holds a receiver of it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio::sync::watch;
 
 use super::tree::Tree;
+use crate::path::parent_of;
 use crate::{Node, Observed};
 
 /// With fewer watched paths nobody looks for those whose receivers are gone.
@@ -42,16 +43,24 @@ impl Watches {
         if registered.over { ended() } else { registered.children.watch(path, || read(tree).children(path)) }
     }
 
-    /// Shows the watchers what the tree has now at these paths.
-    pub(super) fn publish<'a>(
-        &self,
-        nodes: impl Iterator<Item = &'a str>,
-        parents: impl Iterator<Item = &'a str>,
-        tree: &RwLock<Tree>,
-    ) {
+    /// Shows the watchers what the tree has now. `moved` are the nodes that were created or deleted.
+    pub(super) fn publish(&self, changed: &HashSet<&str>, moved: &HashSet<&str>, tree: &RwLock<Tree>) {
         let mut registered = self.lock();
-        nodes.for_each(|path| registered.nodes.publish(path, || read(tree).get(path)));
-        parents.for_each(|path| registered.children.publish(path, || read(tree).children(path)));
+        for path in changed {
+            registered.nodes.publish(path, |node| *node = read(tree).get(path));
+        }
+        let mut by_parent = HashMap::<&str, Vec<&str>>::new();
+        for path in moved {
+            registered.children.publish(path, |names| *names = read(tree).children(path));
+            if let Some(parent) = parent_of(path).filter(|parent| !moved.contains(parent)) {
+                by_parent.entry(parent).or_default().push(path);
+            }
+        }
+        for (parent, children) in by_parent {
+            registered.children.publish(parent, |names| {
+                names.iter_mut().for_each(|names| update_names(names, &children, &read(tree)));
+            });
+        }
     }
 
     /// Ends all watches, and those to come at once.
@@ -97,13 +106,29 @@ impl<T> Paths<T> {
         receiver
     }
 
-    fn publish(&mut self, path: &str, snapshot: impl FnOnce() -> T) {
+    fn publish(&mut self, path: &str, update: impl FnOnce(&mut T)) {
         if let Some(sender) = self.senders.get(path) {
             if sender.receiver_count() == 0 {
                 self.senders.remove(path);
             } else {
-                sender.send_replace(Observed::Seen(snapshot()));
+                sender.send_modify(|observed| {
+                    if let Observed::Seen(snapshot) = observed {
+                        update(snapshot);
+                    }
+                });
             }
+        }
+    }
+}
+
+/// Adds and removes the names of these children in a sorted list, so that a change does not cost a copy of every sibling's name.
+fn update_names(names: &mut Vec<String>, children: &[&str], tree: &Tree) {
+    for path in children {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        match (names.binary_search_by(|known| known.as_str().cmp(name)), tree.brief(path)) {
+            (Err(index), Some(_)) => names.insert(index, name.to_owned()),
+            (Ok(index), None) => drop(names.remove(index)),
+            _ => {}
         }
     }
 }
@@ -140,7 +165,7 @@ mod tests {
         }
         assert!((1000..=2100).contains(&watches.len()), "{}", watches.len());
         let paths: Vec<_> = (0..10_000).map(|n| format!("/n{n}")).collect();
-        watches.publish(paths.iter().map(String::as_str), std::iter::empty(), &tree);
+        watches.publish(&paths.iter().map(String::as_str).collect(), &HashSet::new(), &tree);
         assert_eq!(watches.len(), 1000, "what changes and is not watched is forgotten");
         assert!(held.iter_mut().all(|receiver| receiver.has_changed().unwrap()));
         watches.end();

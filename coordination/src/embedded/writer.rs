@@ -13,7 +13,7 @@ use super::change::Change;
 use super::queue::{Call, Item};
 use super::stage::{Stage, Write, Written};
 use super::{Inner, Session};
-use crate::{CoordinationError, parent_of};
+use crate::CoordinationError;
 
 /// What the writer answers its calls, in their order.
 type Outcomes = Vec<Result<Written, CoordinationError>>;
@@ -171,12 +171,10 @@ impl Writer {
         }
         drop(tree);
         let nodes: HashSet<&str> = touched.iter().map(|(path, _)| &**path).collect();
-        let moved = touched.iter().filter(|(_, moves)| *moves).map(|(path, _)| &**path);
-        // A node that comes or goes changes the list of its parent, and there is a list of its own or none.
-        let parents: HashSet<&str> = moved.flat_map(|path| [Some(path), parent_of(path)]).flatten().collect();
+        let moved: HashSet<&str> = touched.iter().filter(|(_, moves)| *moves).map(|(path, _)| &**path).collect();
         let sessions: Vec<Arc<Session>> = self.inner.sessions().live.values().cloned().collect();
         for session in sessions {
-            session.watches.publish(nodes.iter().copied(), parents.iter().copied(), &self.inner.tree);
+            session.watches.publish(&nodes, &moved, &self.inner.tree);
         }
     }
 

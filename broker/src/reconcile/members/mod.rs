@@ -1,10 +1,10 @@
 //! The processes that are registered under one subscriber's name.
 
+mod index;
 mod registrations;
 mod topics;
 
-use std::collections::BTreeMap;
-
+use self::index::MemberIndex;
 pub(super) use self::registrations::Registrations;
 pub(super) use self::topics::TopicSelector;
 use self::topics::{Requests, union};
@@ -16,25 +16,9 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// An unreadable registration is added to `faults` and is not called.
-    pub(super) fn of(registrations: &Registrations, faults: &mut BTreeMap<String, String>) -> Self {
-        let mut by_endpoint = BTreeMap::new();
-        for (partition, registration) in registrations.iter() {
-            match registration {
-                Err((path, fault)) => drop(faults.insert(path.clone(), fault.clone())),
-                Ok((spec, topics)) => {
-                    let (partitions, all_topics) = by_endpoint.entry(spec).or_insert_with(|| (Vec::new(), topics.clone()));
-                    if partitions.last() != Some(&partition) {
-                        partitions.push(partition);
-                    }
-                    if all_topics != topics {
-                        *all_topics = union(std::mem::take(all_topics), topics.clone());
-                    }
-                }
-            }
-        }
+    fn of(index: &MemberIndex) -> Self {
         let mut members = Self { partitions: Vec::new(), requests: Requests::new() };
-        for (spec, (partitions, topics)) in by_endpoint {
+        for (spec, partitions, topics) in index.members() {
             let elsewhere = members.requests.remove(&spec.address);
             members.requests.insert(spec.address.clone(), elsewhere.into_iter().fold(topics, union));
             members.partitions.push((spec.clone(), partitions));

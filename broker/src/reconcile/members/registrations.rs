@@ -1,73 +1,74 @@
 //! The registrations under a subscriber's checkpoints. Each is read when it appears or changes, so a process that joins does not make
 //! the broker read those of all the others again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Coordinator, Node, Watched};
 use hqueue_metadata::{EndpointRecord, Record, SubscriptionConfig, TopicsRecord, paths};
+use parking_lot::Mutex;
 
-use super::topics::Topics;
+use super::Members;
+use super::index::{MemberIndex, Parsed};
 use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, Reach};
 
 const CONCURRENT_READS: usize = 32;
 
-/// An endpoint and its topics, or the path of an unreadable node and its fault.
-pub(super) type Parsed = Result<(EndpointSpec, Topics), (String, String)>;
+/// A registration's partition, and the suffix of its nodes.
+type Key = (i16, String);
 
 /// Notes that a node of one registration has changed, and wakes the subscriber's reconciler.
-struct Staleness {
-    is_stale: AtomicBool,
+struct OnChange {
+    key: Key,
+    changed: Arc<Mutex<BTreeSet<Key>>>,
     reconciler: Waker,
 }
 
-impl Wake for Staleness {
+impl Wake for OnChange {
     fn wake(self: Arc<Self>) {
-        self.is_stale.store(true, Ordering::Release);
+        self.changed.lock().insert(self.key.clone());
         self.reconciler.wake_by_ref();
-    }
-}
-
-struct Registration {
-    /// `None` until it has been read.
-    staleness: Option<Arc<Staleness>>,
-    /// `None` while its address is missing.
-    parsed: Option<Parsed>,
-}
-
-impl Registration {
-    fn is_current(&self) -> bool {
-        self.staleness.as_ref().is_some_and(|staleness| !staleness.is_stale.load(Ordering::Acquire))
     }
 }
 
 struct Partition {
     checkpoint: String,
-    by_suffix: BTreeMap<String, Registration>,
+    /// A value is `None` until the registration has been read, and while its address is missing.
+    by_suffix: BTreeMap<String, Option<Parsed>>,
 }
 
 pub struct Registrations {
     /// Their nodes. The lists of children are watched by the caller.
     nodes: Watched,
     partitions: BTreeMap<i16, Partition>,
+    index: MemberIndex,
+    /// Those whose watches have fired since the last update.
+    changed: Arc<Mutex<BTreeSet<Key>>>,
+    /// Those that must be read. Each stays here until that has succeeded.
+    unread: BTreeSet<Key>,
     /// What the endpoints were parsed with.
     options: Option<SubscriptionConfig>,
 }
 
 impl Registrations {
-    pub const fn new(nodes: Watched) -> Self {
-        Self { nodes, partitions: BTreeMap::new(), options: None }
+    pub fn new(nodes: Watched) -> Self {
+        Self {
+            nodes,
+            partitions: BTreeMap::new(),
+            index: MemberIndex::default(),
+            changed: Arc::default(),
+            unread: BTreeSet::new(),
+            options: None,
+        }
     }
 
-    /// In the order of their partitions.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (i16, &Parsed)> {
-        self.partitions.iter().flat_map(|(number, partition)| {
-            partition.by_suffix.values().filter_map(|registration| Some((*number, registration.parsed.as_ref()?)))
-        })
+    /// An unreadable registration is added to `faults` and is not called.
+    pub(in crate::reconcile) fn members(&self, faults: &mut BTreeMap<String, String>) -> Members {
+        faults.extend(self.index.faults().clone());
+        Members::of(&self.index)
     }
 
     /// Follows the registrations under these checkpoint paths. `reconciler` is woken when one of them changes.
@@ -80,74 +81,97 @@ impl Registrations {
         reconciler: &Waker,
     ) -> Result<(), Refusal> {
         self.follow_lists(lists, checkpoints).await?;
-        let has_new_options = self.options.as_ref() != Some(options);
-        if has_new_options {
+        self.unread.append(&mut self.changed.lock());
+        if self.options.as_ref() != Some(options) {
             self.options = Some(options.clone());
-        }
-        let mut stale = Vec::new();
-        for partition in self.partitions.values_mut() {
-            for (suffix, registration) in
-                partition.by_suffix.iter_mut().filter(|(_, known)| has_new_options || !known.is_current())
-            {
-                registration.staleness = None;
-                stale.push((registration, paths::registration(&partition.checkpoint, suffix)));
+            for (number, partition) in &self.partitions {
+                self.unread.extend(partition.by_suffix.keys().map(|suffix| (*number, suffix.clone())));
             }
         }
+        let stale: Vec<_> = self.unread.iter().filter_map(|key| Some((key.clone(), self.paths(key)?))).collect();
         // All requests are sent before the first reply is awaited.
         stale.iter().flat_map(|(_, paths)| paths).for_each(|path| self.nodes.expect_node(path));
         let mut reads = Vec::new();
-        for (registration, paths) in stale {
-            let staleness = Arc::new(Staleness { is_stale: false.into(), reconciler: reconciler.clone() });
-            let nodes = self.nodes.wake_on_change(Arc::clone(&staleness).into());
+        for (key, paths) in stale {
+            let on_change = OnChange { key: key.clone(), changed: Arc::clone(&self.changed), reconciler: reconciler.clone() };
+            let nodes = self.nodes.wake_on_change(Arc::new(on_change).into());
             let seen = [nodes.node(&paths[0]).await?, nodes.node(&paths[1]).await?];
             reads.push(async move {
                 let nodes = confirm(coordinator, &paths, seen).await?;
-                *registration = Registration { staleness: Some(staleness), parsed: parse(nodes, paths, options) };
-                Ok::<_, Refusal>(())
+                Ok::<_, Refusal>((key, parse(nodes, paths, options)))
             });
         }
         let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
-        while let Some(result) = reads.next().await {
-            result?;
+        while let Some(read) = reads.next().await {
+            let (key, parsed) = read?;
+            self.unread.remove(&key);
+            self.replace(&key, parsed);
         }
+        // The others no longer exist.
+        self.unread.clear();
         Ok(())
+    }
+
+    /// The nodes of a registration, if it is listed.
+    fn paths(&self, (number, suffix): &Key) -> Option<[String; 2]> {
+        let partition = self.partitions.get(number).filter(|partition| partition.by_suffix.contains_key(suffix))?;
+        Some(paths::registration(&partition.checkpoint, suffix))
+    }
+
+    fn replace(&mut self, (number, suffix): &Key, parsed: Option<Parsed>) {
+        let Some(known) = self.partitions.get_mut(number).and_then(|partition| partition.by_suffix.get_mut(suffix)) else {
+            return;
+        };
+        if let Some(former) = std::mem::replace(known, parsed.clone()) {
+            self.index.remove(*number, &former);
+        }
+        if let Some(parsed) = parsed {
+            self.index.insert(*number, parsed);
+        }
     }
 
     /// Adds the registrations that have appeared, without reading them, and forgets those that are gone.
     async fn follow_lists(&mut self, lists: &mut Watched, checkpoints: &[(i16, String)]) -> Result<(), Refusal> {
         checkpoints.iter().for_each(|(_, path)| lists.expect_children(path));
-        let listed: BTreeMap<i16, &String> = checkpoints.iter().map(|(number, path)| (*number, path)).collect();
-        self.partitions.retain(|number, partition| {
-            if !listed.contains_key(number) {
-                partition.follow(&[], &mut self.nodes);
-            }
-            !partition.by_suffix.is_empty()
-        });
-        for (number, path) in listed {
-            let follow = |children: Option<&[String]>| {
-                let suffixes: Vec<&str> =
-                    children.into_iter().flatten().filter_map(|child| paths::address_suffix(child)).collect();
-                if !suffixes.is_empty() || self.partitions.contains_key(&number) {
-                    let new = || Partition { checkpoint: path.clone(), by_suffix: BTreeMap::new() };
-                    self.partitions.entry(number).or_insert_with(new).follow(&suffixes, &mut self.nodes);
-                }
-            };
-            lists.with_children(path, follow).await?;
+        let listed: BTreeSet<i16> = checkpoints.iter().map(|(number, _)| *number).collect();
+        let unlisted: Vec<_> = self.partitions.keys().filter(|number| !listed.contains(number)).copied().collect();
+        for number in unlisted {
+            self.follow(number, "", &[]);
+        }
+        for (number, path) in checkpoints {
+            lists.with_children(path, |children| self.follow(*number, path, children.unwrap_or_default())).await?;
         }
         Ok(())
     }
-}
 
-impl Partition {
-    fn follow(&mut self, suffixes: &[&str], nodes: &mut Watched) {
-        if self.by_suffix.keys().eq(suffixes) {
+    /// Applies the sorted children of one checkpoint.
+    fn follow(&mut self, number: i16, checkpoint: &str, children: &[String]) {
+        let mut listed = children.iter().filter_map(|child| paths::address_suffix(child)).peekable();
+        if listed.peek().is_none() && !self.partitions.contains_key(&number) {
             return;
         }
-        let mut former = std::mem::take(&mut self.by_suffix);
-        let unread = |suffix: &str| (suffix.to_owned(), Registration { staleness: None, parsed: None });
-        self.by_suffix = suffixes.iter().map(|suffix| former.remove_entry(*suffix).unwrap_or_else(|| unread(suffix))).collect();
-        for suffix in former.keys() {
-            paths::registration(&self.checkpoint, suffix).iter().for_each(|path| nodes.forget_node(path));
+        let new = || Partition { checkpoint: checkpoint.to_owned(), by_suffix: BTreeMap::new() };
+        let partition = self.partitions.entry(number).or_insert_with(new);
+        let mut added = Vec::new();
+        let mut gone = Vec::new();
+        for known in partition.by_suffix.keys() {
+            added.extend(std::iter::from_fn(|| listed.next_if(|suffix| *suffix < known.as_str())));
+            if listed.next_if_eq(&known.as_str()).is_none() {
+                gone.push(known.clone());
+            }
+        }
+        for suffix in gone {
+            paths::registration(&partition.checkpoint, &suffix).iter().for_each(|path| self.nodes.forget_node(path));
+            if let Some(former) = partition.by_suffix.remove(&suffix).flatten() {
+                self.index.remove(number, &former);
+            }
+        }
+        for suffix in added.into_iter().chain(listed) {
+            partition.by_suffix.insert(suffix.to_owned(), None);
+            self.unread.insert((number, suffix.to_owned()));
+        }
+        if partition.by_suffix.is_empty() {
+            self.partitions.remove(&number);
         }
     }
 }
