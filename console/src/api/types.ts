@@ -914,7 +914,7 @@ export interface components {
         };
         DelayedMessages: {
             /** @description They get their ids when they are released. */
-            messages: components["schemas"]["NewMessage"][];
+            messages: components["schemas"]["MessageContent"][];
             /** @description The put has further messages, beyond `limit` or 1 MiB. */
             more: boolean;
         };
@@ -1077,6 +1077,19 @@ export interface components {
             topic_base64?: string | null;
             value?: string | null;
             value_base64?: string | null;
+        };
+        /** @description A message that has no id yet. A topic, value or header that is not UTF-8 is in the `_base64` field instead. */
+        MessageContent: {
+            headers?: {
+                [key: string]: string;
+            };
+            headers_base64?: {
+                [key: string]: string;
+            };
+            topic?: string;
+            topic_base64?: string;
+            value?: string;
+            value_base64?: string;
         };
         MessagePage: {
             cursor: string;
@@ -1663,6 +1676,7 @@ export type Lag = components['schemas']['Lag'];
 export type ListedSubscriber = components['schemas']['ListedSubscriber'];
 export type Locations = components['schemas']['Locations'];
 export type Message = components['schemas']['Message'];
+export type MessageContent = components['schemas']['MessageContent'];
 export type MessagePage = components['schemas']['MessagePage'];
 export type Move = components['schemas']['Move'];
 export type NewMessage = components['schemas']['NewMessage'];

@@ -3,8 +3,6 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-#[cfg(test)]
-use hqueue_json::NewMessage;
 use hqueue_json::{DelayedPut, Message};
 use hqueue_protocol::rpc;
 use hqueue_security::Action;
@@ -67,10 +65,29 @@ struct ReadQuery {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DelayedMessages {
     /// They get their ids when they are released.
-    #[cfg_attr(test, schema(value_type = Vec<NewMessage>))]
+    #[cfg_attr(test, schema(value_type = Vec<MessageContent>))]
     messages: Vec<serde_json::Value>,
     /// The put has further messages, beyond `limit` or 1 MiB.
     more: bool,
+}
+
+/// A message that has no id yet. A topic, value or header that is not UTF-8 is in the `_base64` field instead.
+#[cfg(test)]
+#[derive(utoipa::ToSchema)]
+#[expect(dead_code, reason = "it only describes the JSON")]
+struct MessageContent {
+    #[schema(nullable = false)]
+    topic: Option<String>,
+    #[schema(nullable = false)]
+    topic_base64: Option<String>,
+    #[schema(nullable = false)]
+    value: Option<String>,
+    #[schema(nullable = false)]
+    value_base64: Option<String>,
+    #[schema(nullable = false)]
+    headers: Option<std::collections::BTreeMap<String, String>>,
+    #[schema(nullable = false)]
+    headers_base64: Option<std::collections::BTreeMap<String, String>>,
 }
 
 /// Read the first messages of a delayed put
