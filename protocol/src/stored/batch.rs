@@ -124,6 +124,11 @@ impl PutBatch {
         self.lengths.push(self.bytes.len() - begin);
     }
 
+    /// Undoes [`end_message`](Self::end_message), and returns where that message begins.
+    pub(super) fn reopen_last(&mut self) -> usize {
+        self.bytes.len() - self.lengths.pop().unwrap_or(0)
+    }
+
     pub(super) fn fields_mut(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }

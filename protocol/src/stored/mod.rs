@@ -16,6 +16,7 @@
 mod batch;
 mod call;
 mod compact;
+mod key_header;
 mod message;
 mod publish;
 mod publish_many;
@@ -33,7 +34,11 @@ pub use call::{
 pub use compact::to_compact;
 pub use message::{Headers, PREFIX_LEN, StoredMessage};
 pub use publish::{PublishOptions, with_key_header};
+#[doc(hidden)]
+pub use publish_many::read_publish_many_with_keys;
 pub use publish_many::{PublishPart, read_publish_many};
+#[doc(hidden)]
+pub use put::read_publish_with_key;
 pub use put::{PutRequest, PutShape, queue_of_put, read_publish, read_put};
 pub use put_error::PutError;
 pub use put_result::{PublishOutcome, publish_many_result, put_result};

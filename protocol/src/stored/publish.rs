@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
+use super::key_header::key_header_bytes;
 use super::message::FIELD_DEPTH;
 use super::{PREFIX_LEN, PutBatch, PutError, StoredMessage};
 use crate::key::KEY_HEADER;
@@ -136,8 +137,7 @@ impl PublishOptions {
 
 /// Copies a batch, setting the key header of every message.
 pub fn with_key_header(batch: &PutBatch, key: &[u8]) -> Result<PutBatch, PutError> {
-    // The map's head, and two lengths.
-    let growth = batch.count().saturating_mul(17 + KEY_HEADER.len() + key.len());
+    let growth = batch.count().saturating_mul(key_header_bytes(key));
     let mut keyed = PutBatch::with_capacity(batch.count(), batch.byte_len().saturating_add(growth).min(MAX_STORED_PUT_BYTES));
     append_with_key(&mut keyed, batch, key)?;
     Ok(keyed)

@@ -12,6 +12,7 @@
 //! protocol its fields are written anew. The id and the partition that a client has set are left out.
 
 use super::batch::PutBatch;
+use super::key_header::key_header_bytes;
 use super::message::FIELD_DEPTH;
 use super::publish::PublishOptions;
 use super::put_error::PutError;
@@ -91,9 +92,28 @@ pub fn read_publish(
     max_message_bytes: usize,
 ) -> Result<(PutRequest<'_>, PublishOptions), PutError> {
     match protocol {
-        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(),
-        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(),
+        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(Keys::Leave),
+        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(Keys::Leave),
     }
+}
+
+/// Like [`read_publish`], and sets the key header while it copies the messages, if that saves [`PutBatch::set_key`] a second copy.
+pub fn read_publish_with_key(
+    protocol: Protocol,
+    args: &[u8],
+    max_message_bytes: usize,
+) -> Result<(PutRequest<'_>, PublishOptions), PutError> {
+    match protocol {
+        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(Keys::Set),
+        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(Keys::Set),
+    }
+}
+
+/// Whether a request's key is written into the headers of its messages while they are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keys {
+    Leave,
+    Set,
 }
 
 /// The queue that a put names in its first argument, also if the put is refused for something else.
@@ -106,9 +126,9 @@ pub fn queue_of_put(protocol: Protocol, args: &[u8]) -> Option<&[u8]> {
 }
 
 /// Reads a list of messages, which is all of `list`.
-pub(super) fn read_messages<E: Source>(list: &[u8], max_message_bytes: usize) -> Result<PutBatch, PutError> {
+pub(super) fn read_messages<E: Source>(list: &[u8], key: Option<&[u8]>, max_message_bytes: usize) -> Result<PutBatch, PutError> {
     let mut reader = Reader::<E>::new(list, max_message_bytes);
-    reader.messages(Kind::List)?;
+    reader.messages(Kind::List, key)?;
     Ok(reader.finish(&[], None).batch)
 }
 
@@ -162,7 +182,7 @@ impl<'a, E: Source> Reader<'a, E> {
                         return Err(PutError::ArgumentTwice { name });
                     }
                     has_messages = true;
-                    own_partition = self.messages(kind)?;
+                    own_partition = self.messages(kind, None)?;
                 }
                 (id, _) if (1..=messages_id).contains(&id) => return Err(PutError::ArgumentKind { field: id }),
                 _ if field.inline.is_some() => {}
@@ -180,7 +200,7 @@ impl<'a, E: Source> Reader<'a, E> {
         Ok(self.finish(queue, partition.or(own_partition)))
     }
 
-    fn publish(mut self) -> Result<(PutRequest<'a>, PublishOptions), PutError> {
+    fn publish(mut self, keys: Keys) -> Result<(PutRequest<'a>, PublishOptions), PutError> {
         let (mut queue, mut request, mut last) = (None, None, 0);
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
             last = field.id;
@@ -188,7 +208,7 @@ impl<'a, E: Source> Reader<'a, E> {
                 (1, Kind::String) if queue.is_some() => return Err(PutError::ArgumentTwice { name: "queueName" }),
                 (1, Kind::String) => queue = Some(E::string(self.args, &mut self.at)?),
                 (2, _) if request.is_some() => return Err(PutError::ArgumentTwice { name: "request" }),
-                (2, Kind::Struct) => request = Some(self.publish_request()?),
+                (2, Kind::Struct) => request = Some(self.publish_request(keys)?),
                 (1 | 2, _) => return Err(PutError::ArgumentKind { field: field.id }),
                 _ if field.inline.is_some() => {}
                 (_, kind) => skip::<E>(self.args, &mut self.at, kind, 1)?,
@@ -199,14 +219,20 @@ impl<'a, E: Source> Reader<'a, E> {
         Ok((self.finish(queue, partition), options))
     }
 
-    fn publish_request(&mut self) -> Result<(Option<i16>, PublishOptions), PutError> {
+    fn publish_request(&mut self, keys: Keys) -> Result<(Option<i16>, PublishOptions), PutError> {
         let (mut partition, mut options, mut has_messages, mut last) = (None, PublishOptions::default(), false, 0);
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
-            last = field.id;
+            let is_first = std::mem::replace(&mut last, field.id) == 0;
             match (field.id, field.kind) {
                 (1, _) if has_messages => return Err(PutError::ArgumentTwice { name: "messages" }),
                 (1, Kind::List) => {
-                    self.messages(Kind::List)?;
+                    // Generated code writes the messages first. The SDKs write them last, and need no look ahead.
+                    let key = match keys {
+                        Keys::Leave => None,
+                        Keys::Set if is_first => self.key_after_messages(),
+                        Keys::Set => options.key.as_deref(),
+                    };
+                    self.messages(Kind::List, key)?;
                     has_messages = true;
                 }
                 (2, Kind::I16) => partition = Some(E::i16(self.args, &mut self.at)?).filter(|partition| *partition >= 0),
@@ -216,6 +242,22 @@ impl<'a, E: Source> Reader<'a, E> {
         if has_messages { Ok((partition, options)) } else { Err(PutError::ArgumentMissing { name: "messages" }) }
     }
 
+    /// The key among the fields that follow the list at hand. Malformed input is reported when reading gets there.
+    fn key_after_messages(&self) -> Option<&'a [u8]> {
+        let mut at = self.at;
+        let mut last = 1;
+        skip::<E>(self.args, &mut at, Kind::List, 3).ok()?;
+        loop {
+            let field = E::field(self.args, &mut at, last).ok()??;
+            last = field.id;
+            match (field.id, field.kind) {
+                (3, Kind::String) => return E::string(self.args, &mut at).ok().filter(|key| !key.is_empty()),
+                _ if field.inline.is_some() => {}
+                (_, kind) => skip::<E>(self.args, &mut at, kind, 2).ok()?,
+            }
+        }
+    }
+
     fn finish(mut self, queue: &'a [u8], partition: Option<i16>) -> PutRequest<'a> {
         self.batch.note_topic(self.topic_run.0, self.topic_run.1);
         self.batch.trim();
@@ -223,26 +265,32 @@ impl<'a, E: Source> Reader<'a, E> {
     }
 
     /// One message or a list. Returns the partition that a single one names.
-    fn messages(&mut self, kind: Kind) -> Result<Option<i16>, PutError> {
+    fn messages(&mut self, kind: Kind, key: Option<&[u8]>) -> Result<Option<i16>, PutError> {
         if kind == Kind::Struct {
-            self.reserve(1);
+            self.reserve(1, 0);
             return self.message();
         }
         let (element, count) = E::list(self.args, &mut self.at)?;
         if count > 0 && element != Kind::Struct {
             return Err(PutError::NotMessages);
         }
-        self.reserve(count as usize);
+        // Keys that outweigh the messages must pass the broker's limit first, and copying such messages costs little.
+        let unread = self.args.len().saturating_sub(self.at);
+        let key = key.filter(|key| count == 1 || (count as usize).saturating_mul(key_header_bytes(key)) <= unread);
+        self.reserve(count as usize, key.map_or(0, key_header_bytes));
         for _ in 0..count {
             self.message()?;
+            if let Some(key) = key {
+                self.batch.set_key_of_last(key)?;
+            }
         }
         Ok(None)
     }
 
     /// Makes room for what is there at most.
-    fn reserve(&mut self, count: usize) {
+    fn reserve(&mut self, count: usize, key_bytes: usize) {
         // What a message of two short fields gains: the prefix, and in the binary protocol longer heads.
-        let growth = if E::IS_STORED_FORM { PREFIX_LEN } else { PREFIX_LEN + 10 };
+        let growth = key_bytes + if E::IS_STORED_FORM { PREFIX_LEN } else { PREFIX_LEN + 10 };
         let there = self.args.len().saturating_sub(self.at);
         let count = count.min(there / E::MIN_MESSAGE_BYTES);
         self.batch = PutBatch::with_capacity(count, (there + count * growth).min(MAX_STORED_PUT_BYTES));
