@@ -15,6 +15,7 @@ mod memory;
 #[cfg(not(feature = "postgres"))]
 mod no_postgres;
 mod options;
+mod origin;
 #[cfg(feature = "postgres")]
 mod outbox;
 mod partition;

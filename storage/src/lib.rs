@@ -9,6 +9,8 @@
 pub mod admin;
 #[doc(hidden)]
 pub mod backup;
+#[doc(hidden)]
+pub mod budgets;
 pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;

@@ -25,6 +25,7 @@ use hqueue_protocol::stored::PutBatch;
 use uuid::Uuid;
 
 use crate::backup::PinnedFile;
+use crate::budgets::StoreBudgets;
 use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
@@ -62,6 +63,10 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     fn clock(&self) -> Option<Arc<GuardedClock>> {
         None
     }
+
+    /// Makes the store count its memory in a broker's budgets. Call it before opening a queue.
+    #[doc(hidden)]
+    fn use_budgets(&self, _budgets: StoreBudgets) {}
 
     /// Limits the caches of messages to `percent` of their configured sizes, until the next call. Must not wait for the disk.
     fn scale_caches(&self, _percent: u8) {}

@@ -130,7 +130,7 @@ impl Api {
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         Self {
-            producer: Producer::new(broker(), memory.budget(Use::LargeBatches)),
+            producer: Producer::new(broker()),
             reader: Reader::new(broker(), Arc::clone(replies)),
             poller: Poller::new(broker()),
             figures: Figures::new(broker(), &memory.plan),

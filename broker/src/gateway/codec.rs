@@ -9,7 +9,8 @@ use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutR
 use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
-    PutError, PutShape, publish_many_result, put_result, queue_of_put, read_publish, read_publish_many, read_put,
+    PublishOptions, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put, read_publish_many_with_keys,
+    read_publish_with_key, read_put,
 };
 use hqueue_protocol::wire::{Protocol, WireError};
 
@@ -85,7 +86,7 @@ pub(super) fn put(
     max_message_bytes: usize,
 ) -> ReplyFuture {
     let protocol = call.protocol;
-    let mut request = match read_put(protocol, &call.args, shape, max_message_bytes) {
+    let request = match read_put(protocol, &call.args, shape, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };
@@ -95,7 +96,8 @@ pub(super) fn put(
     };
     let wants_ids = method == rpc::PutMessagesForIds::NAME.as_bytes();
     // Only `putMessagesForIds` reads a negative partition as "any".
-    request.partition = request.partition.filter(|partition| !wants_ids || *partition >= 0);
+    let partition = request.partition.filter(|partition| !wants_ids || *partition >= 0);
+    let part = PublishPart::new(partition, PublishOptions::default(), Ok(request.batch));
     let owner_method = match shape {
         PutShape::Message => rpc::PutMessage::AT_OWNER,
         PutShape::List => rpc::PutMessages::AT_OWNER,
@@ -104,7 +106,7 @@ pub(super) fn put(
         PutShape::PartitionAndList => rpc::PutMessagesWithPid::AT_OWNER,
     };
     let encoded = (protocol == Protocol::Binary).then(|| EncodedPut { owner_method, args: call.args.clone() });
-    Box::pin(producer.put(context, request, encoded).map(move |result| match result {
+    Box::pin(producer.publish(context, request.queue, part, encoded).map(move |result| match result {
         Ok(receipt) if wants_ids => {
             let TPutResult { partition_i_d, ids } = receipt.into();
             put_success(protocol, &TPublishResult::new(partition_i_d, ids, None, None, None, None, None))
@@ -116,7 +118,7 @@ pub(super) fn put(
 
 pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (request, options) = match read_publish(protocol, &call.args, max_message_bytes) {
+    let (request, options) = match read_publish_with_key(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };
@@ -124,11 +126,11 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
         Ok(context) => context,
         Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
     };
-    let encoded =
-        (protocol == Protocol::Binary).then(|| EncodedPut { owner_method: rpc::Publish::AT_OWNER, args: call.args.clone() });
+    let encoded = EncodedPut::of_publish(&call.args, &options).filter(|_| protocol == Protocol::Binary);
     let is_sequenced = options.producer_id.is_some();
-    Box::pin(producer.publish(context, request, options, encoded).map(move |result| match result {
-        Ok(result) => put_success(protocol, &result),
+    let part = PublishPart::new(request.partition, options, Ok(request.batch));
+    Box::pin(producer.publish(context, request.queue, part, encoded).map(move |result| match result {
+        Ok(receipt) => put_success(protocol, &receipt.into()),
         // The producer falls back to plain puts, as it would if it had called that owner itself.
         Err(refusal) if is_sequenced && refusal.reason == Some(TErrorReason::OWNER_TOO_OLD) => Reply::UnknownMethod,
         Err(refusal) => failure(protocol, refusal),
@@ -137,7 +139,7 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
 
 pub(super) fn publish_many(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
     let protocol = call.protocol;
-    let (queue, parts) = match read_publish_many(protocol, &call.args, max_message_bytes) {
+    let (queue, parts) = match read_publish_many_with_keys(protocol, &call.args, max_message_bytes) {
         Ok(request) => request,
         Err(error) => return reject_put(producer, caller, call, &error),
     };

@@ -35,8 +35,6 @@ pub(super) struct BodyBudget {
     requests: Budget,
     overdraft: Budget,
     responses: Budget,
-    /// Two slow readers of huge responses fill `responses`, so moderate ones may also use this.
-    spare: Budget,
     pub responses_contended: Arc<AtomicBool>,
 }
 
@@ -66,11 +64,11 @@ impl AsRef<[u8]> for ResponseBody {
 
 impl BodyBudget {
     pub(super) fn new(memory: &MemoryBudgets) -> Self {
-        Self::from_budgets([Use::HttpUploads, Use::HttpResponses, Use::SmallResponses].map(|of| memory.budget(of)))
+        Self::from_budgets([Use::HttpUploads, Use::HttpResponses].map(|of| memory.budget(of)))
     }
 
-    fn from_budgets([requests, responses, spare]: [Budget; 3]) -> Self {
-        Self { requests, overdraft: Budget::new(1, Share::All), responses, spare, responses_contended: Arc::default() }
+    fn from_budgets([requests, responses]: [Budget; 2]) -> Self {
+        Self { requests, overdraft: Budget::new(1, Share::All), responses, responses_contended: Arc::default() }
     }
 
     pub(super) async fn read(&self, tenant: Tenant, mut body: Body, limit: usize) -> Result<Reserved, Problem> {
@@ -142,8 +140,7 @@ impl BodyBudget {
         let mut bytes = to_bytes(body, usize::MAX).await.map_err(Refusal::failed)?;
         if bytes.len() > FREE_BYTES {
             let size = bytes.len() - FREE_BYTES;
-            let spare = || self.spare.try_fit(tenant, size).ok();
-            let Some(memory) = self.responses.try_reserve(tenant, size).or_else(spare) else {
+            let Some(memory) = self.responses.try_reserve(tenant, size) else {
                 self.responses_contended.store(true, Relaxed);
                 return Err(busy(tenant.peer));
             };
@@ -175,7 +172,7 @@ mod tests {
 
     fn budget(bytes: usize) -> BodyBudget {
         let half = || Budget::new(bytes, Share::Half);
-        BodyBudget::from_budgets([half(), half(), Budget::new(bytes / 2, Share::Quarter)])
+        BodyBudget::from_budgets([half(), half().with_small_lane(Budget::new(bytes / 2, Share::Quarter), usize::MAX)])
     }
 
     fn tenant() -> Tenant {

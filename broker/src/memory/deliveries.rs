@@ -13,27 +13,24 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use hqueue_budget::{Budget, Reservation, Share, SharedMemory, Tenant};
 use parking_lot::Mutex;
 
-use super::budget::{Budget, Reservation, Share};
 use super::ledger::Ledger;
-use super::plan::Use;
-use super::shared::SharedMemory;
-use super::tenant::Tenant;
+use super::table::{Use, cost};
 
 /// A read returns whole blocks, so it can exceed its limit. This is the initial estimate of by how much.
 const READ_OVERSHOOT: usize = 4 << 20;
 const MAX_CACHE_PER_SUBSCRIPTION: usize = 64 << 20;
-/// The largest batch that may pass the line.
-const SMALL_READ_BYTES: usize = 64 << 10;
 /// A subscription whose latest batch was larger stays in line. This is less than a read, so a backlog is not cut into small calls.
-const SMALL_BATCH_BYTES: usize = SMALL_READ_BYTES / 2;
+const SMALL_BATCH_BYTES: usize = cost::SMALL_PUSH / 2;
 
 #[derive(Debug)]
 pub struct DeliveryBudget {
     pushes: Budget,
     blocked: Budget,
-    small: Budget,
+    /// Admits one small read at a time, because it can find a large block for which nothing is reserved.
+    small_reads: Budget,
     overshoot: AtomicUsize,
     cache: Budget,
     shared: Arc<SharedMemory>,
@@ -57,7 +54,7 @@ impl DeliveryBudget {
         Arc::new(Self {
             pushes: ledger.budget(Use::Pushes),
             blocked: ledger.budget(Use::BlockedPushes),
-            small: ledger.budget(Use::SmallPushes),
+            small_reads: Budget::new(1, Share::All),
             overshoot: READ_OVERSHOOT.into(),
             cache: ledger.budget(Use::PushCache),
             shared: Arc::clone(&ledger.shared),
@@ -70,17 +67,17 @@ impl DeliveryBudget {
 
     #[cfg(test)]
     pub fn used(&self) -> usize {
-        [&self.pushes, &self.blocked, &self.small, &self.cache, &self.lookahead, &self.connections].map(Budget::used).iter().sum()
+        [&self.pushes, &self.blocked, &self.cache, &self.lookahead, &self.connections].map(Budget::used).iter().sum()
     }
 
     /// Waits for enough memory to read `bytes`. Cancel-safe.
     pub async fn reserve(&self, bytes: usize) -> TransitPermit {
-        TransitPermit { memory: self.pushes.reserve(Tenant::BROKER, self.read_size(bytes)).await, of: Use::Pushes }
+        TransitPermit { memory: self.pushes.reserve(Tenant::BROKER, self.read_size(bytes)).await, kind: Kind::Usual }
     }
 
     /// Like [`reserve`](Self::reserve), but only if nobody has to wait for it.
     pub fn try_reserve(&self, bytes: usize) -> Option<TransitPermit> {
-        Some(TransitPermit { memory: self.pushes.try_reserve(Tenant::BROKER, self.read_size(bytes))?, of: Use::Pushes })
+        Some(TransitPermit { memory: self.pushes.try_reserve(Tenant::BROKER, self.read_size(bytes))?, kind: Kind::Usual })
     }
 
     /// Like [`reserve`](Self::reserve), for one of the many senders of a subscription. The permit may have a lower
@@ -95,12 +92,16 @@ impl DeliveryBudget {
     }
 
     async fn wait_or_pass(&self, turn: &TransitTurn, bytes: usize) -> TransitPermit {
-        // Any read can find a large block. Reserving more than half allows only one such read at a time.
-        let small = self.small.reserve(Tenant::of(&turn.queue), self.small.capacity() / 2 + 1);
+        let pass = async {
+            let queue = Tenant::of(&turn.queue);
+            let memory = self.pushes.reserve(queue, cost::SMALL_PUSH).await;
+            let read = self.small_reads.reserve(queue, 1).await;
+            TransitPermit { memory, kind: Kind::Small { read } }
+        };
         tokio::select! {
             biased;
             permit = self.wait(turn, bytes) => permit,
-            memory = small, if !turn.is_large.load(Relaxed) => TransitPermit { memory, of: Use::SmallPushes },
+            permit = pass, if !turn.is_large.load(Relaxed) => permit,
         }
     }
 
@@ -108,11 +109,11 @@ impl DeliveryBudget {
         let _place = turn.place.lock().await;
         loop {
             let is_blocked = turn.is_blocked.load(Relaxed);
-            let (budget, of) = if is_blocked { (&self.blocked, Use::BlockedPushes) } else { (&self.pushes, Use::Pushes) };
+            let (budget, kind) = if is_blocked { (&self.blocked, Kind::Blocked) } else { (&self.pushes, Kind::Usual) };
             // A queue's prompt subscriptions have a turn of their own, so they do not wait for all its new and slow ones.
             let memory = budget.reserve(Tenant::of((&turn.queue, turn.is_prompt.load(Relaxed))), self.read_size(bytes)).await;
             if is_blocked || !turn.is_blocked.load(Relaxed) {
-                return TransitPermit { memory, of };
+                return TransitPermit { memory, kind };
             }
         }
     }
@@ -170,7 +171,17 @@ impl TransitTurn {
 #[derive(Debug)]
 pub struct TransitPermit {
     memory: Reservation,
-    of: Use,
+    kind: Kind,
+}
+
+#[derive(Debug)]
+enum Kind {
+    Usual,
+    Blocked,
+    /// It has passed the line. `read` is returned once the batch is known to be small.
+    Small {
+        read: Reservation,
+    },
 }
 
 impl TransitPermit {
@@ -181,18 +192,22 @@ impl TransitPermit {
 
     /// A larger batch must not be sent with this permit.
     pub fn max_bytes(&self) -> usize {
-        if self.of == Use::SmallPushes { SMALL_READ_BYTES } else { usize::MAX }
+        if matches!(self.kind, Kind::Small { .. }) { cost::SMALL_PUSH } else { usize::MAX }
     }
 
     /// Whether it comes from the budget for blocked writes, where a write may take long.
     pub fn allows_slow_write(&self) -> bool {
-        self.of == Use::BlockedPushes
+        matches!(self.kind, Kind::Blocked)
     }
 
     /// Returns what the read did not need. A read that found too much keeps everything until its batch is given back.
     pub fn shrink_to(&mut self, bytes: usize) {
-        if bytes <= self.max_bytes() {
-            self.memory.shrink_to(bytes);
+        if bytes > self.max_bytes() {
+            return;
+        }
+        self.memory.shrink_to(bytes);
+        if let Kind::Small { read } = &mut self.kind {
+            read.set(0);
         }
     }
 }
@@ -253,7 +268,7 @@ mod tests {
         let held = budget.try_reserve(32 * MIB);
         assert!(reserve(&large).is_none());
         let mut first = reserve(&small).unwrap();
-        assert!(first.max_bytes() == SMALL_READ_BYTES && reserve(&small).is_none());
+        assert!(first.max_bytes() == cost::SMALL_PUSH && reserve(&small).is_none());
         first.shrink_to(100);
         let mut oversized = reserve(&small).unwrap();
         oversized.shrink_to(MIB);

@@ -6,9 +6,9 @@
 use std::ops::Add;
 use std::sync::Arc;
 
-use super::budget::{Budget, Reservation};
+use hqueue_budget::{Budget, Reservation, Tenant};
+
 use super::limit::Limit;
-use super::tenant::Tenant;
 use crate::refusal::Refusal;
 
 // The growth of anonymous memory on the local log, after a delivered and a pending delayed put in each partition, rounded up.

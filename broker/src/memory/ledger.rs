@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::budget::Budget;
-use super::plan::{MemoryPlan, Use};
-use super::shared::SharedMemory;
+use hqueue_budget::{Budget, SharedMemory};
+
+use super::plan::MemoryPlan;
+use super::table::{Row, SMALL_LANE, Use};
 
 /// Clones refer to the same budgets.
 #[derive(Clone, Debug)]
@@ -25,10 +26,14 @@ impl Ledger {
     }
 
     fn sharing(plan: &MemoryPlan, shared: Arc<SharedMemory>) -> Self {
-        let budget = |of: &Use| {
+        let of_row = |row: Row| {
             // A cache does not borrow, because it has to give way to those who do.
-            let own = if of.is_cache() { plan.max(*of) } else { plan.guaranteed(*of) };
-            Budget::borrowing(own, plan.max(*of), of.row().share, Arc::clone(&shared))
+            let own = if row.is_cache() { plan.max_of(row) } else { plan.guarantee_of(row) };
+            Budget::borrowing(own, plan.max_of(row), row.share, Arc::clone(&shared))
+        };
+        let budget = |of: &Use| match of.row().passing {
+            Some(max_request) => of_row(of.row()).with_small_lane(of_row(SMALL_LANE), max_request),
+            None => of_row(of.row()),
         };
         Self { budgets: Use::ALL.iter().map(budget).collect(), shared }
     }
@@ -36,7 +41,7 @@ impl Ledger {
     /// The names of the budgets in which a request has been waiting for this long.
     pub fn waited_for(&self, time: Duration) -> Vec<&'static str> {
         let is_late = |of: &&Use| self.budget(**of).waiting_since().is_some_and(|since| since.elapsed() >= time);
-        Use::ALL.iter().filter(is_late).map(|of| of.row().name).collect()
+        Use::ALL.iter().filter(is_late).map(|of| of.name()).collect()
     }
 
     #[expect(clippy::indexing_slicing, reason = "there is a budget for every variant")]
@@ -53,7 +58,7 @@ mod tests {
     #[test]
     fn budgets_and_caches_stay_within_the_limit_whichever_fills_first() {
         let plan = MemoryPlan::new(Some(128 << 20), None, DEFAULT_TAIL_CACHE);
-        let (caches, mut others): (Vec<Use>, Vec<Use>) = Use::ALL.iter().partition(|of| of.is_cache());
+        let (caches, mut others): (Vec<Use>, Vec<Use>) = Use::ALL.iter().partition(|of| of.row().is_cache());
         let cache_bytes: usize = caches.iter().map(|of| plan.max(*of)).sum();
         for _ in 0..others.len() {
             others.rotate_left(1);
@@ -61,7 +66,7 @@ mod tests {
             for of in &others {
                 let budget = ledger.budget(*of);
                 held.extend((0..).map_while(|client| budget.try_fit(Tenant::of(client), 256 << 10).ok()));
-                assert!(budget.used() >= plan.guaranteed(*of), "{of:?}");
+                assert!(budget.used() >= plan.guarantee_of(of.row()), "{of:?}");
                 let cached = cache_bytes / 100 * usize::from(ledger.shared.cache_percent());
                 // The caches shrink in steps of one percent.
                 assert!(held.len() * (256 << 10) + cached <= plan.limit + cache_bytes / 100, "{of:?}");

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use hqueue_budget::Shortage;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::log_gate::LogGate;
 
-use super::budget::Shortage;
 use crate::refusal::Refusal;
 
 const MAX_QUEUES: usize = 10_000;
@@ -17,7 +17,7 @@ const MAX_SUBSCRIBERS: usize = 10_000;
 /// Per filter.
 const MAX_TOPICS: usize = 10_000;
 /// Per message.
-pub const MAX_HEADERS: usize = 1000;
+const MAX_HEADERS: usize = 1000;
 /// A decoded list takes many times its size on the wire, so calls without messages are kept small.
 const MAX_COMMAND_BYTES: usize = 1 << 20;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -87,9 +87,7 @@ impl Limit {
     pub(super) fn short(self, shortage: Shortage, peer: Option<SocketAddr>, message: String) -> Refusal {
         match shortage {
             Shortage::AtMaximum => self.reject(peer, Refusal::new(TErrorCode::TOO_LARGE, message)),
-            Shortage::InUse => {
-                self.busy(peer, format!("{message} (other work is using the shared memory, so a retry may succeed)"))
-            }
+            _ => self.busy(peer, format!("{message} (other work is using the shared memory, so a retry may succeed)")),
         }
     }
 

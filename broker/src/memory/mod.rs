@@ -1,11 +1,8 @@
 //! The broker's memory limit: how it is found, how it is divided, and the budgets that enforce it.
 //!
-//! `plan` has the table of all uses, and `budget` has the rules that they share. The other modules say what each kind of work reserves,
-//! and what a client is told when there is no room.
+//! `table` lists all uses, and the crate `hqueue-budget` has the rules that they share. The other modules say what each kind of work
+//! reserves, and what a client is told when there is no room.
 
-mod budget;
-#[cfg(test)]
-mod budget_tests;
 mod deliveries;
 mod footprint;
 mod ledger;
@@ -14,25 +11,24 @@ mod plan;
 mod releases;
 mod replies;
 mod retained;
-mod shared;
 mod system;
-mod tenant;
+mod table;
 
 use std::sync::Arc;
 
+pub use hqueue_budget::{Budget, Reservation, Share, Tenant};
 use hqueue_protocol::server::RequestThrottle;
 use hqueue_storage::admin::StoreAdmin;
-use hqueue_storage::dedup;
+use hqueue_storage::budgets::StoreBudgets;
 
-pub use self::budget::{Budget, Reservation, Share};
 pub use self::deliveries::{CacheAccount, DeliveryBudget, TransitPermit, TransitTurn};
 pub use self::footprint::{Charge, Footprint, Size};
 pub use self::ledger::Ledger;
-pub use self::plan::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryPlan, Use, cost};
+pub use self::plan::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryPlan};
 pub use self::releases::ReleaseBudget;
 pub use self::replies::{ReplyBudget, ReplyMemory};
 pub use self::retained::{ConsumerMemory, Retained};
-pub use self::tenant::Tenant;
+pub use self::table::{Use, cost};
 
 /// The limit that applies to a broker with these settings, in bytes.
 pub fn effective_limit(limit: Option<usize>, tail_cache_bytes: usize) -> usize {
@@ -69,9 +65,8 @@ impl MemoryBudgets {
         if available.is_some_and(|available| available < plan.limit) {
             tracing::warn!("the memory limit is higher than the memory available to this process");
         }
-        // The store adds a quarter for producers' sequence numbers.
-        dedup::limit_memory(plan.max(Use::Deduplication) / 5 * 4);
-        let (ledger, requests) = (Ledger::new(&plan), RequestThrottle::new(plan.max(Use::Requests)));
+        let ledger = Ledger::new(&plan);
+        let requests = RequestThrottle::within(ledger.budget(Use::Requests));
         Self {
             plan,
             replies: ReplyBudget::new(&ledger, max_message_bytes, Arc::clone(&requests)),
@@ -88,21 +83,22 @@ impl MemoryBudgets {
         self.ledger.budget(of)
     }
 
+    pub fn for_store(&self) -> StoreBudgets {
+        let [keys, producers, journals, compression] =
+            [Use::Deduplication, Use::Producers, Use::DelayJournals, Use::Compression].map(|of| self.budget(of));
+        StoreBudgets::new(keys, producers, journals, compression)
+    }
+
     /// Runs forever, and takes the memory that budgets borrow out of the store's caches.
     pub fn balance(&self, store: Arc<dyn StoreAdmin>) -> impl Future<Output = ()> + use<> {
         let shared = Arc::clone(&self.ledger.shared);
         async move { shared.scale_caches(|percent| store.scale_caches(percent)).await }
     }
 
-    /// The name and state of every budget, and of the shared memory. Deduplication is counted for the whole process.
+    /// The name and state of every budget, and of the shared memory.
     pub fn usage(&self) -> Vec<(&'static str, Usage)> {
         let usage = |of: &Use| {
-            let used = match of {
-                Use::Requests => self.requests.used(),
-                Use::Deduplication => dedup::memory_used(),
-                _ => self.budget(*of).used(),
-            };
-            Some((of.row().name, Usage { pool: of.row().pool?, used, capacity: self.plan.max(*of) }))
+            Some((of.name(), Usage { pool: of.row().pool?, used: self.budget(*of).used(), capacity: self.plan.capacity(*of) }))
         };
         let shared = Usage { pool: "shared", used: self.ledger.shared.borrowed(), capacity: self.ledger.shared.capacity() };
         Use::ALL.iter().filter_map(usage).chain([("Shared", shared)]).collect()

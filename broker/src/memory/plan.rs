@@ -1,142 +1,14 @@
-//! The table that divides the memory limit. The budgets, their metrics and `docs/memory.md` are generated from it.
+//! The sizes that the table gives under one memory limit.
 
-use super::budget::Share;
-use super::shared::MIN_CACHE_PERCENT;
+use hqueue_budget::MIN_CACHE_PERCENT;
 
-const MIB: usize = 1 << 20;
+use super::table::{MIB, Row, SMALL_LANE, Sizing, Use};
 
 /// The smallest memory limit, in bytes.
 pub const MIN_MEMORY_LIMIT: usize = 64 * MIB;
 pub const DEFAULT_TAIL_CACHE: usize = 192 * MIB;
 /// Beyond this, memory is more useful as page cache.
 const MAX_DEFAULT_LIMIT: usize = 2048 * MIB;
-
-/// Sizes are in 128ths of the limit, so they read as MiB under a limit of 128 MiB. [`MemoryPlan::max`] has the floors and ceilings.
-#[derive(Clone, Copy, Debug)]
-enum Sizing {
-    /// The whole size is guaranteed.
-    Fixed(usize),
-    /// The guaranteed size, and the maximum that it can reach by borrowing.
-    Elastic(usize, usize),
-    /// The guaranteed size of state that outlives requests. It can borrow up to a third of the limit.
-    Lasting(usize),
-    /// The full size of a cache, which shrinks while others borrow.
-    Cache(usize),
-}
-
-#[derive(Debug)]
-pub struct Row {
-    pub name: &'static str,
-    sizing: Sizing,
-    pub share: Share,
-    /// The label in the metrics. Rows without one only size a component that bounds itself.
-    pub pool: Option<&'static str>,
-    /// One sentence on what it holds, and one on what happens when it is full.
-    #[cfg(test)]
-    pub description: &'static str,
-}
-
-macro_rules! table {
-    ($(#[doc = $doc:literal] $name:ident: $sizing:ident $sizes:tt, $share:ident, $pool:expr;)*) => {
-        /// A use of memory.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Use {
-            $(#[doc = $doc] $name,)*
-        }
-
-        impl Use {
-            pub(super) const ALL: &[Self] = &[$(Self::$name),*];
-
-            pub(super) const fn row(self) -> Row {
-                match self {
-                    $(Self::$name => Row {
-                        name: stringify!($name),
-                        sizing: Sizing::$sizing $sizes,
-                        share: Share::$share,
-                        pool: $pool,
-                        #[cfg(test)]
-                        description: $doc,
-                    },)*
-                }
-            }
-        }
-    };
-}
-
-table! {
-    /// Code, stacks and the allocator's overhead. This is an allowance, which is not enforced.
-    Program:         Fixed(12),      All,           None;
-    /// Queues, partitions and subscribers. New ones are rejected.
-    Footprint:       Lasting(4),     All,           Some("footprint");
-    /// Registered and attached consumers. Further consumers of a subscriber are rejected.
-    Consumers:       Lasting(2),     ThreeQuarters, Some("consumers");
-    /// Idempotency keys and producers' sequence numbers. Puts with a new key get `BUSY`.
-    Deduplication:   Fixed(10),      ThreeQuarters, Some("deduplication");
-    /// Thrift connections. They are counted, but only their number is limited.
-    Connections:     Elastic(1, 40), All,           Some("connections");
-    /// Thrift requests over 16 KiB. They wait.
-    Requests:        Fixed(8),       Half,          Some("requests");
-    /// `publishMany` calls with over 1,024 requests. They get `BUSY`.
-    LargeBatches:    Elastic(1, 16), All,           Some("large_batches");
-    /// Replies to scans and fetches. Reads wait 8 s, then get `BUSY`.
-    Replies:         Elastic(4, 16), Half,          Some("replies");
-    /// Replies from other brokers. Reads wait 8 s, then get `BUSY`.
-    RelayedReplies:  Elastic(1, 8),  Half,          Some("replies");
-    /// Messages that scanners have read ahead. They are read again.
-    ScannerBuffers:  Elastic(0, 4),  All,           Some("replies");
-    /// Backups that are being read. A fifth one gets `BUSY`.
-    Backups:         Elastic(0, 8),  All,           Some("replies");
-    /// Open scanners. New ones are rejected.
-    Scanners:        Elastic(1, 10), Half,          Some("readers");
-    /// Fetches that wait for messages. They get `BUSY`.
-    Polls:           Elastic(2, 16), ThreeQuarters, Some("readers");
-    /// Fetches that wait at another broker. They ask it twice a second.
-    RelayedPolls:    Elastic(0, 4),  Half,          Some("readers");
-    /// Batches that are being read or sent. Queues take turns.
-    Pushes:          Elastic(6, 16), All,           Some("deliveries");
-    /// Batches for endpoints that read slowly or not at all. Queues take turns.
-    BlockedPushes:   Elastic(2, 10), All,           Some("deliveries");
-    /// Small batches that pass waiting large ones. Queues take turns.
-    SmallPushes:     Fixed(1),       ThreeQuarters, Some("deliveries");
-    /// The state of unfinished messages. It is kept on disk, and batches get smaller.
-    Lookahead:       Elastic(2, 8),  All,           Some("deliveries");
-    /// Connections to an endpoint after the first. Fewer are opened.
-    PushConnections: Elastic(1, 4),  All,           Some("deliveries");
-    /// Dead letters that are being stored. Queues take turns.
-    DeadLetters:     Elastic(1, 8),  Half,          Some("dead_letters");
-    /// Running redrives. A call waits 5 s, then returns where to resume.
-    Redrives:        Elastic(1, 16), Half,          Some("dead_letters");
-    /// Delayed puts that are being released. Queues take turns.
-    Releases:        Elastic(1, 4),  All,           Some("delayed");
-    /// Small releases that pass waiting large ones. Queues take turns.
-    SmallReleases:   Fixed(1),       Quarter,       Some("delayed");
-    /// Rows from outboxes. Queues take turns.
-    Outbox:          Elastic(0, 16), All,           Some("outbox");
-    /// Journals of delayed puts and waiting messages. They are compacted early.
-    DelayJournals:   Fixed(4),       All,           None;
-    /// HTTP requests in progress. They get 503.
-    HttpRequests:    Elastic(2, 16), ThreeQuarters, Some("http");
-    /// HTTP request bodies over 16 KiB. They wait.
-    HttpUploads:     Elastic(1, 4),  Half,          Some("http");
-    /// Responses to `GET` over 16 KiB. They get 503.
-    HttpResponses:   Elastic(1, 4),  Half,          Some("http");
-    /// Small responses while large ones fill their budget. They get 503.
-    SmallResponses:  Elastic(1, 2),  Quarter,       Some("http");
-    /// Read buffers of HTTP connections. Reads get smaller.
-    HttpBuffers:     Fixed(4),       All,           None;
-    /// Failed attempts. The subscriber with the most loses its oldest.
-    FailedAttempts:  Fixed(1),       All,           None;
-    /// The console's charts. Fewer series are kept.
-    History:         Fixed(1),       All,           None;
-    /// The cache of the log's index. The disk is read.
-    IndexCache:      Fixed(2),       All,           None;
-    /// The cache of recent messages. The store is read.
-    TailCache:       Cache(16),      All,           None;
-    /// The cache of older messages. The disk is read.
-    ReadCache:       Cache(8),       All,           None;
-    /// Messages that were read ahead for subscribers. They are read again.
-    PushCache:       Cache(16),      All,           Some("deliveries");
-}
 
 /// The table, applied to one limit. All sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,40 +45,38 @@ impl MemoryPlan {
         (self.limit / 128).min((self.limit - self.tail_cache) / 112)
     }
 
-    /// The most that a use can take.
+    /// The most that a use can take, apart from its small lane.
     pub fn max(&self, of: Use) -> usize {
-        let bytes = match of.row().sizing {
-            // A larger tail cache must not reject keys.
-            Sizing::Fixed(units) if of == Use::Deduplication => self.limit / 128 * units,
+        self.max_of(of.row())
+    }
+
+    pub(super) fn max_of(&self, row: Row) -> usize {
+        let bytes = match row.sizing {
             Sizing::Fixed(units) | Sizing::Cache(units) => self.unit() * units,
-            Sizing::Elastic(_, units) => self.limit / 128 * units,
+            Sizing::Firm(units) | Sizing::Elastic(_, units) => self.limit / 128 * units,
             Sizing::Lasting(_) => self.lasting,
+            Sizing::Tail => self.tail_cache,
         };
-        match of {
-            Use::TailCache => self.tail_cache,
-            Use::ReadCache => bytes.clamp(4 * MIB, 64 * MIB),
-            // The log derives this size from that of its read cache.
-            Use::DelayJournals => self.max(Use::ReadCache) / 2,
-            Use::IndexCache => bytes.clamp(MIB, 16 * MIB),
-            Use::FailedAttempts => bytes.min(8 * MIB),
-            Use::Connections => 10_000 * cost::CONNECTION,
-            Use::Backups => 4 * cost::BACKUP,
-            Use::Scanners => 20_000 * cost::SCANNER,
-            Use::LargeBatches => bytes.max(hqueue_protocol::limits::MAX_PUBLISH_REQUESTS * cost::BATCHED_REQUEST),
-            Use::RelayedPolls => bytes.min(2048 * cost::RELAYED_POLL),
-            Use::HttpRequests => bytes.clamp(768 * cost::HTTP_REQUEST, 8192 * cost::HTTP_REQUEST),
-            Use::DeadLetters => bytes.max(4 * MIB),
-            _ => bytes,
+        bytes.clamp(row.floor, row.ceiling)
+    }
+
+    /// What a row can take whatever the others do.
+    pub(super) fn guarantee_of(&self, row: Row) -> usize {
+        match row.sizing {
+            Sizing::Fixed(_) | Sizing::Firm(_) => self.max_of(row),
+            Sizing::Elastic(units, _) | Sizing::Lasting(units) => (self.unit() * units).min(self.max_of(row)),
+            Sizing::Cache(_) | Sizing::Tail => self.max_of(row) / 100 * usize::from(MIN_CACHE_PERCENT),
         }
     }
 
-    /// What a use can take whatever the others do.
-    pub(super) fn guaranteed(&self, of: Use) -> usize {
-        match of.row().sizing {
-            Sizing::Fixed(_) => self.max(of),
-            Sizing::Elastic(units, _) | Sizing::Lasting(units) => (self.unit() * units).min(self.max(of)),
-            Sizing::Cache(_) => self.max(of) / 100 * usize::from(MIN_CACHE_PERCENT),
-        }
+    /// The guarantee of a use, including its small lane.
+    fn guaranteed(&self, of: Use) -> usize {
+        self.guarantee_of(of.row()) + of.row().passing.map_or(0, |_| self.guarantee_of(SMALL_LANE))
+    }
+
+    /// The maximum of a use, including its small lane.
+    pub(super) fn capacity(&self, of: Use) -> usize {
+        self.max(of) + of.row().passing.map_or(0, |_| self.max_of(SMALL_LANE))
     }
 
     /// What the guarantees leave of the limit, plus what a large machine adds for lasting state if no limit was given.
@@ -217,37 +87,13 @@ impl MemoryPlan {
 
     /// What the caches can give up.
     pub(super) fn evictable(&self) -> usize {
-        Use::ALL.iter().filter(|of| of.is_cache()).map(|of| self.max(*of) - self.guaranteed(*of)).sum()
+        Use::ALL.iter().filter(|of| of.row().is_cache()).map(|of| self.max(*of) - self.guaranteed(*of)).sum()
     }
 
     /// The buffered bytes at which the Thrift server closes connections. This is a last resort, which counts requests and replies again.
     pub fn connection_buffers(&self) -> usize {
         (self.limit / 4).max(48 * MIB)
     }
-}
-
-impl Use {
-    pub(super) const fn is_cache(self) -> bool {
-        matches!(self.row().sizing, Sizing::Cache(_))
-    }
-}
-
-/// The bytes that are charged for things of a fixed size.
-pub mod cost {
-    pub const CONNECTION: usize = 4 << 10;
-    /// One decoded request of a `publishMany`, however small it was on the wire.
-    pub const BATCHED_REQUEST: usize = 1 << 10;
-    /// A few copies of one reply.
-    pub const BACKUP: usize = 2 << 20;
-    /// A scanner without a filter.
-    pub const SCANNER: usize = 512;
-    pub const POLL: usize = 4 << 10;
-    /// The connection on which a fetch waits at another broker.
-    pub const RELAYED_POLL: usize = 16 << 10;
-    /// An HTTP request and its connection.
-    pub const HTTP_REQUEST: usize = 32 << 10;
-    /// A few copies of one page of dead letters.
-    pub const REDRIVE: usize = 8 << 20;
 }
 
 #[cfg(test)]
@@ -297,9 +143,9 @@ mod tests {
         let mut table =
             "| Use | Of 256 MiB | Of 2 GiB | One client | When it is full | Pool |\n|---|---|---|---|---|---|\n".to_owned();
         for of in Use::ALL {
-            let Row { share, pool, description, .. } = of.row();
-            let (what, when_full) = description.trim().trim_end_matches('.').split_once(". ").unwrap();
-            let [small, large] = plans.map(|plan| match [plan.guaranteed(*of), plan.max(*of)].map(mib) {
+            let Row { share, pool, .. } = of.row();
+            let (what, when_full) = of.description().trim().trim_end_matches('.').split_once(". ").unwrap();
+            let [small, large] = plans.map(|plan| match [plan.guaranteed(*of), plan.capacity(*of)].map(mib) {
                 [least, most] if least == most => most.to_string(),
                 [least, most] => format!("{least} to {most}"),
             });

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use super::budget::{Budget, Reservation};
+use hqueue_budget::{Budget, Reservation, Tenant};
+
 use super::ledger::Ledger;
-use super::plan::Use;
-use super::tenant::Tenant;
+use super::table::Use;
 
 /// A release holds its messages twice: as they were read, and as the batch that is appended.
 const COPIES: usize = 2;
 
 #[derive(Debug)]
-pub struct ReleaseBudget {
-    any: Budget,
-    small: Budget,
-}
+pub struct ReleaseBudget(Budget);
 
 impl ReleaseBudget {
     #[cfg(test)]
@@ -23,16 +20,12 @@ impl ReleaseBudget {
     }
 
     pub(super) fn within(ledger: &Ledger) -> Arc<Self> {
-        Arc::new(Self { any: ledger.budget(Use::Releases), small: ledger.budget(Use::SmallReleases) })
+        Arc::new(Self(ledger.budget(Use::Releases)))
     }
 
     /// Waits for the memory to release messages of this size. A release that exceeds the budget runs alone.
     pub async fn reserve(&self, queue: &str, bytes: usize) -> Reservation {
-        let (queue, bytes) = (Tenant::of(queue), bytes * COPIES);
-        match self.any.try_reserve(queue, bytes) {
-            Some(reservation) => reservation,
-            None => if bytes <= self.small.share() { &self.small } else { &self.any }.reserve(queue, bytes).await,
-        }
+        self.0.reserve(Tenant::of(queue), bytes * COPIES).await
     }
 }
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_budget::{Budget, Reservation, Tenant};
 use hqueue_protocol::server::{FREE_BYTES, RequestThrottle};
 use hqueue_protocol::stored::StoredSlice;
 
-use super::budget::{Budget, Reservation};
 use super::ledger::Ledger;
 use super::limit::Limit;
-use super::plan::{Use, cost};
-use super::tenant::Tenant;
+use super::table::{Use, cost};
+use crate::origin::Origin;
 use crate::refusal::Refusal;
 
 /// Shorter than the timeout of a forwarded call, so that the client learns the reason.
@@ -23,6 +23,9 @@ const CONTENTION_CHECK: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub struct ReplyBudget {
     replies: Budget,
+    /// For reads that another broker has forwarded. A reply in `replies` may be queued behind a read that this broker has forwarded,
+    /// so two brokers would wait for each other if they shared it.
+    forwarded: Budget,
     /// Reserved before another broker is asked for a reply. If that came out of `replies`, two brokers could wait for each other.
     relayed: Budget,
     polls: Budget,
@@ -44,6 +47,7 @@ impl ReplyBudget {
         let reply_bytes = (replies.capacity() / 32).clamp(256 << 10, 8 << 20);
         Arc::new(Self {
             replies,
+            forwarded: ledger.budget(Use::ForwardedReplies),
             relayed: ledger.budget(Use::RelayedReplies),
             polls: ledger.budget(Use::Polls),
             poll_connections: ledger.budget(Use::RelayedPolls),
@@ -60,8 +64,12 @@ impl ReplyBudget {
     }
 
     /// Waits for the memory to read one reply.
-    pub async fn reserve(&self, tenant: Tenant) -> Result<ReplyMemory, Refusal> {
-        self.reserve_from(&self.replies, tenant).await
+    pub async fn reserve(&self, origin: Origin, tenant: Tenant) -> Result<ReplyMemory, Refusal> {
+        let budget = match origin {
+            Origin::Client => &self.replies,
+            Origin::Broker => &self.forwarded,
+        };
+        self.reserve_from(budget, tenant).await
     }
 
     /// Waits for the memory to get one reply from another broker.
@@ -156,11 +164,11 @@ mod tests {
         let budget = ReplyBudget::new(&Ledger::standalone(64 << 20), 16_000_000, RequestThrottle::new(1));
         let tenant = Tenant::anonymous(None, b"q");
         let mut reply = [StoredSlice { bytes: vec![7; 100_000].into(), count: 1, first: MessageId::MIN, last: MessageId::MIN }];
-        budget.reserve(tenant).await.unwrap().attach(&mut reply);
+        budget.reserve(Origin::Client, tenant).await.unwrap().attach(&mut reply);
         assert!(budget.replies.used() == 100_000 && reply[0].bytes == vec![7; 100_000]);
-        assert_eq!(budget.reserve(tenant).await.unwrap_err().code, TErrorCode::BUSY);
+        assert_eq!(budget.reserve(Origin::Client, tenant).await.unwrap_err().code, TErrorCode::BUSY);
         drop(reply);
-        budget.reserve(tenant).await.unwrap();
+        budget.reserve(Origin::Client, tenant).await.unwrap();
         assert_eq!(budget.replies.used(), 0);
     }
 }

@@ -1,10 +1,10 @@
 //! Bounds what requests leave behind: open scanners and registrations, with their lists.
 
-use super::budget::{Budget, Reservation, Share};
+use hqueue_budget::{Budget, Reservation, Share, Tenant};
+
 use super::ledger::Ledger;
 use super::limit::Limit;
-use super::plan::{Use, cost};
-use super::tenant::Tenant;
+use super::table::{Use, cost};
 use crate::refusal::Refusal;
 
 /// What a scanner's filter takes for each topic, beyond its bytes.
@@ -22,6 +22,7 @@ const TOPIC_COPIES: usize = 3;
 pub struct Retained {
     scanners: Budget,
     consumers: Budget,
+    named_jobs: Budget,
     /// Counts the consumers of each subscriber.
     members: Budget,
 }
@@ -36,7 +37,17 @@ pub struct ConsumerMemory {
 impl Retained {
     pub(super) fn new(ledger: &Ledger) -> Self {
         let members = Budget::new(usize::MAX, Share::Half);
-        Self { scanners: ledger.budget(Use::Scanners), consumers: ledger.budget(Use::Consumers), members }
+        Self {
+            scanners: ledger.budget(Use::Scanners),
+            consumers: ledger.budget(Use::Consumers),
+            named_jobs: ledger.budget(Use::NamedJobs),
+            members,
+        }
+    }
+
+    /// An empty reservation for the jobs that a worker names.
+    pub fn named_jobs(&self, tenant: Tenant) -> Reservation {
+        self.named_jobs.count(tenant, 0)
     }
 
     /// Admits a scanner whose filter has these topics and other parts.

@@ -9,7 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::FetchArgs;
-use hqueue_protocol::stored::PutRequest;
+use hqueue_protocol::stored::PublishPart;
 
 use super::message::Message;
 use super::request::Request;
@@ -106,8 +106,8 @@ impl<'a> Target<'a> {
             // The limit was lowered after the claim.
             _ => bytes > 2 * self.batch_bytes(),
         };
-        let put = PutRequest { queue: self.queue.name.as_str().as_bytes(), partition: Some(partition), batch };
-        let outcome = match self.api.producer().publish(self.context, put, options, None).await {
+        let part = PublishPart::new(Some(partition), options, Ok(batch));
+        let outcome = match self.api.producer().publish(self.context, self.queue.name.as_str().as_bytes(), part, None).await {
             Ok(_) => Outcome::Stored,
             Err(refusal) => match refusal.code {
                 TErrorCode::INVALID | TErrorCode::TOO_LARGE => Outcome::Rejected(refusal),

@@ -13,6 +13,7 @@ use hqueue_protocol::wire::Protocol;
 use super::client::{Peer, PeerError, decode};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::Lease;
+pub use crate::origin::Origin;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -23,14 +24,6 @@ pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a put waits for a handover. A broker that is stopping may spend 8 seconds draining its calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
-
-/// Who sent a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    Client,
-    /// Another broker. Its requests are never forwarded again.
-    Broker,
-}
 
 /// What a request does to a partition. Reads of the local log continue without a ZooKeeper session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

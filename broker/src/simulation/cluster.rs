@@ -20,7 +20,7 @@ use super::world::host::Host;
 use super::world::network::Switch;
 use crate::api::{AccessControl, BrokerIdentity};
 use crate::cluster::{BrokerMarks, SessionBook, retry_startup};
-use crate::memory::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryBudgets};
+use crate::memory::{Budget, DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryBudgets, Use};
 use crate::startup::join::{Applicant, announce};
 use crate::startup::listeners::Listeners;
 use crate::startup::services::{Foundation, Services};
@@ -197,12 +197,14 @@ impl Broker {
         Self::start(cluster, self.number, self.book).await
     }
 
+    pub fn budget(&self, of: Use) -> Budget {
+        self.memory.budget(of)
+    }
+
     /// Call this when there are no queues and no clients.
     pub fn check_budgets_are_empty(&self) {
-        // All brokers of a process share the count for deduplication, and crashed ones never return their part.
         // Connections between brokers stay open.
-        let is_exempt = |budget| ["Deduplication", "Connections"].contains(&budget);
-        for (budget, usage) in self.memory.usage().into_iter().filter(|(budget, _)| !is_exempt(*budget)) {
+        for (budget, usage) in self.memory.usage().into_iter().filter(|(budget, _)| *budget != "Connections") {
             assert_eq!(usage.used, 0, "{} has not returned its reservations for {budget}", name(self.number));
         }
     }

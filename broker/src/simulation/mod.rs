@@ -12,6 +12,7 @@ mod floods;
 mod history;
 mod jobs;
 mod leases;
+mod memory;
 mod scenarios;
 mod seeds;
 mod slots;

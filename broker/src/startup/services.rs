@@ -51,6 +51,7 @@ impl Services {
     /// Starts the background tasks. Queues are opened after this returns.
     pub async fn start(foundation: Foundation, memory: &MemoryBudgets) -> Result<Self, CoordinationError> {
         let Foundation { identity, access, metadata, store, placement, push, hold_delivery, ref scope } = foundation;
+        store.use_budgets(memory.for_store());
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         if let Some(clock) = store.clock() {
             if hold_delivery {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
+use tokio::time::Instant;
 
 use super::checkpoint::Checkpointed;
 use super::delivery::Event;
@@ -22,6 +23,9 @@ use super::transport::{EndpointSpec, Link, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext};
 use crate::partition::TopicFilter;
 
+/// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
+const RECORD_DELAY: Duration = Duration::from_secs(3);
+
 #[derive(Debug)]
 pub struct Subscription {
     queue: QueueParts,
@@ -31,6 +35,8 @@ pub struct Subscription {
     record: Mutex<SubscriptionRecord>,
     /// False for a subscriber that was registered by hand, whose `record` is only the defaults.
     is_record_stored: AtomicBool,
+    /// Until when a record may still be on its way. `None` once it has been found missing after that.
+    record_expected_until: Mutex<Option<Instant>>,
     conditions: Conditions,
     /// Locked while a worker starts, so that it misses none.
     resumes: Mutex<Resumes>,
@@ -50,6 +56,7 @@ impl Subscription {
             workers: RwLock::default(),
             record: Mutex::new(record),
             is_record_stored: false.into(),
+            record_expected_until: Mutex::new(Some(Instant::now() + RECORD_DELAY)),
             conditions: Conditions::default(),
             resumes: Mutex::default(),
         }
@@ -99,6 +106,16 @@ impl Subscription {
 
     pub fn is_record_stored(&self) -> bool {
         self.is_record_stored.load(Ordering::Acquire)
+    }
+
+    /// Records that the metadata store was asked for the record, and did not return one.
+    pub fn note_missing_record(&self) {
+        self.record_expected_until.lock().take_if(|until| Instant::now() >= *until);
+    }
+
+    /// Whether the subscriber was registered by hand, so that asking again is pointless.
+    pub fn is_known_without_record(&self) -> bool {
+        self.record_expected_until.lock().is_none()
     }
 
     /// Whether the stored record asks for one of these partitions.

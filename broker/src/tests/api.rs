@@ -7,7 +7,7 @@ use hqueue_metadata::{MetadataStore, paths};
 use hqueue_protocol::generated::{TFetch, TPutResult, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::rpc;
 use hqueue_protocol::server::Hurry;
-use hqueue_protocol::stored::{PutBatch, PutRequest};
+use hqueue_protocol::stored::{PublishPart, PutBatch};
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::disk::RealDisk;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
@@ -62,7 +62,7 @@ async fn puts_are_fetched_in_the_order_of_the_calls() {
     let [first, second] = [b"one", b"two"].map(|value| {
         let mut batch = PutBatch::default();
         batch.push(b"topic", value, &[]);
-        api.producer().put(client(), PutRequest { queue: b"q", partition: Some(1), batch }, None)
+        api.producer().publish(client(), b"q", PublishPart::new(Some(1), Default::default(), Ok(batch)), None)
     });
     let second = TPutResult::from(second.await.unwrap());
     first.await.unwrap();

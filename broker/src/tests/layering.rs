@@ -20,7 +20,7 @@ const LAYERS: &[&str] = &[
     "webhook wire",
     "options",
     "memory",
-    "descriptors no_postgres refusal tasks time trace",
+    "descriptors no_postgres origin refusal tasks time trace",
 ];
 
 fn layer(module: &str) -> usize {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hqueue_protocol::generated::TSubscriberSpec;
 use hqueue_protocol::rpc;
-use hqueue_protocol::stored::{PutBatch, PutRequest};
+use hqueue_protocol::stored::{PublishPart, PutBatch};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -37,7 +37,12 @@ async fn a_small_message_is_pushed_while_large_ones_wait_for_memory() {
         let (client, mut batch) = (RequestContext::for_tests, PutBatch::default());
         services.api.subscriptions().add(client(), rpc::AddSubscriberArgs { queue_name: "q".into(), spec }).await.unwrap();
         batch.push(b"t", &vec![b'x'; size], &[]);
-        services.api.producer().put(client(), PutRequest { queue: b"q", partition: Some(partition), batch }, None).await.unwrap();
+        services
+            .api
+            .producer()
+            .publish(client(), b"q", PublishPart::new(Some(partition), Default::default(), Ok(batch)), None)
+            .await
+            .unwrap();
     }
     assert_eq!(next_size().await, 100);
     drop(all_memory);

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
+use hqueue_storage::budgets::StoreBudgets;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::engine::Engine;
 use hqueue_storage::expiry::GuardedClock;
@@ -324,6 +325,10 @@ impl MessageStore for HBaseStore {
 
     fn clock(&self) -> Option<Arc<GuardedClock>> {
         Some(self.engine.clock())
+    }
+
+    fn use_budgets(&self, budgets: StoreBudgets) {
+        self.engine.use_budgets(budgets);
     }
 
     fn scale_caches(&self, percent: u8) {

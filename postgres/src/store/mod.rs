@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_storage::admin::{Capabilities, Properties, StoreAdmin};
+use hqueue_storage::budgets::StoreBudgets;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::engine::{Batching, Engine, EngineOptions};
 use hqueue_storage::expiry::GuardedClock;
@@ -193,6 +194,10 @@ impl MessageStore for PostgresStore {
 
     fn clock(&self) -> Option<Arc<GuardedClock>> {
         Some(self.engine.clock())
+    }
+
+    fn use_budgets(&self, budgets: StoreBudgets) {
+        self.engine.use_budgets(budgets);
     }
 
     fn scale_caches(&self, percent: u8) {

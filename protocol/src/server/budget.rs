@@ -1,76 +1,36 @@
-//! A bound on what all connections of a server hold in memory together.
+//! What a connection holds of the memory that all connections of a server share.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use hqueue_budget::{Budget, Reservation, Tenant};
 
 /// Bytes that each connection may hold without asking: small calls go on when large ones have used the bound up.
 pub const FREE_BYTES: usize = 16 << 10;
 
-/// The bound, shared by all connections.
+/// The buffers of one connection, returned on drop.
 #[derive(Debug)]
-pub(super) struct Budget {
-    limit: usize,
-    used: AtomicUsize,
-}
+pub(super) struct Buffers(Reservation);
 
-impl Budget {
-    pub(super) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicUsize::new(0) })
+impl Buffers {
+    pub(super) fn new(budget: &Budget) -> Self {
+        Self(budget.count(Tenant::BROKER, 0))
     }
 
-    pub(super) fn limit(&self) -> usize {
-        self.limit
-    }
-
-    pub(super) fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
-    }
-}
-
-/// What one connection holds of the bound; given back when it is dropped.
-#[derive(Debug)]
-pub(super) struct Share {
-    budget: Arc<Budget>,
-    charged: usize,
-}
-
-impl Share {
-    pub(super) fn new(budget: Arc<Budget>) -> Self {
-        Self { budget, charged: 0 }
-    }
-
-    /// The connection now holds `bytes`. False, and nothing changed, if that goes beyond the bound.
+    /// Records that the connection now holds `bytes`. Returns false, changing nothing, if that exceeds the budget.
     pub(super) fn hold(&mut self, bytes: usize) -> bool {
-        let wanted = bytes.saturating_sub(FREE_BYTES);
-        if wanted > self.charged {
-            let more = wanted - self.charged;
-            let fits = |used: usize| used.checked_add(more).filter(|sum| *sum <= self.budget.limit);
-            if self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err() {
-                return false;
-            }
-        } else if wanted < self.charged {
-            self.budget.used.fetch_sub(self.charged - wanted, Ordering::Relaxed);
-        }
-        self.charged = wanted;
-        true
-    }
-}
-
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.hold(0);
+        self.0.try_set(bytes.saturating_sub(FREE_BYTES))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use hqueue_budget::Share;
+
     use super::*;
 
     #[test]
     fn what_is_beyond_the_bound_is_refused_and_given_back_at_the_end() {
-        let budget = Budget::new(1000);
-        let mut one = Share::new(budget.clone());
-        let mut two = Share::new(budget.clone());
+        let budget = Budget::new(1000, Share::All);
+        let mut one = Buffers::new(&budget);
+        let mut two = Buffers::new(&budget);
         assert!(one.hold(FREE_BYTES + 700));
         assert!(two.hold(FREE_BYTES));
         assert!(!two.hold(FREE_BYTES + 301));

@@ -11,7 +11,7 @@ use bytes::BufMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::oneshot;
 
-use super::budget::{FREE_BYTES, Share};
+use super::budget::{Buffers, FREE_BYTES};
 use super::contention::CONTENDED_STALL_MS;
 use super::handshake::{Established, Probation};
 use super::pace::Pace;
@@ -51,7 +51,7 @@ pub(super) struct Connection {
     parked: Option<Request>,
     pipeline: Pipeline,
     output: Pieces,
-    share: Share,
+    buffers: Buffers,
     allowance: Allowance,
     phase: Phase,
     /// Who gets the socket once the last reply is written.
@@ -106,7 +106,7 @@ impl Connection {
         Self {
             input: Input::new(shared.options.max_request_bytes),
             pipeline: Pipeline::new(limits),
-            share: Share::new(shared.budget.clone()),
+            buffers: Buffers::new(&shared.budget),
             allowance: Allowance::new(shared.throttle.clone()),
             shared,
             watch,
@@ -246,9 +246,9 @@ impl Connection {
         let pace = self.arriving.get_or_insert(Pace::begin(now));
         pace.advance(now, read);
         self.allowance.note_arrival_time(pace.duration());
-        if !self.share.hold(self.input.buffer.len() + self.output.len()) {
+        if !self.buffers.hold(self.input.buffer.len() + self.output.len()) {
             self.shared.log_over_budget(self.peer);
-            let limit = self.shared.budget.limit();
+            let limit = self.shared.budget.capacity();
             let why =
                 format!("too many bytes of unfinished requests and unread replies on all connections, the limit is {limit}");
             self.refuse(self.input.head(), Reply::Failed(why));
@@ -330,7 +330,7 @@ impl Connection {
         }
         self.phase = Phase::Finishing { refused: true };
         self.input.discard();
-        self.share.hold(self.output.len());
+        self.buffers.hold(self.output.len());
     }
 
     /// Appends ready replies to the output; true if a call has finished.
@@ -346,7 +346,7 @@ impl Connection {
         if any && self.upgrade.is_none() {
             self.upgrade = self.watch.take_upgrade();
         }
-        if self.share.hold(self.input.buffer.len() + self.output.len()) { Ok(any) } else { Err(End::OverBudget) }
+        if self.buffers.hold(self.input.buffer.len() + self.output.len()) { Ok(any) } else { Err(End::OverBudget) }
     }
 
     /// Writes while the socket takes something; true if it did.

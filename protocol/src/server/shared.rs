@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::budget::Budget;
+use hqueue_budget::{Budget, Share};
+
 use super::counters::ServerCounters;
 use super::options::ServerOptions;
 use super::pace::PaceLimits;
@@ -20,7 +21,7 @@ use crate::wire::Foreign;
 pub(super) struct Shared {
     pub(super) service: Arc<dyn Service>,
     pub(super) counters: Arc<ServerCounters>,
-    pub(super) budget: Arc<Budget>,
+    pub(super) budget: Budget,
     pub(super) throttle: Arc<RequestThrottle>,
     pub(super) clock: Clock,
     pub(super) request_pace: PaceLimits,
@@ -50,7 +51,7 @@ impl Shared {
         Self {
             service,
             counters: Arc::default(),
-            budget: Budget::new(options.max_buffered_bytes),
+            budget: Budget::new(options.max_buffered_bytes, Share::All),
             throttle,
             clock: Clock::start(),
             request_pace: PaceLimits::new(options.request_stall, options.transfer_time, options.min_rate),
@@ -111,7 +112,7 @@ impl Shared {
 
     pub(super) fn log_over_budget(&self, peer: SocketAddr) {
         if let Some(suppressed) = self.logs.over_budget.pass() {
-            let (used, limit) = (self.budget.used(), self.budget.limit());
+            let (used, limit) = (self.budget.used(), self.budget.capacity());
             tracing::warn!(%peer, suppressed, used, limit, "connection closed: too many bytes are buffered across all connections");
         }
     }

@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU32;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
+use hqueue_budget::{Budget, Reservation, Share, Tenant};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -35,7 +35,8 @@ type Overdraft = [OwnedSemaphorePermit; 2];
 /// Limits the bytes of requests that a server has read and not yet answered, over all connections.
 #[derive(Debug)]
 pub struct RequestThrottle {
-    used: AtomicUsize,
+    /// Has the bytes that connections hold. The levels decide who may read more.
+    budget: Budget,
     /// Counts each client only up to its share, so that its overdrafts take no room from the others.
     all: Level,
     /// The connections without a client, which may use the whole limit.
@@ -49,8 +50,16 @@ impl RequestThrottle {
     /// The limit can be exceeded by about two requests of each of two clients, and by requests that other brokers forward.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
+        Self::within(Budget::new(limit, Share::All))
+    }
+
+    /// Like [`new`](Self::new), with the capacity of `budget` as the limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(budget: Budget) -> Arc<Self> {
+        let limit = budget.capacity();
         Arc::new(Self {
-            used: AtomicUsize::new(0),
+            budget,
             all: Level::new(limit, 2),
             anonymous: Arc::new(Level::new(limit, 1)),
             clients: Mutex::default(),
@@ -69,7 +78,7 @@ impl RequestThrottle {
     /// Bytes in use, not counting the first [`FREE_BYTES`] of each connection.
     #[must_use]
     pub fn used(&self) -> usize {
-        self.used.load(Ordering::SeqCst)
+        self.budget.used()
     }
 
     fn client(&self, id: NonZeroU32) -> Arc<Level> {
@@ -113,6 +122,8 @@ pub(super) struct Allowance {
     client_id: Option<NonZeroU32>,
     client: Arc<Level>,
     held: usize,
+    /// What it holds beyond [`FREE_BYTES`].
+    memory: Reservation,
     state: State,
     /// The request that is arriving is in the slow lane.
     is_slow: bool,
@@ -132,7 +143,8 @@ enum State {
 impl Allowance {
     pub(super) fn new(throttle: Arc<RequestThrottle>) -> Self {
         let client = Arc::clone(&throttle.anonymous);
-        Self { throttle, client_id: None, client, held: 0, state: State::Normal, is_slow: false, was_held_back: false }
+        let memory = throttle.budget.count(Tenant::BROKER, 0);
+        Self { throttle, client_id: None, client, held: 0, memory, state: State::Normal, is_slow: false, was_held_back: false }
     }
 
     /// Moves what the connection holds to this client's share. Returns true if the client has changed.
@@ -151,7 +163,7 @@ impl Allowance {
     fn hold(&mut self, held: usize) -> usize {
         let [before, after] = [self.held, held].map(|bytes| bytes.saturating_sub(FREE_BYTES));
         if before != after {
-            self.throttle.used.fetch_add(after.wrapping_sub(before), Ordering::SeqCst);
+            self.memory.set(after);
             self.throttle.all.update(self.client.update([before, after]));
         }
         std::mem::replace(&mut self.held, held)

@@ -1,132 +1,137 @@
-//! Bounds the memory of all receipt tables of the process together.
+//! Bounds the memory of receipt tables.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock, Weak};
 
+use hqueue_budget::{Budget, Reservation, Share, Tenant};
 use parking_lot::Mutex;
 
 /// The memory of one entry, including its part of a half-full tree.
 const KEY_BYTES: usize = 160;
 const PRODUCER_BYTES: usize = 500;
 
-pub(super) static KEYS: Budget = Budget::new();
-pub(super) static PRODUCERS: Budget = Budget::new();
+/// For the tables outside a broker.
+static OF_PROCESS: LazyLock<ReceiptMemory> =
+    LazyLock::new(|| ReceiptMemory::new(Budget::new(usize::MAX, Share::ThreeQuarters), Budget::new(usize::MAX, Share::All)));
+/// For [`memory_used`].
+static ALL: Mutex<Vec<Weak<Budgets>>> = Mutex::new(Vec::new());
 
 /// Limits the memory of idempotency keys in this process to `bytes`, and that of producers' sequence numbers to a quarter as much.
-/// There is no limit by default. Stored receipts are always loaded, even beyond it.
+/// There is no limit by default. Stored receipts are always loaded, even beyond it. A broker's store follows its own memory limit.
 pub fn limit_memory(bytes: usize) {
-    KEYS.limit.store(bytes / KEY_BYTES, Relaxed);
-    PRODUCERS.limit.store(bytes / 4 / PRODUCER_BYTES, Relaxed);
+    OF_PROCESS.0.keys.set_max(bytes);
+    OF_PROCESS.0.producers.set_max(bytes / 4);
 }
 
 /// The estimated memory of all receipt tables in this process, in bytes.
 #[must_use]
 pub fn memory_used() -> usize {
-    KEYS.used.load(Relaxed) * KEY_BYTES + PRODUCERS.used.load(Relaxed) * PRODUCER_BYTES
+    ALL.lock().iter().filter_map(Weak::upgrade).map(|budgets| budgets.keys.used() + budgets.producers.used()).sum()
 }
 
-/// Counts entries.
+/// What the receipt tables of a store share. The default is that of the process.
+#[derive(Clone, Debug)]
+pub(crate) struct ReceiptMemory(Arc<Budgets>);
+
 #[derive(Debug)]
-pub(super) struct Budget {
-    limit: AtomicUsize,
-    used: AtomicUsize,
-    clients: Mutex<ByClient>,
+struct Budgets {
+    keys: Budget,
+    producers: Budget,
 }
 
-impl Budget {
-    const fn new() -> Self {
-        Self { limit: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0), clients: Mutex::new(ByClient(BTreeMap::new())) }
-    }
-
-    /// A table or a client may hold three times what it leaves free, so it cannot take the room of the others.
-    fn has_room(&self, held: usize) -> bool {
-        held / 3 < self.limit.load(Relaxed).saturating_sub(self.used.load(Relaxed))
+impl Default for ReceiptMemory {
+    fn default() -> Self {
+        OF_PROCESS.clone()
     }
 }
 
-/// The entries of each client that has any.
-#[derive(Debug)]
-struct ByClient(BTreeMap<NonZeroU32, usize>);
-
-impl ByClient {
-    fn add(&mut self, client: NonZeroU32, entries: usize) {
-        *self.0.entry(client).or_default() += entries;
+impl ReceiptMemory {
+    pub(crate) fn new(keys: Budget, producers: Budget) -> Self {
+        let budgets = Arc::new(Budgets { keys, producers });
+        let mut all = ALL.lock();
+        all.retain(|budgets| budgets.strong_count() > 0);
+        all.push(Arc::downgrade(&budgets));
+        Self(budgets)
     }
 
-    fn remove(&mut self, client: NonZeroU32, entries: usize) {
-        match self.0.get_mut(&client) {
-            Some(held) if *held > entries => *held -= entries,
-            _ => _ = self.0.remove(&client),
-        }
+    pub(super) fn for_keys(&self) -> Account {
+        Account::new(&self.0.keys, KEY_BYTES)
+    }
+
+    pub(super) fn for_producers(&self) -> Account {
+        Account::new(&self.0.producers, PRODUCER_BYTES)
     }
 }
 
 /// One table's part of a budget.
 #[derive(Debug)]
 pub(super) struct Account {
-    budget: &'static Budget,
+    entry_bytes: usize,
     entries: usize,
-    clients: ByClient,
-    /// The sum of `clients`.
+    /// The entries of each client that has any.
+    clients: BTreeMap<NonZeroU32, Reservation>,
+    /// The number of those entries.
     attributed: usize,
-    /// Who is charged for the other entries, and for how many.
-    rest: Option<(NonZeroU32, usize)>,
+    /// The other entries, and who is charged for them.
+    rest: Reservation,
+    rest_client: Option<NonZeroU32>,
 }
 
 impl Account {
-    pub(super) const fn new(budget: &'static Budget) -> Self {
-        Self { budget, entries: 0, clients: ByClient(BTreeMap::new()), attributed: 0, rest: None }
+    fn new(budget: &Budget, entry_bytes: usize) -> Self {
+        let rest = budget.count(Tenant::BROKER, 0);
+        Self { entry_bytes, entries: 0, clients: BTreeMap::new(), attributed: 0, rest, rest_client: None }
     }
 
+    /// Sets the number of entries. Call this after [`transfer`](Self::transfer).
     pub(super) fn set(&mut self, entries: usize) {
-        if entries != self.entries {
-            self.budget.used.fetch_add(entries.wrapping_sub(std::mem::replace(&mut self.entries, entries)), Relaxed);
-        }
-        if let Some((client, _)) = self.rest {
-            self.charge_rest_to(client);
-        }
+        self.entries = entries;
+        self.rest.set(entries.saturating_sub(self.attributed) * self.entry_bytes);
     }
 
     /// Entries that were recovered or forwarded have no client. They are charged to the one that last used the table.
     pub(super) fn charge_rest_to(&mut self, client: NonZeroU32) {
-        let rest = (client, self.entries.saturating_sub(self.attributed));
-        let former = self.rest.replace(rest);
-        if former != Some(rest) {
-            let mut clients = self.budget.clients.lock();
-            former.into_iter().for_each(|(client, entries)| clients.remove(client, entries));
-            if rest.1 > 0 {
-                clients.add(client, rest.1);
-            }
+        if self.rest_client.replace(client) != Some(client) {
+            self.rest = self.rest.budget().count(Tenant::of(client), 0);
+            self.set(self.entries);
         }
     }
 
     /// Records that one of the entries now belongs to another client. `None` is also used for an entry that comes or goes.
     pub(super) fn transfer(&mut self, from: Option<NonZeroU32>, to: Option<NonZeroU32>) {
-        if from != to {
-            self.attributed = (self.attributed + usize::from(to.is_some())).saturating_sub(from.is_some().into());
-            for clients in [&mut self.clients, &mut *self.budget.clients.lock()] {
-                from.into_iter().for_each(|client| clients.remove(client, 1));
-                to.into_iter().for_each(|client| clients.add(client, 1));
+        if from == to {
+            return;
+        }
+        if let Some(client) = from
+            && let Some(held) = self.clients.get_mut(&client)
+        {
+            self.attributed -= 1;
+            held.set(held.size() - self.entry_bytes);
+            if held.size() == 0 {
+                self.clients.remove(&client);
             }
+        }
+        if let Some(client) = to {
+            let held = self.clients.entry(client).or_insert_with(|| self.rest.budget().count(Tenant::of(client), 0));
+            self.attributed += 1;
+            held.set(held.size() + self.entry_bytes);
         }
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.budget.has_room(self.entries)
+        self.leaves_room(self.entries)
     }
 
     /// Counts the client's entries in all tables.
     pub(super) fn has_room_for(&self, client: NonZeroU32) -> bool {
-        self.budget.has_room(self.budget.clients.lock().0.get(&client).copied().unwrap_or(0))
+        self.leaves_room(self.rest.budget().held_by(Tenant::of(client)) / self.entry_bytes)
     }
-}
 
-impl Drop for Account {
-    fn drop(&mut self) {
-        self.set(0);
-        self.clients.0.iter().for_each(|(client, entries)| self.budget.clients.lock().remove(*client, *entries));
+    /// A table or a client may hold three times what it leaves free, so it cannot take the room of the others.
+    fn leaves_room(&self, entries: usize) -> bool {
+        let budget = self.rest.budget();
+        entries / 3 < budget.capacity().saturating_sub(budget.used()) / self.entry_bytes
     }
 }
 
@@ -136,10 +141,9 @@ mod tests {
 
     #[test]
     fn each_table_leaves_room_for_the_next() {
-        static BUDGET: Budget = Budget::new();
-        BUDGET.limit.store(1600, Relaxed);
+        let budget = Budget::new(1600 * KEY_BYTES, Share::ThreeQuarters);
         let accounts = [(); 3].map(|()| {
-            let mut account = Account::new(&BUDGET);
+            let mut account = Account::new(&budget, KEY_BYTES);
             while account.has_room() {
                 account.set(account.entries + 1);
             }
@@ -147,15 +151,14 @@ mod tests {
         });
         assert_eq!(accounts.each_ref().map(|account| account.entries), [1200, 300, 75]);
         drop(accounts);
-        assert_eq!(BUDGET.used.load(Relaxed), 0);
+        assert_eq!(budget.used(), 0);
     }
 
     #[test]
     fn a_client_with_many_tables_leaves_room_for_the_next() {
-        static BUDGET: Budget = Budget::new();
-        BUDGET.limit.store(1600, Relaxed);
+        let budget = Budget::new(1600 * KEY_BYTES, Share::ThreeQuarters);
         let fill = |client| {
-            let (mut account, client) = (Account::new(&BUDGET), NonZeroU32::new(client).unwrap());
+            let (mut account, client) = (Account::new(&budget, KEY_BYTES), NonZeroU32::new(client).unwrap());
             while account.has_room() && account.has_room_for(client) {
                 account.transfer(None, Some(client));
                 account.set(account.entries + 1);
@@ -167,14 +170,13 @@ mod tests {
         (0..1200).for_each(|_| accounts[0].transfer(NonZeroU32::new(1), None));
         assert!(accounts[1].has_room_for(NonZeroU32::MIN));
         drop(accounts);
-        assert!(BUDGET.clients.lock().0.is_empty());
+        assert_eq!(budget.used(), 0);
     }
 
     #[test]
     fn recovered_entries_count_for_the_last_client_of_their_table() {
-        static BUDGET: Budget = Budget::new();
-        BUDGET.limit.store(1600, Relaxed);
-        let (mut account, [first, second]) = (Account::new(&BUDGET), [1, 2].map(|id| NonZeroU32::new(id).unwrap()));
+        let budget = Budget::new(1600 * KEY_BYTES, Share::ThreeQuarters);
+        let (mut account, [first, second]) = (Account::new(&budget, KEY_BYTES), [1, 2].map(|id| NonZeroU32::new(id).unwrap()));
         let rooms = |account: &Account| [first, second].map(|client| account.has_room_for(client));
         account.set(1200);
         assert_eq!(rooms(&account), [true, true]);
@@ -185,6 +187,6 @@ mod tests {
         account.set(1100);
         assert_eq!(rooms(&account), [true, true]);
         drop(account);
-        assert!(BUDGET.clients.lock().0.is_empty());
+        assert_eq!(budget.used(), 0);
     }
 }

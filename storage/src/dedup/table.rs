@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::limits::PRODUCER_BATCHES;
 
-use super::budget::{Account, KEYS, PRODUCERS};
+use super::budget::{Account, ReceiptMemory};
 use super::receipt::{Identity, Receipt, Tag};
 use crate::expiry::GuardedTime;
 
@@ -48,12 +48,21 @@ pub struct ReceiptTable {
 
 impl Default for ReceiptTable {
     fn default() -> Self {
-        let (key_memory, producer_memory) = (Account::new(&KEYS), Account::new(&PRODUCERS));
-        Self { keys: BTreeMap::new(), producers: BTreeMap::new(), swept_ms: 0, key_memory, producer_memory }
+        Self::within(&ReceiptMemory::default())
     }
 }
 
 impl ReceiptTable {
+    pub(crate) fn within(memory: &ReceiptMemory) -> Self {
+        Self {
+            keys: BTreeMap::new(),
+            producers: BTreeMap::new(),
+            swept_ms: 0,
+            key_memory: memory.for_keys(),
+            producer_memory: memory.for_producers(),
+        }
+    }
+
     /// Decides whether a put of `count` messages is to be stored.
     pub fn admit(&mut self, partition: i16, tag: &Tag, count: u32, now_ms: i64) -> Result<(), Skipped> {
         self.admit_at(partition, tag, count, &GuardedTime::exact(now_ms))

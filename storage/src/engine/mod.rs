@@ -46,6 +46,7 @@ pub use self::pending::{Chunk, Pending, Position};
 use self::queue::Queue;
 pub use self::searches::Search;
 pub use self::view::{Summary, View};
+use crate::budgets::StoreBudgets;
 use crate::clock::Clock;
 use crate::expiry::GuardedClock;
 use crate::marks::Marks;
@@ -169,6 +170,11 @@ impl<B: Backend> Engine<B> {
                 tracing::warn!(queue = name, %error, "the next owner will have to look for the last messages");
             }
         }
+    }
+
+    /// See [`MessageStore::use_budgets`](crate::store::MessageStore::use_budgets).
+    pub fn use_budgets(&self, budgets: StoreBudgets) {
+        self.context.receipts.use_memory(budgets.receipts);
     }
 
     /// See [`MessageStore::scale_caches`](crate::store::MessageStore::scale_caches).

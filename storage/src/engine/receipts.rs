@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::dedup::ReceiptTable;
+use crate::dedup::{ReceiptMemory, ReceiptTable};
 use crate::expiry::GuardedTime;
 
 const SWEEP_MS: u64 = 1000;
@@ -16,12 +16,18 @@ pub(super) struct ReceiptTables(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     tables: Vec<Weak<Mutex<ReceiptTable>>>,
+    memory: ReceiptMemory,
     swept_ms: i64,
 }
 
 impl ReceiptTables {
+    pub(super) fn use_memory(&self, memory: ReceiptMemory) {
+        self.0.lock().memory = memory;
+    }
+
     pub(super) fn add(&self) -> Arc<Mutex<ReceiptTable>> {
-        let (table, tables) = (Arc::default(), &mut self.0.lock().tables);
+        let State { tables, memory, .. } = &mut *self.0.lock();
+        let table = Arc::new(Mutex::new(ReceiptTable::within(memory)));
         if tables.len() == tables.capacity() {
             tables.retain(|table| table.strong_count() > 0);
         }

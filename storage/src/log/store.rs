@@ -20,6 +20,7 @@ use super::shared::{DataDir, Shared};
 use super::write::indexing;
 use super::write::intake::Command;
 use crate::admin::StoreAdmin;
+use crate::budgets::StoreBudgets;
 use crate::clock::Clock;
 use crate::data_format;
 use crate::disk::{Disk, create_dir_durably};
@@ -357,6 +358,10 @@ impl MessageStore for SegmentStore {
 
     fn clock(&self) -> Option<Arc<GuardedClock>> {
         Some(Arc::clone(&self.core.shared.clock))
+    }
+
+    fn use_budgets(&self, budgets: StoreBudgets) {
+        self.core.shared.use_budgets(budgets);
     }
 
     fn scale_caches(&self, percent: u8) {

@@ -29,8 +29,8 @@ use crate::api::subscribers::filters;
 use crate::api::subscribers::narrowing::note_pull;
 use crate::api::{Messages, RequestContext};
 use crate::catalog::Queue;
+use crate::memory::ReplyBudget;
 use crate::memory::limit;
-use crate::memory::{ReplyBudget, Tenant};
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
@@ -110,7 +110,7 @@ impl Reader {
             }
             let selection = self.select(&queue, &args, &conditions, count).await?;
             let watch = (!wait.is_zero()).then(|| queue.waiters.watch(vec![args.partition], &selection.filter));
-            let found = self.read(tenant, &queue, &args, selection, deadline, interrupt).await?;
+            let found = self.read(context, &queue, &args, selection, deadline, interrupt).await?;
             if found.ends_wait() || Instant::now() >= deadline || interrupt.is_told() {
                 note_pull(&queue, &args.what);
                 for slice in &found.slices {
@@ -213,7 +213,7 @@ impl Reader {
 
     async fn read(
         &self,
-        tenant: Tenant,
+        context: RequestContext,
         queue: &Queue,
         args: &FetchArgs,
         Selection { worker, filter, count }: Selection,
@@ -236,7 +236,7 @@ impl Reader {
         // cooperative yield from looking like a lack of memory.
         let reservation = tokio::select! {
             biased;
-            reservation = tokio::task::unconstrained(self.budget.reserve(tenant)) => reservation?,
+            reservation = tokio::task::unconstrained(self.budget.reserve(context.origin, context.tenant(&args.queue_name))) => reservation?,
             () = interrupt.told() => {
                 let continuity = Continuity { mark: mark.map(Mark::encode), ..Continuity::default() };
                 return Ok(Fetched { slices: Vec::new(), next: from, committed, damaged: 0, continuity });
@@ -297,10 +297,15 @@ impl Reader {
         if subscription.status().state() == SubscriptionState::Broken {
             return Err(Refusal::offline(format!("the settings of subscriber {name} cannot be read: see the status")));
         }
+        if subscription.is_known_without_record() {
+            return Ok(());
+        }
         // An outage of the metadata store does not stop fetches.
         let path = paths::subscriber(queue.name.as_str(), name);
         let has_record = matches!(timeout(RECORD_TIMEOUT, self.broker.metadata.coordinator().get(&path)).await, Ok(Ok(Some(_))));
-        if has_record && !self.broker.registry.wait_until(START_TIMEOUT, || subscription.is_record_stored()).await {
+        if !has_record {
+            subscription.note_missing_record();
+        } else if !self.broker.registry.wait_until(START_TIMEOUT, || subscription.is_record_stored()).await {
             return Err(Refusal::busy(format!("subscriber {name} of queue {} is not served yet", queue.name)));
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::api::{Messages, RequestContext};
 use crate::memory::limit;
 use crate::memory::{ReplyBudget, Reservation, Retained, Tenant};
 use crate::partition::MessageScanner;
-use crate::peer::{Access, Peer};
+use crate::peer::{Access, Origin, Peer};
 use crate::refusal::Refusal;
 use crate::wire::{read_id, to_i64};
 
@@ -62,8 +62,14 @@ impl Scanners {
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
             let stop = args.scan.stop_i_d.map_or(Ok(MessageId::MAX), |id| read_id(&id))?;
             let scanner = MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop);
-            let scanner =
-                LocalScanner { scanner, tenant, position: from, read_bytes: self.budget.reply_bytes(), read_ahead: None };
+            let scanner = LocalScanner {
+                scanner,
+                origin: context.origin,
+                tenant,
+                position: from,
+                read_bytes: self.budget.reply_bytes(),
+                read_ahead: None,
+            };
             Scanner::Local(Arc::new(scanner.into()))
         };
         let entry = (scanner, Arc::new((Holder::new(context, &args.queue_name, None), memory)));
@@ -139,6 +145,7 @@ impl Scanners {
 #[derive(Debug)]
 struct LocalScanner {
     scanner: MessageScanner,
+    origin: Origin,
     tenant: Tenant,
     /// Everything before this id was returned or skipped.
     position: MessageId,
@@ -152,7 +159,7 @@ impl LocalScanner {
         if count < 1 {
             return Err(Refusal::invalid(format!("cannot read {count} messages: expected 1 or more")));
         }
-        let reservation = budget.reserve(self.tenant).await?;
+        let reservation = budget.reserve(self.origin, self.tenant).await?;
         self.scanner.fill_cold(count.unsigned_abs(), self.read_bytes).await?;
         let mut reply = self.scanner.take(count.unsigned_abs(), self.read_bytes)?;
         drop(self.read_ahead.take());

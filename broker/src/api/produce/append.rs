@@ -12,10 +12,11 @@ use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
 use hqueue_storage::delayed::{NewPut, PutKey};
 use hqueue_storage::store::{IdRuns, StoreError};
 
+use super::abandoned::AbandonedPuts;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
-use crate::memory::limit::{self, Limit};
+use crate::memory::limit::Limit;
 use crate::refusal::Refusal;
 use crate::trace::Parents;
 use crate::wire::wire_id;
@@ -51,7 +52,8 @@ impl From<PutReceipt> for TPutResult {
 pub type PutResult = Result<PutReceipt, Refusal>;
 
 /// Hands the batch to the store before returning. The future waits until it is durable.
-pub fn store(
+pub(super) fn store(
+    abandoned: &AbandonedPuts,
     context: RequestContext,
     queue: Arc<Queue>,
     partition: i16,
@@ -60,29 +62,29 @@ pub fn store(
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    match tag(context, &queue, &batch, options) {
+    match abandoned.admit(&queue).and_then(|()| tags(context, &queue, &batch, options)) {
         Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
-        Ok((tag, traced)) if options.is_delayed() && batch.count() > 0 => {
-            schedule(queue, partition, guard, batch, options, tag, traced).right_future()
+        Ok(tags) if options.is_delayed() && batch.count() > 0 => {
+            schedule(abandoned, queue, partition, guard, batch, options, tags).right_future()
         }
-        Ok((tag, traced)) => append(queue, partition, guard, batch, tag, traced).left_future(),
+        Ok(tags) => append(abandoned, queue, partition, guard, batch, tags).left_future(),
     }
 }
 
-/// Checks the batch, and returns its tag if it is to be deduplicated.
-///
-/// A retry is usually a new span, so the trace context is not part of a put's content. The second result is the hash that includes it,
-/// which is what 0.1.0 stored.
-fn tag(
-    context: RequestContext,
-    queue: &Queue,
-    batch: &PutBatch,
-    options: &PublishOptions,
-) -> Result<(Option<Tag>, Option<u64>), Refusal> {
-    limit::check_headers(batch.most_headers())?;
-    let Some(hash) = options.identity() else { return Ok((None, None)) };
+/// How a put is deduplicated.
+#[derive(Default)]
+struct Tags {
+    /// A retry is usually a new span, so the trace context is not part of the content here.
+    tag: Option<Tag>,
+    /// The hash of the content with its trace context, which is what 0.1.0 stored.
+    traced: Option<u64>,
+}
+
+fn tags(context: RequestContext, queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<Tags, Refusal> {
+    let Some(hash) = options.identity() else { return Ok(Tags::default()) };
     if options.producer_id.is_some() {
-        return Ok((Some(Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined)), None));
+        let tag = Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined);
+        return Ok(Tags { tag: Some(tag), traced: None });
     }
     let mut is_traced = false;
     let is_content = |name: &str| {
@@ -93,17 +95,18 @@ fn tag(
     let mut tag = Tag::key(hash, options.content_hash_of(batch, is_content).map_err(Refusal::failed)?, queue.dedup_window_ms());
     tag.lookup_only = options.lookup_only;
     tag.client = context.principal().and_then(|_| context.tenant(b"").short_id());
-    Ok((Some(tag), is_traced.then(|| options.content_hash(batch)).transpose().map_err(Refusal::failed)?))
+    let traced = is_traced.then(|| options.content_hash(batch)).transpose().map_err(Refusal::failed)?;
+    Ok(Tags { tag: Some(tag), traced })
 }
 
 fn schedule(
+    abandoned: &AbandonedPuts,
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
     batch: PutBatch,
     options: &PublishOptions,
-    tag: Option<Tag>,
-    traced: Option<u64>,
+    Tags { tag, traced }: Tags,
 ) -> BoxFuture<'static, PutResult> {
     let (now, messages, bytes) = (queue.store.now(), batch.count() as u64, batch.byte_len() as u64);
     let (key, traced_key) = match tag {
@@ -121,6 +124,7 @@ fn schedule(
         Some(key) if options.lookup_only => queue.delayed.lookup(partition, key).left_future(),
         _ => queue.delayed.put(partition, put).map_ok(Some).right_future(),
     };
+    let stored = abandoned.follow(queue.uid, bytes as usize, stored.boxed());
     Box::pin(async move {
         let mut stored = stored.await;
         if let Some(key) = traced_key.filter(|_| stored.as_ref().is_err_and(|refusal| refusal.code == TErrorCode::INVALID))
@@ -143,22 +147,22 @@ fn schedule(
 }
 
 fn append(
+    abandoned: &AbandonedPuts,
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
     batch: PutBatch,
-    tag: Option<Tag>,
-    traced: Option<u64>,
-) -> impl Future<Output = PutResult> {
+    Tags { tag, traced }: Tags,
+) -> impl Future<Output = PutResult> + use<> {
     let (messages, bytes, parents) = (batch.count() as u64, batch.byte_len() as u64, Parents::of(&batch));
     let appended = match tag {
         _ if messages == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
         Some(tag) => queue.store.append_tagged(partition, batch, tag).map(FutureExt::right_future),
-        None => queue
-            .store
-            .append(partition, batch)
-            .map(|append| append.done.map(|done| done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(append.ids))).left_future()),
+        None => queue.store.append(partition, batch).map(|append| {
+            append.done.map(move |done| done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(append.ids))).left_future()
+        }),
     };
+    let appended = appended.map(|stored| abandoned.follow(queue.uid, bytes as usize, stored));
     async move {
         let outcome = ready(appended).try_flatten().await.map_err(|error| rejected(&queue, error.into()))?;
         check_owned(&queue, partition, &guard)?;

@@ -1,43 +1,47 @@
-//! Checks of a put that need no partition.
+//! What every put goes through after decoding, whichever call or protocol it came in.
 
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
-use hqueue_protocol::stored::{PublishOptions, PublishPart, PutRequest, with_key_header};
+use hqueue_protocol::stored::{PublishOptions, PublishPart};
 
+use super::place::{DeferredPut, Transport};
+use super::select::Selection;
+use crate::api::RequestContext;
 use crate::cluster::Feature;
+use crate::memory::limit::check_headers;
 use crate::peer::Router;
 use crate::refusal::Refusal;
 
+/// Memory is reserved by the size of a request, so copying its key into each message may multiply that size only this much.
+const MAX_KEY_GROWTH: usize = 4;
+/// Copies of keys up to this size do no harm, however small the messages are.
+const FREE_KEY_BYTES: usize = 1 << 20;
+
+/// Validates one request of a call that has passed [`check_call`], and makes it ready to be placed.
+pub(super) fn prepare(
+    router: &Router,
+    context: RequestContext,
+    part: PublishPart,
+    selection: Selection,
+    transport: Transport,
+) -> Result<DeferredPut, Refusal> {
+    let PublishPart { partition, mut options, batch, .. } = part;
+    let mut batch = batch?;
+    options.check(partition).map_err(Refusal::invalid)?;
+    check_supported(router, &options)?;
+    // The partition is selected, so the owner needs only the header.
+    if let Some(key) = options.key.take() {
+        batch.set_key(&key)?;
+    }
+    check_headers(batch.most_headers())?;
+    Ok(DeferredPut { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None })
+}
+
 /// A producer's sequence numbers are not checked here: it falls back to plain puts for each owner that lacks them.
-pub(super) fn check_supported(router: &Router, options: &PublishOptions) -> Result<(), Refusal> {
+fn check_supported(router: &Router, options: &PublishOptions) -> Result<(), Refusal> {
     let uses = [(Feature::DELAYED_PUTS, options.is_delayed()), (Feature::IDEMPOTENCY_KEYS, options.idempotency_key.is_some())];
     let mut features = uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature));
     features.try_for_each(|feature| router.placement().require_of_running(feature))
-}
-
-/// Validates the options and sets the key header.
-pub(super) fn prepare(request: &mut PutRequest<'_>, options: &PublishOptions) -> Result<(), Refusal> {
-    options.check(request.partition).map_err(Refusal::invalid)?;
-    if let Some(key) = &options.key {
-        check_key_copies(request.batch.count(), key.len(), request.batch.byte_len())?;
-        request.batch = with_key_header(&request.batch, key)?;
-    }
-    Ok(())
-}
-
-/// Memory is reserved by the size of a request, so copying its key into each message must not multiply that size.
-fn check_key_copies(count: usize, length: usize, message_bytes: usize) -> Result<(), Refusal> {
-    let limit = key_copy_limit(message_bytes);
-    if count > 1 && count.saturating_mul(length) > limit {
-        let advice = "use a shorter key or a smaller batch";
-        let message = format!("{count} copies of a key of {length} bytes exceed the limit of {limit} bytes; {advice}");
-        return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
-    }
-    Ok(())
-}
-
-fn key_copy_limit(message_bytes: usize) -> usize {
-    message_bytes.saturating_mul(4).max(1 << 20)
 }
 
 /// Applies the limits of a whole call.
@@ -52,7 +56,7 @@ pub(super) fn check_call(parts: &[PublishPart]) -> Result<(), Refusal> {
             copies = copies.saturating_add(batch.count().saturating_mul(key.len()));
         }
     }
-    let limit = key_copy_limit(message_bytes);
+    let limit = message_bytes.saturating_mul(MAX_KEY_GROWTH).max(FREE_KEY_BYTES);
     if copies > limit {
         let advice = "use shorter keys or smaller batches";
         let message = format!("the copies of the keys have {copies} bytes, and the limit is {limit}; {advice}");

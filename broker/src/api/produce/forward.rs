@@ -22,6 +22,11 @@ pub struct EncodedPut {
 }
 
 impl EncodedPut {
+    /// The arguments of a client's `publish`, unless a plain put does the same, which an older owner can serve too.
+    pub fn of_publish(args: &Bytes, options: &PublishOptions) -> Option<Self> {
+        needs_publish(options).then(|| Self { owner_method: Publish::AT_OWNER, args: args.clone() })
+    }
+
     /// Uses `publish` only if the options need it, so that an older owner serves everything else.
     pub fn new(queue: &[u8], partition: Option<i16>, batch: &PutBatch, options: &PublishOptions) -> Result<Self, Refusal> {
         let (mut args, count) = (Vec::with_capacity(batch.byte_len() + 512), u32::try_from(batch.count()).unwrap_or(u32::MAX));

@@ -12,9 +12,9 @@ use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::generated::{TErrorReason, TPublishResult};
 use hqueue_protocol::stored::{PublishOutcome, PublishPart, PutBatch};
 
-use super::checks::check_supported;
+use super::checks::prepare;
 use super::outbox::Outbox;
-use super::place::{DeferredPut, Placer, Transport};
+use super::place::{Placer, Transport};
 use super::select::select;
 use super::step::Step;
 use crate::api::RequestContext;
@@ -38,27 +38,19 @@ pub(super) fn start_lanes(
     parts: Vec<PublishPart>,
 ) -> impl Future<Output = Vec<PublishOutcome>> + Send + use<> {
     let (count, outbox) = (parts.len(), Arc::new(Outbox::new(Arc::clone(queue))));
-    let select_for = |part: &PublishPart| {
-        select(&placer.broker.router, queue, context.origin, part.partition, &part.options, part.batch.as_ref().ok())
-    };
-    let selections: Vec<_> = parts.iter().map(select_for).collect();
+    let router = &placer.broker.router;
+    let selections: Vec<_> = parts.iter().map(|part| select(router, queue, context.origin, part)).collect();
     // Requests for any partition join a lane now if there are others whose order they could disturb.
-    let has = |selected: bool| selections.iter().any(|(partition, _)| partition.is_some() == selected);
+    let has = |selected: bool| selections.iter().any(|selection| selection.partition.is_some() == selected);
     let any = (has(true) && has(false)).then(|| placer.pick(context.origin, queue, None, &[]).ok()).flatten();
     let (mut lanes, max_bytes) = (BTreeMap::<Option<i16>, Lane>::new(), queue.max_bytes());
-    for (index, (part, (selected, former))) in parts.into_iter().zip(selections).enumerate() {
-        let PublishPart { partition, options, batch, .. } = part;
-        let (requested, transport) = (selected.or(any), Transport::Together(Arc::clone(&outbox)));
-        let lane = lanes.entry(requested).or_insert_with(|| Lane { steps: Vec::with_capacity(1), ..Lane::default() });
-        lane.requests.push((index, batch.as_ref().map_or(0, PutBatch::count)));
+    for (index, (part, mut selection)) in parts.into_iter().zip(selections).enumerate() {
+        selection.partition = selection.partition.or(any);
+        let lane = lanes.entry(selection.partition).or_insert_with(|| Lane { steps: Vec::with_capacity(1), ..Lane::default() });
+        lane.requests.push((index, part.batch.as_ref().map_or(0, PutBatch::count)));
         if lane.invalid.is_none() {
-            let added = batch.map_err(Refusal::from).and_then(|batch| {
-                options.check(partition).map_err(Refusal::invalid)?;
-                check_supported(&placer.broker.router, &options)?;
-                let put = DeferredPut { context, requested, former, batch, options, transport, ticket: None };
-                Step::add(&mut lane.steps, put, max_bytes)
-            });
-            lane.invalid = added.err();
+            let put = prepare(router, context, part, selection, Transport::Together(Arc::clone(&outbox)));
+            lane.invalid = put.and_then(|put| Step::add(&mut lane.steps, put, max_bytes)).err();
         }
     }
     let lanes: FuturesUnordered<_> =

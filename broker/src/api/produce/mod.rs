@@ -1,9 +1,12 @@
 //! Stores puts, or forwards them to the owner of their partition.
 //!
+//! Every request selects a partition (`select`), is validated (`checks`), and is then appended or forwarded (`place`).
+//!
 //! A put waits for a partition that is being handed over (`patience`), and later puts of the same connection and partition wait
 //! for that put (`put_order`). `publishMany` runs a lane of such puts per partition, and forwards those for one owner together
 //! (`many`). Messages in the binary protocol are forwarded without being decoded.
 
+mod abandoned;
 mod append;
 mod checks;
 pub mod forward;

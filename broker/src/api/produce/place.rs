@@ -10,6 +10,7 @@ use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
+use super::abandoned::AbandonedPuts;
 use super::append::{PutReceipt, PutResult, rejected, store};
 use super::forward::EncodedPut;
 use super::outbox::Outbox;
@@ -101,6 +102,7 @@ impl From<PeerError> for Setback {
 pub(super) struct Placer {
     pub(super) broker: Arc<Context>,
     pub(super) order: Arc<PutOrder>,
+    pub(super) abandoned: AbandonedPuts,
 }
 
 impl Placer {
@@ -119,7 +121,7 @@ impl Placer {
                 Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
             };
             if let Some(guard) = self.enter(&queue, partition, &put.batch) {
-                return store(context, queue, partition, guard, put.batch, &put.options).left_future();
+                return store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future();
             }
             put.ticket = Some(self.order.join(context.peer, name, stage));
             return self.clone().deliver(queue, put, Some(partition)).boxed().right_future();
@@ -184,7 +186,7 @@ impl Placer {
                 ..result
             })),
             Placed::Local(partition, guard) => {
-                let durable = store(put.context, queue, partition, guard, put.batch, &put.options);
+                let durable = store(&self.abandoned, put.context, queue, partition, guard, put.batch, &put.options);
                 drop(put.ticket);
                 durable.await
             }

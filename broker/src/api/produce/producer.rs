@@ -4,15 +4,15 @@ use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use futures_util::{FutureExt, TryFutureExt};
-use hqueue_protocol::generated::TPublishResult;
-use hqueue_protocol::stored::{PublishOptions, PublishOutcome, PublishPart, PutRequest};
+use futures_util::FutureExt;
+use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 
-use super::append::PutResult;
-use super::checks::{check_call, check_supported, prepare};
-use super::forward::{EncodedPut, needs_publish};
+use super::abandoned::AbandonedPuts;
+use super::append::{PutResult, rejected};
+use super::checks::{check_call, prepare};
+use super::forward::EncodedPut;
 use super::many::start_lanes;
-use super::place::{DeferredPut, Placer, Transport};
+use super::place::{Placer, Transport};
 use super::put_order::Stage;
 use super::select::select;
 use crate::api::RequestContext;
@@ -20,7 +20,7 @@ use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit::Limit;
-use crate::memory::{Budget, Reservation, Tenant, cost};
+use crate::memory::{Budget, Reservation, Tenant, Use, cost};
 use crate::peer::{CLAIM_TIMEOUT, Origin};
 use crate::refusal::Refusal;
 
@@ -35,35 +35,34 @@ pub struct Producer {
 }
 
 impl Producer {
-    pub fn new(broker: Arc<Context>, bulk: Budget) -> Self {
-        Self { placer: Placer { broker, order: Arc::default() }, bulk }
+    pub fn new(broker: Arc<Context>) -> Self {
+        let bulk = broker.memory.budget(Use::LargeBatches);
+        let abandoned = AbandonedPuts(broker.memory.budget(Use::AbandonedPuts));
+        Self { placer: Placer { broker, order: Arc::default(), abandoned }, bulk }
     }
 
-    /// Puts a batch. Its place among the connection's puts is fixed when this returns; the future resolves once it is durable.
-    pub fn put(
-        &self,
-        context: RequestContext,
-        request: PutRequest<'_>,
-        encoded: Option<EncodedPut>,
-    ) -> impl Future<Output = PutResult> + Send + use<> {
-        self.submit(context, request, PublishOptions::default(), encoded)
-    }
-
-    /// Like [`put`](Self::put), with a key, deduplication or a delay.
+    /// Stores one request. Its place among the connection's puts is fixed when this returns; the future resolves once it is durable.
+    /// `encoded` is the request as the client sent it, which can be forwarded without a copy.
+    ///
+    /// It takes the steps of a part of [`publish_many`](Self::publish_many), but needs no lane. So pipelined puts can follow each other to
+    /// their owner without waiting for its replies.
     pub fn publish(
         &self,
         context: RequestContext,
-        mut request: PutRequest<'_>,
-        options: PublishOptions,
+        name: &[u8],
+        part: PublishPart,
         encoded: Option<EncodedPut>,
-    ) -> impl Future<Output = Result<TPublishResult, Refusal>> + Send + use<> {
-        if let Err(refusal) = prepare(&mut request, &options).and_then(|()| check_supported(&self.placer.broker.router, &options))
-        {
-            self.count_rejected(context, request.queue);
-            return ready(Err(refusal)).right_future();
-        }
-        let encoded = encoded.filter(|_| needs_publish(&options));
-        self.submit(context, request, options, encoded).map_ok(TPublishResult::from).left_future()
+    ) -> impl Future<Output = PutResult> + Send + use<> {
+        self.with_queue(context, name, move |placer, queue| {
+            let router = &placer.broker.router;
+            let selection = select(router, &queue, context.origin, &part);
+            // The owner is told a key's partition, because it may know another partition count.
+            let transport = Transport::Alone(encoded.filter(|_| selection.partition == part.partition));
+            match check_call(std::slice::from_ref(&part)).and_then(|()| prepare(router, context, part, selection, transport)) {
+                Ok(put) => placer.start(context, queue, put).left_future(),
+                Err(refusal) => ready(Err(rejected(&queue, refusal))).right_future(),
+            }
+        })
     }
 
     /// Whether every broker accepts a retry whose trace context differs from that of the first attempt.
@@ -98,23 +97,6 @@ impl Producer {
         (requests > SMALL_CALL)
             .then(|| self.bulk.try_reserve(Tenant::BROKER, requests * cost::BATCHED_REQUEST).ok_or_else(busy))
             .transpose()
-    }
-
-    fn submit(
-        &self,
-        context: RequestContext,
-        request: PutRequest<'_>,
-        options: PublishOptions,
-        encoded: Option<EncodedPut>,
-    ) -> impl Future<Output = PutResult> + Send + use<> {
-        let PutRequest { queue: name, partition: requested, batch } = request;
-        self.with_queue(context, name, move |placer, queue| {
-            let (selected, former) = select(&placer.broker.router, &queue, context.origin, requested, &options, Some(&batch));
-            // The owner is told a key's partition, because it may know another partition count.
-            let transport = Transport::Alone(encoded.filter(|_| selected == requested));
-            let put = DeferredPut { context, requested: selected, former, batch, options, transport, ticket: None };
-            placer.start(context, queue, put)
-        })
     }
 
     /// Calls `start` with the queue: at once if it is open, and in any case after the connection's earlier puts have started.

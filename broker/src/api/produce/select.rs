@@ -3,38 +3,38 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::key::partition_of_key;
-use hqueue_protocol::stored::{PublishOptions, PutBatch};
+use hqueue_protocol::stored::{PublishPart, PutBatch};
 
 use crate::catalog::Queue;
 use crate::peer::{Origin, Router};
 
-/// The partition that a request selects, if any. For an idempotent put, also the other partitions that may have an earlier attempt.
-pub(super) fn select(
-    router: &Router,
-    queue: &Queue,
-    origin: Origin,
-    requested: Option<i16>,
-    options: &PublishOptions,
-    batch: Option<&PutBatch>,
-) -> (Option<i16>, Vec<i16>) {
-    if requested.is_some() {
-        return (requested, Vec::new());
+#[derive(Default)]
+pub(super) struct Selection {
+    /// `None` if any partition will do.
+    pub(super) partition: Option<i16>,
+    /// For an idempotent put, the other partitions that may have an earlier attempt.
+    pub(super) former: Vec<i16>,
+}
+
+pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &PublishPart) -> Selection {
+    let only = |partition| Selection { partition: Some(partition), former: Vec::new() };
+    if let Some(requested) = part.partition {
+        return only(requested);
     }
+    let options = &part.options;
     // A put that another broker has forwarded without a partition must stay here.
-    let in_headers = || batch.filter(|_| origin == Origin::Client).and_then(|batch| header_key(queue, batch));
+    let in_headers = || part.batch.as_ref().ok().filter(|_| origin == Origin::Client).and_then(|batch| header_key(queue, batch));
     let Some(key) = options.key.as_deref().or_else(in_headers).or(options.idempotency_key.as_deref()) else {
-        return (None, Vec::new());
+        return Selection::default();
     };
     let among = |count: i16| partition_of_key(key, count.unsigned_abs());
     let partition = among(queue.partitions());
-    let Some(idempotency_key) = options.idempotency_key.as_deref() else { return (Some(partition), Vec::new()) };
+    let Some(idempotency_key) = options.idempotency_key.as_deref() else { return only(partition) };
     // Version 0.1.0 ignores the header, and stores such a put by its idempotency key.
     let may_be_unrouted = options.key.is_none() && queue.may_have_keys_from_before(router.upgraded_at());
     let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, queue.partitions().unsigned_abs()));
-    (
-        Some(partition),
-        queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition).collect(),
-    )
+    let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
+    Selection { partition: Some(partition), former: former.collect() }
 }
 
 /// The key in the messages' headers, unless they have different ones.

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use hqueue_protocol::generated::TErrorCode;
-use hqueue_protocol::stored::{PutBatch, with_key_header};
+use hqueue_protocol::stored::PutBatch;
 
 use super::append::PutResult;
 use super::forward::needs_publish;
 use super::place::{DeferredPut, Placer};
 use super::put_order::Stage;
 use crate::catalog::Queue;
-use crate::memory::limit::{MAX_HEADERS, check_headers};
 use crate::refusal::Refusal;
 
 /// Requests share a step up to this size.
@@ -32,32 +31,20 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Sets a request's key header, and adds it to the last step or to a new one. `max_bytes` is the queue's size limit.
-    pub(super) fn add(steps: &mut Vec<Self>, mut put: DeferredPut, max_bytes: Option<u64>) -> Result<(), Refusal> {
-        // The partition is selected, so the owner needs only the header.
-        let mut key = put.options.key.take();
-        // Setting the key can exceed the limit on headers, which must be found before the request is joined with others.
-        if let Some(key) = key.take_if(|_| put.batch.most_headers() >= MAX_HEADERS) {
-            put.batch = with_key_header(&put.batch, &key)?;
-        }
-        check_headers(put.batch.most_headers())?;
-        let bytes = put.batch.byte_len() + put.batch.count() * key.as_ref().map_or(0, Vec::len);
+    /// Adds a request to the last step or to a new one. `max_bytes` is the queue's size limit.
+    pub(super) fn add(steps: &mut Vec<Self>, put: DeferredPut, max_bytes: Option<u64>) -> Result<(), Refusal> {
+        let bytes = put.batch.byte_len();
         let capacity = max_bytes.map_or(STEP_BYTES, |limit| STEP_BYTES.min(limit / LIMIT_FRACTION));
         let has_room = |last: &&mut Self| !needs_publish(&last.put.options) && (last.bytes + bytes) as u64 <= capacity;
-        let keyed = |batch| match &key {
-            Some(key) => with_key_header(&batch, key),
-            None => Ok(batch),
-        };
         let Some(last) = steps.last_mut().filter(has_room).filter(|_| !needs_publish(&put.options)) else {
-            put.batch = keyed(put.batch)?;
             steps.push(Self { put, rest: Vec::new(), requests: 1, bytes });
             return Ok(());
         };
         if max_bytes.is_some() {
-            last.rest.push(keyed(put.batch)?);
+            last.rest.push(put.batch);
         } else {
             // This cannot fail halfway, because the messages are valid and far below the size limits.
-            last.put.batch.append(&put.batch, key.as_deref())?;
+            last.put.batch.append(&put.batch, None)?;
         }
         last.requests += 1;
         last.bytes += bytes;

@@ -7,9 +7,10 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
 use hqueue_json::{NewMessage, Published};
+use hqueue_protocol::generated::TPublishResult;
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
-use hqueue_protocol::stored::{PublishOptions, PutBatch, PutError, PutRequest};
+use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch, PutError};
 use hqueue_protocol::values;
 use percent_encoding::percent_decode;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
@@ -54,8 +55,8 @@ async fn publish(
     drop(body.bytes);
     let _reservation = body.permit;
     let (partition, options, batch) = request.finish(&headers).inspect_err(rejected)?;
-    let put = PutRequest { queue, partition, batch };
-    Ok(Json(producer.publish(context, put, options, None).await?.into()))
+    let part = PublishPart::new(partition, options, Ok(batch));
+    Ok(Json(TPublishResult::from(producer.publish(context, queue, part, None).await?).into()))
 }
 
 /// Leaves room for the stored form of small messages, which is larger than their JSON.

@@ -7,8 +7,9 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderValue};
 use hqueue_json::Published;
+use hqueue_protocol::generated::TPublishResult;
 use hqueue_protocol::limits::{MAX_STORED_MESSAGE_BYTES, MAX_TOPIC_BYTES};
-use hqueue_protocol::stored::{PublishOptions, PutBatch, PutRequest};
+use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 use percent_encoding::percent_decode;
 use serde::Deserialize;
 
@@ -68,7 +69,8 @@ async fn publish_raw(
     drop(body.bytes);
     let _reservation = body.permit;
     let (partition, options, batch) = put;
-    Ok(Json(producer.publish(context, PutRequest { queue, partition, batch }, options, None).await?.into()))
+    let part = PublishPart::new(partition, options, Ok(batch));
+    Ok(Json(TPublishResult::from(producer.publish(context, queue, part, None).await?).into()))
 }
 
 fn to_put(

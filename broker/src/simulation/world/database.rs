@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use hqueue_metadata::paths;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::admin::StoreAdmin;
+use hqueue_storage::budgets::StoreBudgets;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Batching, Chunk, Claim, Engine, EngineOptions, Partitions, View};
@@ -130,6 +131,10 @@ impl MessageStore for Store {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.close())
+    }
+
+    fn use_budgets(&self, budgets: StoreBudgets) {
+        self.engine.use_budgets(budgets);
     }
 
     fn counters(&self) -> StoreCounters {

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, read_consumer_frame};
 use super::results::Results;
 use super::worker::Worker;
+use crate::memory::Reservation;
 use crate::refusal::Refusal;
 
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
@@ -86,8 +87,10 @@ struct State {
 }
 
 impl Link {
-    pub fn for_worker(worker: Worker, running: Vec<TRunningJob>) -> Self {
+    /// The jobs that the worker names are charged to `memory`.
+    pub fn for_worker(worker: Worker, running: Vec<TRunningJob>, memory: Reservation) -> Self {
         let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
+        link.state.lock().results = Results::charged_to(memory);
         link.state.lock().last_heard = Some(Instant::now());
         running.into_iter().for_each(|job| link.apply(Announcement::Running(NamedJob::from_wire(job))));
         link

@@ -4,13 +4,17 @@ use std::collections::HashMap;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::frames::{NamedJob, PushResult};
+use crate::memory::Reservation;
 
 /// Further names are ignored, so those jobs may run again.
 const MAX_NAMED_JOBS: usize = 1024;
 const MAX_NAMED_IDS: usize = 32_768;
+/// The entries of a named job in both tables, apart from its ids.
+const NAMED_JOB_BYTES: usize = 256;
 /// How long the result of a named job is kept, in case this broker takes over its partition.
 const KEEP_RESULT: Duration = Duration::from_secs(120);
 
@@ -25,9 +29,15 @@ pub(super) struct Results {
     awaited: HashMap<i64, Awaited>,
     /// The named jobs that nobody has taken, each with the time of its result.
     named: Vec<(NamedJob, Option<Instant>)>,
+    /// What `named` is charged to.
+    memory: Option<Reservation>,
 }
 
 impl Results {
+    pub(super) fn charged_to(memory: Reservation) -> Self {
+        Self { memory: Some(memory), ..Self::default() }
+    }
+
     pub(super) fn expect(&mut self, id: i64) {
         self.awaited.insert(id, Awaited::default());
     }
@@ -74,8 +84,9 @@ impl Results {
     }
 
     pub(super) fn name(&mut self, job: NamedJob) {
-        let ids: usize = self.named.iter().map(|(job, _)| job.ids.len()).sum();
-        if self.named.len() < MAX_NAMED_JOBS && ids + job.ids.len() <= MAX_NAMED_IDS && !self.awaited.contains_key(&job.id) {
+        let jobs = self.named.len() + 1;
+        let ids = self.named_ids() + job.ids.len();
+        if jobs <= MAX_NAMED_JOBS && ids <= MAX_NAMED_IDS && !self.awaited.contains_key(&job.id) && self.charge(jobs, ids) {
             self.expect(job.id);
             self.named.push((job, None));
         }
@@ -86,20 +97,31 @@ impl Results {
         for (job, _) in self.named.extract_if(.., |(_, ended)| ended.is_some_and(|at| at.elapsed() >= KEEP_RESULT)) {
             self.awaited.remove(&job.id);
         }
+        self.charge(self.named.len(), self.named_ids());
         self.named.iter().map(|(job, _)| job.clone()).collect()
     }
 
     /// Returns false if the job was taken already.
     pub(super) fn take_named(&mut self, id: i64) -> bool {
-        self.named.extract_if(.., |(job, _)| job.id == id).count() > 0
+        let is_taken = self.named.extract_if(.., |(job, _)| job.id == id).count() > 0;
+        self.charge(self.named.len(), self.named_ids());
+        is_taken
+    }
+
+    fn named_ids(&self) -> usize {
+        self.named.iter().map(|(job, _)| job.ids.len()).sum()
+    }
+
+    /// Returns false if there is no memory for that many named jobs and ids.
+    fn charge(&mut self, jobs: usize, ids: usize) -> bool {
+        self.memory.as_mut().is_none_or(|memory| memory.try_set(jobs * NAMED_JOB_BYTES + ids * size_of::<MessageId>()))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use hqueue_protocol::id::MessageId;
-
     use super::*;
+    use crate::memory::{Budget, Share, Tenant};
 
     fn merged(results: &[(i32, Option<i32>)]) -> Poll<(i32, Option<i32>)> {
         let mut table = Results::default();
@@ -114,6 +136,18 @@ mod tests {
         assert_eq!(merged(&[(3, Some(1)), (0, None)]), Poll::Ready((3, None)));
         assert_eq!(merged(&[(3, Some(1)), (2, None)]), Poll::Ready((-1, None)));
         assert_eq!(merged(&[(3, None), (2, None)]), Poll::Ready((3, None)));
+    }
+
+    #[test]
+    fn named_jobs_are_charged_until_they_are_taken() {
+        let budget = Budget::new(3 * NAMED_JOB_BYTES, Share::All);
+        let mut table = Results::charged_to(budget.count(Tenant::BROKER, 0));
+        for id in -5..0 {
+            table.name(NamedJob { id, ids: [MessageId::MIN].into(), ..NamedJob::empty() });
+        }
+        assert_eq!(table.named().len(), 2);
+        assert!(table.take_named(-5) && table.take_named(-4));
+        assert_eq!(budget.used(), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -117,7 +117,7 @@ impl LocalTable {
                 let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
                 *state = State::Open(tree);
                 drop(state);
-                self.shared.caches.delayed.enforce();
+                self.shared.caches.delayed.enforce(&self.shared.budgets().journals);
             }
         }
     }
@@ -172,7 +172,7 @@ impl LocalTable {
         };
         let result = if changes.is_empty() { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
         replies.into_iter().for_each(|done| drop(done.send(result.clone())));
-        self.shared.caches.delayed.enforce();
+        self.shared.caches.delayed.enforce(&self.shared.budgets().journals);
         if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {
             self.schedule_commit();
         }

@@ -5,10 +5,11 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hqueue_budget::{Reservation, Tenant};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
@@ -47,7 +48,7 @@ pub(super) struct Tree {
     /// The partitions that have rows. `None` until the runs have been searched. Locked after `writer` and before `view`.
     partitions: Mutex<Option<BTreeSet<i16>>>,
     /// This tree's share of `Caches::delayed`.
-    memory: AtomicUsize,
+    memory: Mutex<Reservation>,
     is_closed: AtomicBool,
     /// Held while a merge runs. Locked before `writer`.
     merging: Mutex<()>,
@@ -115,7 +116,7 @@ impl Tree {
             writer,
             view: RwLock::new(view),
             partitions: Mutex::new(partitions),
-            memory: 0.into(),
+            memory: Mutex::new(shared.budgets().journals.count(Tenant::BROKER, 0)),
             is_closed: false.into(),
             merging: Mutex::default(),
         });
@@ -198,7 +199,7 @@ impl Tree {
     fn count_memory(&self, journal: &Journal) {
         let rows = self.view().recent_rows();
         let bytes = if rows == 0 { 0 } else { journal.byte_len() as usize + rows * ROW_BYTES };
-        self.shared.caches.delayed.resize(&self.memory, bytes);
+        self.memory.lock().set(bytes);
     }
 
     fn back_off(&self, writer: &mut Writer, error: &io::Error) {
@@ -319,7 +320,7 @@ impl Tree {
 
 impl MemoryUser for Tree {
     fn memory(&self) -> usize {
-        self.memory.load(SeqCst)
+        self.memory.lock().size()
     }
 
     fn free_memory(self: Arc<Self>) {
@@ -331,12 +332,6 @@ impl MemoryUser for Tree {
             Ok(()) => self.start_merging(&mut writer),
             Err(error) => self.back_off(&mut writer, &error),
         }
-    }
-}
-
-impl Drop for Tree {
-    fn drop(&mut self) {
-        self.shared.caches.delayed.resize(&self.memory, 0);
     }
 }
 

@@ -29,7 +29,7 @@ impl Caches {
         Self {
             tails: Tails::new(options.tail_cache_bytes),
             reads: ReadCache::new(options.window_cache_bytes, counters),
-            delayed: TableMemory::new(options.window_cache_bytes / 2),
+            delayed: TableMemory::default(),
             files: OpenFiles::new(options.open_files),
             logs_opened: AtomicU64::new(0),
         }

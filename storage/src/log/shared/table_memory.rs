@@ -1,9 +1,9 @@
 //! Bounds the memory that the tables of delayed and waiting messages of all queues use together.
 
 use std::cmp::Reverse;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
+use hqueue_budget::Budget;
 use parking_lot::Mutex;
 
 /// An open table.
@@ -14,35 +14,23 @@ pub(crate) trait MemoryUser: Send + Sync {
     fn free_memory(self: Arc<Self>);
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TableMemory {
-    /// For the changes that are in a journal and in no run yet.
-    limit: usize,
-    used: AtomicUsize,
     trees: Mutex<Vec<Weak<dyn MemoryUser>>>,
     /// Held by a merge of runs with large rows, which keeps a row of each run in memory.
     pub(crate) large_merge: Mutex<()>,
 }
 
 impl TableMemory {
-    pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, used: 0.into(), trees: Mutex::default(), large_merge: Mutex::default() }
-    }
-
     pub(crate) fn register(&self, tree: &Arc<impl MemoryUser + 'static>) {
         let mut trees = self.trees.lock();
         trees.retain(|tree| tree.strong_count() > 0);
         trees.push(Arc::downgrade(tree) as _);
     }
 
-    /// Changes a tree's share to `bytes`.
-    pub(crate) fn resize(&self, share: &AtomicUsize, bytes: usize) {
-        self.used.fetch_add(bytes.wrapping_sub(share.swap(bytes, Relaxed)), Relaxed);
-    }
-
-    /// Turns the largest journals into runs until the rest fit. Blocks, and the caller must hold no lock of a tree.
-    pub(crate) fn enforce(&self) {
-        let is_exceeded = || self.used.load(Relaxed) > self.limit;
+    /// Turns the largest journals into runs until the rest fit `journals`. Blocks, and the caller must hold no lock of a tree.
+    pub(crate) fn enforce(&self, journals: &Budget) {
+        let is_exceeded = || journals.used() > journals.capacity();
         if is_exceeded() {
             let mut trees: Vec<_> = self.trees.lock().iter().filter_map(Weak::upgrade).collect();
             trees.sort_by_cached_key(|tree| Reverse(tree.memory()));

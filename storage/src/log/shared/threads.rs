@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use super::compressor::Compressor;
+use super::compressor::CompressorThreads;
 use crate::log::options::StoreOptions;
 use crate::log::thread_pool::ThreadPool;
 
@@ -20,7 +20,7 @@ pub(crate) struct Threads {
     pub(crate) upkeep: ThreadPool,
     /// Compacts the tables of all queues. Its size bounds the memory of their buffers.
     pub(crate) merges: ThreadPool,
-    pub(crate) compressor: Compressor,
+    pub(crate) compressor: CompressorThreads,
     /// The number of queues that `io` is committing, or that wait for it.
     pub(crate) committing_alone: AtomicUsize,
     /// Whether the appending thread may commit a small group itself. That needs another core for its other work.
@@ -39,7 +39,7 @@ impl Threads {
             readers: ThreadPool::start("hqueue-read", options.read_threads)?,
             upkeep: ThreadPool::start("hqueue-upkeep", 1)?,
             merges: ThreadPool::start("hqueue-merge", 3)?,
-            compressor: Compressor::new(options.io_threads),
+            compressor: CompressorThreads::new(options.io_threads),
             committing_alone: AtomicUsize::new(0),
             commits_at_once: std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1),
             is_committing_at_once: AtomicBool::new(false),

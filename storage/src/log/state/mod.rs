@@ -111,8 +111,11 @@ impl LogState {
     }
 
     /// Returns the compressor if new blocks are to be compressed.
-    pub(super) fn compressor(&self) -> Option<&Compressor> {
-        self.spec.is_compressed.load(Relaxed).then_some(&self.shared.threads.compressor)
+    pub(super) fn compressor(&self) -> Option<Compressor<'_>> {
+        self.spec
+            .is_compressed
+            .load(Relaxed)
+            .then(|| Compressor { threads: &self.shared.threads.compressor, budget: &self.shared.budgets().compression })
     }
 
     pub(super) fn expiry(&self) -> Expiry {

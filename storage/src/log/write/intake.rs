@@ -150,7 +150,7 @@ impl Intake {
         now_ms: i64,
         answer: Answer,
         tag: Option<(Tag, i64, oneshot::Sender<Skipped>)>,
-        compressor: Option<&Compressor>,
+        compressor: Option<Compressor<'_>>,
     ) -> Option<IdRuns> {
         let last = self.last_ids.get_mut(partition.unsigned_abs() as usize)?;
         let runs = id_runs(*last, now_ms, batch.count())?;

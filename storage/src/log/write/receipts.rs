@@ -47,7 +47,7 @@ struct Grace {
 
 impl Grace {
     fn load(&self, log: &LogState, now: &GuardedTime) -> io::Result<ReceiptTable> {
-        let mut table = ReceiptTable::default();
+        let mut table = ReceiptTable::within(&log.shared.budgets().receipts);
         for &epoch in &self.epochs {
             let bytes = match self.replayed.get(&epoch) {
                 Some(replayed) => replayed,
@@ -132,7 +132,8 @@ impl Receipts {
 
     /// Forgets everything, after a truncation.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
-        (self.table, self.grace) = (ReceiptTable::default(), None);
+        self.table = ReceiptTable::within(&self.log.shared.budgets().receipts);
+        self.grace = None;
         if self.files.is_empty() {
             return Ok(());
         }

@@ -28,7 +28,7 @@ use crate::api::subscribers::positions::check_partitions;
 use crate::catalog::Queue;
 use crate::memory::{ReplyBudget, Tenant};
 use crate::peer::calls::{Search, SearchMessages, Span};
-use crate::peer::{Access, JsonArgs, Route};
+use crate::peer::{Access, JsonArgs, Origin, Route};
 use crate::refusal::Refusal;
 use crate::time::Moment;
 
@@ -164,7 +164,7 @@ impl Browser {
 
     async fn search_at(&self, owner: Option<String>, queue: &Queue, search: Search) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let Some(address) = owner else {
-            let _memory = self.budget.reserve(Tenant::anonymous(None, search.queue.as_bytes())).await?;
+            let _memory = self.budget.reserve(Origin::Client, Tenant::anonymous(None, search.queue.as_bytes())).await?;
             return search.run(queue).await;
         };
         // On the shared connection, a search would delay forwarded puts.

@@ -19,6 +19,7 @@ use super::enrollment::{Enrollment, Wanted};
 use crate::api::access::Caller;
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
+use crate::memory::Reservation;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::{AttachedConsumers, ConsumerName, Link, Worker};
@@ -61,7 +62,9 @@ impl Attachments {
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
         let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
-        let link = link_for(&mut args.registration, &args.consumer_id, session.peer().ip())?;
+        let tenant = caller.tenant(&args.queue_name);
+        let named_jobs = self.enrollment.retained.named_jobs(tenant);
+        let link = link_for(&mut args.registration, &args.consumer_id, session.peer().ip(), named_jobs)?;
         let is_worker = link.worker().map(|_| true);
         let request = TRegistration {
             address: Some(session.peer().to_string()),
@@ -78,7 +81,6 @@ impl Attachments {
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
         share.refresh(&self.context);
         metadata.check_registration_fits(queue.name.as_str(), &wanted.name, share.partitions())?;
-        let tenant = caller.tenant(&args.queue_name);
         let memory = self.enrollment.retained.registration(
             tenant,
             [queue.name.as_str(), &wanted.name],
@@ -116,11 +118,11 @@ impl Attachments {
 }
 
 /// Takes a worker's id and jobs out of the request, which is kept for as long as the stream.
-fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr) -> Result<Link, Refusal> {
+fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory: Reservation) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
     let Some(id) = request.worker_i_d.take() else { return Ok(Link::default()) };
     if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Err(Refusal::invalid(format!("invalid worker id: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
     }
-    Ok(Link::for_worker(Worker::new(&id, consumer_id, host), running))
+    Ok(Link::for_worker(Worker::new(&id, consumer_id, host), running, memory))
 }

@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use hqueue_protocol::stored::{StoredSlice, TopicTable};
 
 use crate::disk::zeros;
@@ -39,7 +39,7 @@ struct GroupBlock {
     /// `None` for a control record.
     block: Option<Arc<Block>>,
     /// A control record or a compressed body. Otherwise the body consists of the parts of `block`.
-    body: Option<Vec<u8>>,
+    body: Option<Bytes>,
 }
 
 /// What a partition contributes, before it has a place.
@@ -54,7 +54,7 @@ pub(crate) struct Contribution {
     /// Small batches that follow one another. The buffer is empty until there is a second one.
     joining: Option<(StoredSlice, BytesMut)>,
     compressing: Option<Compressing>,
-    compressed: Option<Vec<u8>>,
+    compressed: Option<Bytes>,
 }
 
 /// The messages and bytes of a partition before a block.
@@ -91,7 +91,7 @@ pub(crate) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>
 }
 
 /// Compresses the blocks that are worth it, in parallel. `is_allowed` is asked before each result is used.
-pub(crate) fn compress(blocks: &mut [Contribution], compressor: &Compressor, is_allowed: impl Fn() -> bool) {
+pub(crate) fn compress(blocks: &mut [Contribution], compressor: Compressor<'_>, is_allowed: impl Fn() -> bool) {
     for block in blocks.iter_mut().filter(|block| block.compressing.is_none() && ORIGINAL_BYTES.contains(&block.bytes)) {
         block.compressing = Some(compressor.start(block.parts.iter().map(|part| part.bytes.clone()).collect()));
     }
@@ -124,7 +124,7 @@ impl Contribution {
     }
 
     fn body_len(&self) -> usize {
-        self.compressed.as_ref().map_or(self.bytes, Vec::len)
+        self.compressed.as_ref().map_or(self.bytes, Bytes::len)
     }
 
     fn add(&mut self, slice: StoredSlice, topics: TopicTable) {
@@ -246,10 +246,10 @@ impl Group {
             topics: TopicTable::Many,
             receipts: Vec::new(),
         };
-        self.push(place, start, header, None, Some(body));
+        self.push(place, start, header, None, Some(body.into()));
     }
 
-    fn push(&mut self, place: &Place, start: LogPosition, header: BlockHeader, block: Option<Arc<Block>>, body: Option<Vec<u8>>) {
+    fn push(&mut self, place: &Place, start: LogPosition, header: BlockHeader, block: Option<Arc<Block>>, body: Option<Bytes>) {
         let in_group = self.len;
         self.len += header.total_len();
         let header = BlockHeader { in_group: u32::try_from(in_group).unwrap_or(u32::MAX), ..header };

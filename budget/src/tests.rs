@@ -63,3 +63,37 @@ async fn concurrent_and_cancelled_requests_lose_no_memory_and_no_wakeup() {
     budgets.iter().cycle().take(16).cloned().enumerate().map(run).collect::<tokio::task::JoinSet<_>>().join_all().await;
     assert_eq!((budgets.map(|budget| budget.used()), shared.borrowed()), ([0, 0], 0));
 }
+
+#[test]
+fn small_requests_pass_waiting_large_ones_and_wait_only_for_each_other() {
+    let budget = Budget::new(100, Share::All).with_small_lane(Budget::new(20, Share::Half), 8);
+    let held = budget.count(Tenant::BROKER, 50);
+    let mut large = Box::pin(budget.reserve(Tenant::of(0), 80));
+    assert!(large.as_mut().now_or_never().is_none());
+    assert!(budget.try_reserve(Tenant::of(1), 9).is_none());
+
+    let first = budget.try_reserve(Tenant::of(1), 8).unwrap();
+    let mut second = Box::pin(budget.reserve(Tenant::of(1), 8));
+    assert!(second.as_mut().now_or_never().is_none());
+    assert!(budget.reserve(Tenant::of(2), 8).now_or_never().is_some());
+    assert_eq!(budget.used(), 58);
+    drop(first);
+    let second = second.now_or_never().unwrap();
+
+    drop(held);
+    assert!(large.now_or_never().is_some());
+    drop(second);
+    assert_eq!(budget.used(), 0);
+}
+
+#[test]
+fn try_set_is_bound_by_the_maximum_and_not_by_other_budgets() {
+    let shared = SharedMemory::new(0, 0);
+    let budget = Budget::borrowing(0, 100, Share::Half, shared.clone());
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|tenant| budget.count(Tenant::of(tenant), 0));
+    assert!(first.try_set(50) && !first.try_set(51));
+    assert!(second.try_set(40) && !third.try_set(11));
+    budget.set_max(10);
+    assert!(first.try_set(45));
+    assert_eq!((budget.used(), shared.borrowed()), (85, 85));
+}

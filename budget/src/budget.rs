@@ -4,11 +4,12 @@
 //! * One tenant may hold only its [`Share`] of the capacity, and tenants that wait take turns.
 //! * A request that is larger than a share takes the whole share, and the excess is charged to the shared memory. An empty budget
 //!   therefore admits any request, so no budget ever waits for another one.
+//! * A budget may have a second, smaller one for small requests. They use it when they would have to wait, and so pass large ones.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -19,6 +20,7 @@ use super::tenant::Tenant;
 
 /// The part of a budget's capacity that one tenant may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Share {
     Quarter,
     Half,
@@ -40,6 +42,7 @@ impl Share {
 
 /// Why a reservation cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Shortage {
     /// It would exceed the budget's maximum, or the tenant's share of that.
     AtMaximum,
@@ -54,13 +57,20 @@ pub struct Budget(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     guaranteed: usize,
-    max: usize,
+    max: AtomicUsize,
     share: Share,
     shared: Arc<SharedMemory>,
+    small: OnceLock<SmallLane>,
     used: AtomicUsize,
     /// Lets a release skip the lock. A waiter sets it before it reads `used`, and a release reads it after it has changed `used`.
     has_waiters: AtomicBool,
     tenants: Mutex<Tenants>,
+}
+
+#[derive(Debug)]
+struct SmallLane {
+    budget: Budget,
+    max_request: usize,
 }
 
 #[derive(Debug, Default)]
@@ -87,21 +97,43 @@ struct Request {
 impl Budget {
     /// A budget with a fixed capacity, which may count something other than bytes.
     pub fn new(capacity: usize, share: Share) -> Self {
-        Self::borrowing(capacity, capacity, share, SharedMemory::new(0, 0))
+        Self::borrowing(usize::MAX, capacity, share, SharedMemory::new(0, 0))
     }
 
-    pub(super) fn borrowing(guaranteed: usize, max: usize, share: Share, shared: Arc<SharedMemory>) -> Self {
-        let (used, has_waiters, tenants) = Default::default();
-        Self(Arc::new(Inner { guaranteed, max, share, shared, used, has_waiters, tenants }))
+    pub fn borrowing(guaranteed: usize, max: usize, share: Share, shared: Arc<SharedMemory>) -> Self {
+        Self(Arc::new(Inner {
+            guaranteed,
+            max: max.into(),
+            share,
+            shared,
+            small: OnceLock::new(),
+            used: AtomicUsize::new(0),
+            has_waiters: AtomicBool::new(false),
+            tenants: Mutex::default(),
+        }))
     }
 
+    /// Lets requests of up to `max_request` use `lane` instead of waiting, if they also fit a share of it.
+    #[must_use]
+    pub fn with_small_lane(self, lane: Self, max_request: usize) -> Self {
+        self.0.small.get_or_init(|| SmallLane { budget: lane, max_request });
+        self
+    }
+
+    /// Changes the maximum. Existing reservations stay, even beyond it.
+    pub fn set_max(&self, max: usize) {
+        self.0.max.store(max, SeqCst);
+        self.serve(&mut self.0.tenants.lock());
+    }
+
+    /// Everything that is reserved, including by small requests that have passed.
     pub fn used(&self) -> usize {
-        self.0.used.load(SeqCst)
+        self.own_used() + self.0.small.get().map_or(0, |lane| lane.budget.used())
     }
 
     /// The most that the budget can hold now, given what other budgets have borrowed.
     pub fn capacity(&self) -> usize {
-        self.capacity_at(self.used())
+        self.capacity_at(self.own_used())
     }
 
     /// The most that one tenant can hold now.
@@ -119,8 +151,10 @@ impl Budget {
     }
 
     /// When the oldest request began to wait.
-    pub(super) fn waiting_since(&self) -> Option<Instant> {
-        self.0.tenants.lock().waiting.values().filter_map(|requests| Some(requests.first_key_value()?.1.since)).min()
+    pub fn waiting_since(&self) -> Option<Instant> {
+        let tenants = self.0.tenants.lock();
+        let oldest = tenants.waiting.values().filter_map(|requests| Some(requests.first_key_value()?.1.since));
+        oldest.chain(self.0.small.get().and_then(|lane| lane.budget.waiting_since())).min()
     }
 
     /// Counts something that exists already, even beyond the capacity.
@@ -132,8 +166,12 @@ impl Budget {
 
     /// Reserves `size` if that needs no wait.
     pub fn try_reserve(&self, tenant: Tenant, size: usize) -> Option<Reservation> {
-        let (mut tenants, used) = (self.0.tenants.lock(), self.used());
-        let capacity = self.capacity_at(used);
+        self.try_reserve_own(tenant, size).or_else(|| self.lane_for(size)?.try_reserve_own(tenant, size))
+    }
+
+    fn try_reserve_own(&self, tenant: Tenant, size: usize) -> Option<Reservation> {
+        let mut tenants = self.0.tenants.lock();
+        let capacity = self.capacity();
         let amount = size.min(self.0.share.of(capacity));
         if tenants.is_contended(tenant.key) || !self.fits(&tenants, tenant.key, amount, capacity) {
             return None;
@@ -142,10 +180,10 @@ impl Budget {
         Some(self.reservation(tenant.key, amount, size))
     }
 
-    /// Like [`try_reserve`](Self::try_reserve), but never admits a request that is larger than a share.
+    /// Like [`try_reserve`](Self::try_reserve), but never admits a request that is larger than a share, and never passes.
     pub fn try_fit(&self, tenant: Tenant, size: usize) -> Result<Reservation, Shortage> {
         let mut tenants = self.0.tenants.lock();
-        if size > 0 && !self.fits(&tenants, tenant.key, size, self.0.max) {
+        if size > 0 && !self.fits(&tenants, tenant.key, size, self.max()) {
             return Err(Shortage::AtMaximum);
         } else if size > 0 && (tenants.is_contended(tenant.key) || !self.fits(&tenants, tenant.key, size, self.capacity())) {
             return Err(Shortage::InUse);
@@ -159,9 +197,10 @@ impl Budget {
         if let Some(reservation) = self.try_reserve(tenant, size) {
             return reservation;
         }
-        let mut waiter = self.enqueue(tenant.key, size);
+        let budget = self.lane_for(size).unwrap_or(self);
+        let mut waiter = budget.enqueue(tenant.key, size);
         let amount = (&mut waiter.granted).await.unwrap_or_default();
-        self.reservation(tenant.key, amount, size)
+        budget.reservation(tenant.key, amount, size)
     }
 
     /// Whether a request is waiting for memory that other tenants hold.
@@ -169,12 +208,25 @@ impl Budget {
         self.has_waiters() && self.0.tenants.lock().is_full
     }
 
+    fn max(&self) -> usize {
+        self.0.max.load(SeqCst)
+    }
+
+    fn own_used(&self) -> usize {
+        self.0.used.load(SeqCst)
+    }
+
+    fn lane_for(&self, size: usize) -> Option<&Self> {
+        let lane = self.0.small.get()?;
+        (size <= lane.max_request.min(lane.budget.share())).then_some(&lane.budget)
+    }
+
     fn capacity_at(&self, used: usize) -> usize {
-        used.max(self.0.guaranteed).saturating_add(self.0.shared.free()).min(self.0.max).max(1)
+        used.max(self.0.guaranteed).saturating_add(self.0.shared.free()).min(self.max()).max(1)
     }
 
     fn fits(&self, tenants: &Tenants, key: u64, amount: usize, capacity: usize) -> bool {
-        amount <= capacity.saturating_sub(self.used()) && tenants.held_by(key) + amount <= self.0.share.of(capacity)
+        amount <= capacity.saturating_sub(self.own_used()) && tenants.held_by(key) + amount <= self.0.share.of(capacity)
     }
 
     fn reservation(&self, key: u64, amount: usize, size: usize) -> Reservation {
@@ -200,7 +252,7 @@ impl Budget {
         let mut place = 0;
         tenants.is_full = false;
         while let Some((key, ticket, size)) = tenants.request_at(place) {
-            let used = self.used();
+            let used = self.own_used();
             let capacity = self.capacity_at(used);
             let share = self.0.share.of(capacity);
             let amount = size.min(share);
@@ -315,7 +367,7 @@ impl Reservation {
 
     /// What all other reservations leave of `capacity`.
     pub fn left_of(&self, capacity: usize) -> usize {
-        capacity.saturating_sub(self.budget.used().saturating_sub(self.amount))
+        capacity.saturating_sub(self.budget.own_used().saturating_sub(self.amount))
     }
 
     /// Whether a request is waiting for this memory.
@@ -326,6 +378,22 @@ impl Reservation {
     /// Changes the size, even beyond the capacity.
     pub fn set(&mut self, size: usize) {
         self.update(size, 0);
+    }
+
+    /// Changes the size, unless it would grow beyond the budget's maximum or the tenant's share of that. What other budgets have
+    /// borrowed does not matter.
+    #[must_use]
+    pub fn try_set(&mut self, size: usize) -> bool {
+        if size > self.amount {
+            let mut tenants = self.budget.0.tenants.lock();
+            if !self.budget.fits(&tenants, self.key, size - self.amount, self.budget.max()) {
+                return false;
+            }
+            self.budget.record(&mut tenants, self.key, self.amount, size);
+            self.amount = size;
+        }
+        self.set(size);
+        true
     }
 
     /// Charges `size` to the shared memory alone, and leaves the budget to others.
