@@ -59,7 +59,8 @@ pub(super) fn check_call(parts: &[PublishPart]) -> Result<(), Refusal> {
     let limit = message_bytes.saturating_mul(MAX_KEY_GROWTH).max(FREE_KEY_BYTES);
     if copies > limit {
         let advice = "use shorter keys or smaller batches";
-        let message = format!("the copies of the keys have {copies} bytes, and the limit is {limit}; {advice}");
+        let message =
+            format!("the copies of a key in its messages take {copies} bytes in this call, and the limit is {limit}; {advice}");
         return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
     }
     Ok(())
