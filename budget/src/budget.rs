@@ -120,6 +120,11 @@ impl Budget {
         self
     }
 
+    /// The most that the budget can hold if other budgets borrow nothing.
+    pub fn max(&self) -> usize {
+        self.0.max.load(SeqCst)
+    }
+
     /// Changes the maximum. Existing reservations stay, even beyond it.
     pub fn set_max(&self, max: usize) {
         self.0.max.store(max, SeqCst);
@@ -206,10 +211,6 @@ impl Budget {
     /// Whether a request is waiting for memory that other tenants hold.
     pub fn is_full(&self) -> bool {
         self.has_waiters() && self.0.tenants.lock().is_full
-    }
-
-    fn max(&self) -> usize {
-        self.0.max.load(SeqCst)
     }
 
     fn own_used(&self) -> usize {

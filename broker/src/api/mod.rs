@@ -51,6 +51,7 @@ pub use self::outbox_report::OutboxReport;
 pub use self::outbox_report::{OutboxReports, RelayState};
 pub use self::produce::forward::EncodedPut;
 pub use self::produce::producer::Producer;
+use self::produce::stalled::StalledPuts;
 use self::status::figures::Figures;
 pub use self::status::figures::INTERVAL_MS;
 use self::status::greeter::Greeter;
@@ -79,6 +80,7 @@ pub enum Messages<T = Vec<StoredSlice>> {
 pub struct Api {
     access: Arc<AccessControl>,
     producer: Producer,
+    stalled_puts: Arc<StalledPuts>,
     reader: Reader,
     poller: Poller,
     figures: Figures,
@@ -131,6 +133,7 @@ impl Api {
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         Self {
             producer: Producer::new(broker()),
+            stalled_puts: Arc::new(StalledPuts::new(broker(), Arc::clone(&memory.requests))),
             reader: Reader::new(broker(), Arc::clone(replies)),
             poller: Poller::new(broker()),
             figures: Figures::new(broker(), &memory.plan),
@@ -168,6 +171,10 @@ impl Api {
 
     pub fn producer(&self) -> &Producer {
         &self.producer
+    }
+
+    pub fn stalled_puts(&self) -> &Arc<StalledPuts> {
+        &self.stalled_puts
     }
 
     pub fn reader(&self) -> &Reader {

@@ -8,9 +8,10 @@ mod owner_calls;
 use std::future::ready;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use hqueue_protocol::rpc::{self, Method};
-use hqueue_protocol::server::{Call, Reply, ReplyFuture, ServerOptions, Service, Session};
-use hqueue_protocol::stored::PutShape;
+use hqueue_protocol::server::{Call, FREE_BYTES, Reply, ReplyFuture, ServerOptions, Service, Session};
+use hqueue_protocol::stored::{PutShape, queue_of_put};
 
 use self::connection::Connection;
 use crate::api::{Api, Caller};
@@ -41,16 +42,36 @@ impl ThriftGateway {
     }
 
     fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
+        if is_put(method) {
+            return self.dispatch_put(caller, method, call);
+        }
+        match limit::check_command(if caller.origin() == Origin::Client { call.args.len() } else { 0 }) {
+            Ok(()) => client_calls::dispatch(Arc::clone(&self.api), caller.clone(), method, call),
+            Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
+        }
+    }
+
+    /// A large put holds some of the memory for requests, so it may have to give way if it stalls.
+    fn dispatch_put(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
+        let protocol = call.protocol;
+        let bytes = call.args.len();
+        let Some(queue) = (bytes > FREE_BYTES).then(|| queue_of_put(protocol, &call.args)).flatten() else {
+            return self.start_put(caller, method, call);
+        };
+        let stalled = self.api.stalled_puts();
+        if let Err(refusal) = stalled.admit(queue) {
+            return Box::pin(ready(codec::failure(protocol, caller.authorize_put(queue).err().unwrap_or(refusal))));
+        }
+        let put = Arc::clone(stalled).follow(queue.to_vec(), bytes, self.start_put(caller, method, call));
+        Box::pin(put.map(move |reply| reply.unwrap_or_else(|refusal| codec::failure(protocol, refusal))))
+    }
+
+    fn start_put(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
+        let producer = self.api.producer();
         match PutShape::of_method(method) {
-            Some(shape) => codec::put(self.api.producer(), caller, method, call, shape, self.max_message_bytes),
-            None if is::<rpc::Publish>(method) => codec::publish(self.api.producer(), caller, call, self.max_message_bytes),
-            None if is::<rpc::PublishMany>(method) => {
-                codec::publish_many(self.api.producer(), caller, call, self.max_message_bytes)
-            }
-            None => match limit::check_command(if caller.origin() == Origin::Client { call.args.len() } else { 0 }) {
-                Ok(()) => client_calls::dispatch(Arc::clone(&self.api), caller.clone(), method, call),
-                Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
-            },
+            Some(shape) => codec::put(producer, caller, method, call, shape, self.max_message_bytes),
+            None if is::<rpc::Publish>(method) => codec::publish(producer, caller, call, self.max_message_bytes),
+            None => codec::publish_many(producer, caller, call, self.max_message_bytes),
         }
     }
 }
@@ -58,9 +79,7 @@ impl ThriftGateway {
 impl Service for ThriftGateway {
     fn overlaps(&self, method: &[u8]) -> bool {
         let (_, method) = split_origin(method);
-        PutShape::of_method(method).is_some()
-            || is::<rpc::Publish>(method)
-            || is::<rpc::PublishMany>(method)
+        is_put(method)
             || is::<rpc::Fetch>(method)
             || is::<rpc::ReorderReplies>(method)
             || is::<rpc::Commit>(method)
@@ -83,6 +102,10 @@ impl Service for ThriftGateway {
 
 fn split_origin(method: &[u8]) -> (Origin, &[u8]) {
     method.strip_prefix(b"owner:").map_or((Origin::Client, method), |method| (Origin::Broker, method))
+}
+
+fn is_put(method: &[u8]) -> bool {
+    PutShape::of_method(method).is_some() || is::<rpc::Publish>(method) || is::<rpc::PublishMany>(method)
 }
 
 fn is<M: Method>(method: &[u8]) -> bool {

@@ -40,6 +40,7 @@ pub enum Limit {
     HttpConnections,
     HttpRequests,
     HttpBodies,
+    StalledPuts,
 }
 
 #[derive(Debug)]
@@ -54,7 +55,7 @@ static TALLIES: [Tally; Limit::ALL.len()] =
 
 impl Limit {
     /// In the order of declaration, with their labels.
-    const ALL: [(Self, &str); 16] = [
+    const ALL: [(Self, &str); 17] = [
         (Self::Queues, "queues"),
         (Self::Subscribers, "subscribers"),
         (Self::Footprint, "footprint"),
@@ -71,6 +72,7 @@ impl Limit {
         (Self::HttpConnections, "http_connections"),
         (Self::HttpRequests, "http_requests"),
         (Self::HttpBodies, "http_bodies"),
+        (Self::StalledPuts, "stalled_puts"),
     ];
 
     /// The label and the number of rejections of each limit.

@@ -149,7 +149,7 @@ table! {
     Requests: fixed(8).share(Half).pool("requests");
     /// `publishMany` calls with over 1,024 requests. They get `BUSY`.
     LargeBatches: elastic(1, 16).at_least(MAX_PUBLISH_REQUESTS * cost::BATCHED_REQUEST).pool("large_batches");
-    /// Puts that still wait for the store after their client has gone. Further puts to their queue get `BUSY`.
+    /// Puts that still wait for the store after their request has ended. Further puts to their queue get `BUSY`.
     AbandonedPuts: elastic(0, 32).share(Quarter).pool("abandoned_puts");
     /// Blocks that are being compressed or written. They are counted, and the puts in progress limit them.
     Compression: elastic(0, 16).pool("compression");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hqueue_protocol::generated::{TFetch, TPublishRequest};
 use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep};
@@ -49,5 +50,46 @@ fn a_forwarded_read_does_not_wait_for_the_replies_to_the_owners_clients() {
         let fetched = cluster.client_of(other).call::<rpc::Fetch>(&args).await.unwrap();
         assert_eq!(fetched.messages.unwrap().len(), 1);
         assert!(start.elapsed() < Duration::from_secs(1));
+    });
+}
+
+#[test]
+fn puts_to_a_locked_queue_leave_the_memory_for_requests_to_other_queues() {
+    simulate(seeds(2), async || {
+        let (cluster, brokers) = Cluster::start().await;
+        cluster.create("locked", 1, &[]).await;
+        cluster.create("healthy", 1, &[]).await;
+        sleep(Duration::from_secs(5)).await;
+        let lock_time = Duration::from_secs(25);
+        let unlocked = Instant::now() + lock_time;
+        cluster.database.lock_of("locked").begin(lock_time);
+
+        let put = async |queue: &str, bytes| {
+            let request =
+                TPublishRequest { messages: Some(vec![Label { key: 0, number: 1 }.message(bytes)]), ..Default::default() };
+            cluster.client_of(0).call::<rpc::Publish>(&rpc::PublishArgs { queue_name: queue.into(), request }).await
+        };
+        let flood = async |_| {
+            while Instant::now() < unlocked {
+                drop(put("locked", 1_000_000).await);
+                sleep(Duration::from_millis(300)).await;
+            }
+        };
+        let measure = async {
+            let mut waited = Duration::ZERO;
+            while Instant::now() < unlocked {
+                sleep(Duration::from_secs(1)).await;
+                let start = Instant::now();
+                put("healthy", 50_000).await.unwrap();
+                waited += start.elapsed();
+            }
+            waited
+        };
+        let (_, waited) = tokio::join!(join_all((0..12).map(flood)), measure);
+        assert!(waited < lock_time / 2, "{waited:?}");
+
+        sleep(Duration::from_secs(15)).await;
+        put("locked", 1_000_000).await.unwrap();
+        assert!(brokers.iter().all(|broker| broker.budget(Use::AbandonedPuts).used() == 0));
     });
 }

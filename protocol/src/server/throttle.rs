@@ -75,6 +75,13 @@ impl RequestThrottle {
         self.for_replies.join()
     }
 
+    /// Whether a connection is waiting for memory to read a request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.for_requests.any()
+    }
+
     /// Bytes in use, not counting the first [`FREE_BYTES`] of each connection.
     #[must_use]
     pub fn used(&self) -> usize {

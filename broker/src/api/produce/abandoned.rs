@@ -1,16 +1,18 @@
-//! Bounds the puts that wait for the store after their client has gone.
+//! Bounds the puts that wait for the store after their request has ended.
 //!
-//! A put is charged to its request. When a client gives up on a slow store, that memory is returned while the store still has the
-//! messages, and the client's retry would add another copy.
+//! A put is charged to its request. When a client gives up on a slow store, that memory is returned while the store still
+//! has the messages, and the client's retry would add another copy.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
+use hqueue_protocol::server::FREE_BYTES;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use crate::catalog::Queue;
+use crate::memory::limit::Limit;
 use crate::memory::{Budget, Tenant};
 use crate::refusal::Refusal;
 
@@ -21,19 +23,27 @@ const OVERHEAD_BYTES: usize = 1 << 10;
 pub(super) struct AbandonedPuts(pub(super) Budget);
 
 impl AbandonedPuts {
-    /// Rejects a put if the abandoned ones of its queue, or of all queues, have used up their memory.
-    pub(super) fn admit(&self, queue: &Queue) -> Result<(), Refusal> {
-        if self.has_room(queue.uid) {
+    /// Rejects a put of this size if too many abandoned ones are waiting.
+    pub(super) fn admit(&self, queue: &Queue, bytes: usize) -> Result<(), Refusal> {
+        if self.has_room(queue.uid, bytes) {
             return Ok(());
         }
-        Err(Refusal::busy(format!(
-            "not stored in queue {}: too many puts whose clients have given up are still waiting for the store",
-            queue.name
-        )))
+        let message = format!("not stored in queue {}: too many earlier puts are still waiting for the store", queue.name);
+        Err(Limit::StalledPuts.busy(None, message))
     }
 
-    fn has_room(&self, queue: Uuid) -> bool {
-        self.0.used() == 0 || self.0.count(Tenant::of(queue), 0).try_set(1)
+    /// A queue may hold a third of what is free, which leaves room for the next ones that stall. A queue without abandoned puts may be
+    /// healthy, so it is closed only to large puts, and only once nothing is free.
+    fn has_room(&self, queue: Uuid, bytes: usize) -> bool {
+        let used = self.0.used();
+        if used == 0 {
+            return true;
+        }
+        let free = self.0.max().saturating_sub(used);
+        match self.0.held_by(Tenant::of(queue)) {
+            0 => free > 0 || bytes <= FREE_BYTES,
+            held => held < free / 3,
+        }
     }
 
     /// `stored` resolves when the store is done with a put of this size.
@@ -85,9 +95,12 @@ mod tests {
         let [slow, other] = [1, 2].map(Uuid::from_u128);
         let (answer, stored) = oneshot::channel::<()>();
         let waiting = puts.follow(slow, 10_000, stored);
-        assert!(puts.has_room(slow));
+        assert!(puts.has_room(slow, 1));
         drop(waiting);
-        assert!(!puts.has_room(slow) && puts.has_room(other));
+        assert!(!puts.has_room(slow, 1) && puts.has_room(other, 100_000));
+        let of_further_queues = puts.0.count(Tenant::BROKER, 30_000);
+        assert!(puts.has_room(other, 1) && !puts.has_room(other, 100_000));
+        drop(of_further_queues);
 
         drop(answer);
         tokio::task::yield_now().await;

@@ -62,7 +62,7 @@ pub(super) fn store(
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    match abandoned.admit(&queue).and_then(|()| tags(context, &queue, &batch, options)) {
+    match abandoned.admit(&queue, batch.byte_len()).and_then(|()| tags(context, &queue, &batch, options)) {
         Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
             schedule(abandoned, queue, partition, guard, batch, options, tags).right_future()

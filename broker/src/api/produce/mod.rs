@@ -17,4 +17,5 @@ mod place;
 pub mod producer;
 mod put_order;
 mod select;
+pub mod stalled;
 mod step;
