@@ -3,6 +3,7 @@
 Throughput: one process produces keyed 1 KiB messages as fast as it can while another consumes them, and the rate is the consumer's.
 Slow listeners: the share of `concurrency` that a listener of 5 ms reaches on a backlog.
 Many queues (with --queues): one client sends single messages at a fixed rate and consumes them, over N partitions and then over N queues.
+Single puts (with --puts): the CPU time and the rate of the blocking `put`, beside the same bytes on a plain socket.
 """
 
 import argparse
@@ -11,19 +12,23 @@ import itertools
 import json
 import multiprocessing
 import os
+import socket
 import statistics
 import struct
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.synchronize import Event
 
 import hqueue_sdk
+from hqueue_sdk import _encode, _put
 from hqueue_sdk.testing import Broker
 
 PARTITIONS = 4
 CONCURRENCY = 16
 HANDLER_SECONDS = 0.005
 DRAIN_SECONDS = 30
+PUT_ROUNDS = 5
 STAMP = struct.Struct("d")
 VALUE = os.urandom(1024)
 KEYS = [f"key-{n}" for n in range(1000)]
@@ -131,6 +136,48 @@ def spread(queues: int, partitions: int, rate: int, warm_up: float, seconds: flo
     }
 
 
+def measure_puts(puts: list[Callable[[], object]], seconds: float) -> tuple[float, float]:
+    """Calls each function in a loop on its own thread. Returns this process's CPU microseconds per call, and the calls per second."""
+
+    def repeat(put: Callable[[], object]) -> int:
+        count = 0
+        while time.monotonic() < end:
+            put()
+            count += 1
+        return count
+
+    end = time.monotonic() + seconds
+    cpu_before = time.process_time()
+    with ThreadPoolExecutor(len(puts)) as pool:
+        count = sum(pool.map(repeat, puts))
+    return 1e6 * (time.process_time() - cpu_before) / count, count / seconds
+
+
+def single_puts(callers: int, warm_up: float, seconds: float) -> dict[str, float]:
+    """The medians of alternating rounds."""
+    request = _encode.call("publish", _put.encode("q", "t", VALUE, None, None, None, None, None, None))
+    with Broker() as broker, hqueue_sdk.connect(broker.url) as client, contextlib.ExitStack() as sockets:
+        queue = client.ensure_queue("q", partitions=PARTITIONS, ttl=3600)
+
+        def plain_put() -> Callable[[], object]:
+            host, port = broker.url.removeprefix("hqueue://").split(":")
+            plain = sockets.enter_context(socket.create_connection((host, int(port))))
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+            def put() -> None:
+                plain.sendall(request)
+                plain.recv(4096)
+
+            return put
+
+        with_sdk: list[Callable[[], object]] = [lambda: queue.put("t", VALUE)] * callers
+        with_socket = [plain_put() for _ in range(callers)]
+        measure_puts(with_sdk, warm_up)
+        rounds = [(*measure_puts(with_sdk, seconds / PUT_ROUNDS), *measure_puts(with_socket, seconds / PUT_ROUNDS)) for _ in range(PUT_ROUNDS)]
+    names = ("cpu_us", "puts_per_second", "socket_cpu_us", "socket_puts_per_second")
+    return {name: round(statistics.median(column)) for name, column in zip(names, zip(*rounds, strict=True), strict=True)}
+
+
 def produce_kafka(bootstrap: str, topic: str, stop: Event) -> None:
     from confluent_kafka import Producer
 
@@ -182,8 +229,12 @@ def main() -> None:
     parser.add_argument("--kafka-warm-up", type=float, default=18, help="seconds for Kafka's JVM to warm up")
     parser.add_argument("--queues", type=int, metavar="N", help="only compare N queues with N partitions of one queue")
     parser.add_argument("--rate", type=int, default=2000, help="messages per second with --queues")
+    parser.add_argument("--puts", action="store_true", help="only measure single blocking puts")
     options = parser.parse_args()
     times = (options.warm_up, options.seconds)
+    if options.puts:
+        print(json.dumps({f"callers_{callers}": single_puts(callers, *times) for callers in (1, CONCURRENCY)}))
+        return
     if options.queues:
         shapes = {"partitions": (1, options.queues), "queues": (options.queues, 1)}
         print(json.dumps({name: spread(*shape, options.rate, *times) for name, shape in shapes.items()}))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypeVar
 
+from . import _put
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import Error
@@ -162,7 +163,8 @@ class Queue(BaseQueue):
 
         A repeat with the same `idempotency_key` stores nothing, so only such a put is retried. `delay` is in seconds.
         """
-        return block_on(self._put(topic, value, key, headers, partition, idempotency_key, delay, deliver_at))
+        arguments = _put.encode(self.name, topic, value, key, headers, partition, idempotency_key, delay, deliver_at)
+        return _put.publish_blocking(self._brokers, arguments, idempotency_key is not None)
 
     def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Producer:
         """Opens a producer that batches messages, and retries them without duplicates and in order.

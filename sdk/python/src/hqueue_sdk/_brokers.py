@@ -23,6 +23,7 @@ from ._errors import (
 )
 from ._identity import identify
 from ._link import Caller, Link
+from ._loans import Loan, Loans
 from ._multiplexer import Multiplexer
 from ._sharing import Sharing
 from ._target import Identity, Target
@@ -53,10 +54,16 @@ class Brokers(_runtime.ForkAware):
 
     def _reset(self) -> None:
         self._idle: dict[Target, list[Connection]] = {}
+        self.loans = Loans(self.addresses)
         self._slots: defaultdict[str | None, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_CALLS))
         self._watchdog = Watchdog(self._ping)
         self._multiplexers = Sharing(Multiplexer, self.timeout, self.note_failure)
         self._channels = Sharing(Channels, max(_OPEN_CHANNELS_SECONDS, self.connect_timeout))
+
+    @property
+    def preferred(self) -> str:
+        """The configured broker that is tried first. Any thread can read this."""
+        return self.addresses[self._preferred]
 
     def note_producer(self, queue: str) -> None:
         self._first_queue = self._first_queue or queue
@@ -77,7 +84,7 @@ class Brokers(_runtime.ForkAware):
     async def _find_multiplexer(self, target: Target | None) -> Multiplexer | None:
         """Returns None for a broker that answers only in order. Its calls use the pool, so that one queue cannot delay another."""
         while True:
-            found = await self._multiplexers.find(lambda: target or Target(self.addresses[self._preferred]), lambda: self.acquire(target))
+            found = await self._multiplexers.find(lambda: target or Target(self.preferred), lambda: self.acquire(target))
             if not isinstance(found, Multiplexer):
                 if found is not None:
                     self.release(found)
@@ -94,6 +101,9 @@ class Brokers(_runtime.ForkAware):
         if self.is_closed:
             raise ClosedError("the client is closed")
         connection = await self._choose() if target is None else await self._take_live(target) or await self.dial(target)
+        return self._watched(connection)
+
+    def _watched(self, connection: Connection) -> Connection:
         has_alternative = self.addresses != [connection.address]
         connection.watchdog = self._watchdog if has_alternative else None
         return connection
@@ -102,7 +112,20 @@ class Brokers(_runtime.ForkAware):
         while idle := self._idle.get(target):
             if (connection := idle.pop()).is_open:
                 return connection
+        while target.expected is None and (loan := self.loans.borrow(target.address)):
+            if (connection := self.loans.take_back(loan)).is_open:
+                return connection
         return None
+
+    def lend(self) -> None:
+        """Lends an idle connection of the preferred broker to the application's threads."""
+        idle = self._idle.get(Target(self.preferred))
+        if idle and self.loans.has_room and (connection := idle.pop()).is_open:
+            self.loans.lend(connection)
+
+    def take_back(self, loan: Loan) -> None:
+        """Returns a lent connection without a call in flight to the pool."""
+        self.release(self.loans.take_back(loan))
 
     async def _take_live(self, target: Target) -> Connection | None:
         connection = self._take_idle(target)
@@ -117,6 +140,8 @@ class Brokers(_runtime.ForkAware):
         for each in [each for each in self._idle if each.address == target.address]:
             for connection in self._idle.pop(each):
                 connection.close()
+        while loan := self.loans.borrow(target.address):
+            self.loans.take_back(loan).close()
 
     async def _choose(self) -> Connection:
         """Takes a broker without a ZooKeeper session only if no other answers."""
@@ -174,7 +199,7 @@ class Brokers(_runtime.ForkAware):
         if needs_another_broker(error):
             self._close_idle(target)
             self._multiplexers.retire(target)
-            if target.address == self.addresses[self._preferred]:
+            if target.address == self.preferred:
                 self._preferred = (self._preferred + 1) % len(self.addresses)
 
     async def use(self, calls: Callable[[Connection], Awaitable[T]], target: Target | None = None) -> T:
@@ -237,6 +262,20 @@ class Brokers(_runtime.ForkAware):
         finally:
             slots.release()
 
+    async def finish_call(self, loan: Loan, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
+        """Like `call`, if a thread has already sent the first attempt on a lent connection."""
+        unanswered = [self._watched(self.loans.take_back(loan))]
+
+        async def acquire(target: Target | None) -> Connection:
+            return unanswered[0] if unanswered else await self.acquire(target)
+
+        async def call(connection: Connection) -> Any:
+            if unanswered:
+                return await unanswered.pop().reply(method, returns, self.timeout, time.monotonic() - loan.sent_at)
+            return await connection.call(method, returns, arguments, self.timeout)
+
+        return await self._use(acquire, call, None)
+
     async def retrying(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Retries something that is safe to repeat."""
         retries = Retries(self.timeout)
@@ -280,7 +319,7 @@ class Brokers(_runtime.ForkAware):
     def close(self) -> None:
         self.is_closed = True
         self._multiplexers.retire()
-        for target in list(self._idle):
+        for target in [*self._idle, *map(Target, self.addresses)]:
             self._close_idle(target)
 
 

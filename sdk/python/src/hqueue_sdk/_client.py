@@ -6,15 +6,14 @@ import math
 import ssl
 import time
 import weakref
-from collections.abc import Mapping
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 from . import _decode, _encode, _fields, _runtime, _settings
 from ._brokers import Brokers
 from ._credentials import Credentials
-from ._encode import I16, I32, I64, STRUCT
+from ._encode import I32, I64
 from ._errors import ClosedError, Error, ErrorCode, has_code
-from ._message import Data, Lag, Receipt, epoch_ms
+from ._message import Lag
 from ._scheduler import Scheduler
 from ._waiting import Changes
 
@@ -196,39 +195,3 @@ class BaseQueue:
     async def _lag(self, subscriber: str) -> Lag:
         status = await self._brokers.subscription(self.name, subscriber)
         return Lag(status.lag_messages, status.lag_seconds, status.lag_exact)
-
-    def _put(
-        self,
-        topic: Data,
-        value: Data,
-        key: Data | None,
-        headers: Mapping[str, Data] | None,
-        partition: int | None,
-        idempotency_key: Data | None,
-        delay: float | timedelta | None,
-        deliver_at: datetime | None,
-    ) -> _runtime.Job[Receipt]:
-        """Encodes the message on the caller's thread, because reading a mapping or a time zone may run application code."""
-        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-        if not isinstance(seconds, int | float | None) or not isinstance(deliver_at, datetime | None):
-            raise TypeError("delay must be seconds or a timedelta, and deliver_at a datetime")
-        if partition is not None and partition < 0:
-            raise ValueError(f"invalid partition {partition}")
-        if idempotency_key is not None and not idempotency_key:
-            raise ValueError("the idempotency key is empty")
-        request = _encode.nested(
-            _fields.PUBLISH_ARGS_REQUEST,
-            _encode.sequence(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, [_encode.message(topic, value, headers)]),
-            _encode.number(_fields.PUBLISH_REQUEST_PARTITION_ID, I16, partition),
-            _encode.string(_fields.PUBLISH_REQUEST_KEY, key),
-            _encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key),
-            _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, None if deliver_at is None else epoch_ms(deliver_at)),
-            _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, None if seconds is None else round(seconds * 1000)),
-        )
-        return self._publish(request, bool(idempotency_key))
-
-    async def _publish(self, request: bytes, is_idempotent: bool) -> Receipt:
-        call = self._brokers.call_with_retries if is_idempotent else self._brokers.call
-        named = _encode.string(_fields.PUBLISH_ARGS_QUEUE_NAME, self.name)
-        result: _decode.Published = await call("publish", _decode.struct(_decode.Published), named, request)
-        return Receipt(result.partition, result.ids[0].public() if result.ids else None, result.duplicate, result.handle)

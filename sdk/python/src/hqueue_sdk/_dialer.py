@@ -52,10 +52,8 @@ async def _open(target: Target, context: ssl.SSLContext | None, token: str | Non
 
 
 async def _connect(connection: Connection, context: ssl.SSLContext | None) -> None:
-    loop = _runtime.loop()
     try:
         host, port = split_address(connection.address)
-        opened = await loop.connect(host, port)
-        await loop.create_connection(lambda: connection, sock=opened, ssl=context, server_hostname=host if context else None)
+        await connection.open(await _runtime.loop().connect(host, port), context, host)
     except (OSError, ValueError) as error:
         raise network_error(f"cannot connect to {connection.address}: {str(error) or type(error).__name__}", error) from error

@@ -33,6 +33,10 @@ def _sized(value: Data) -> bytes:
     return length(len(data)) + data
 
 
+def field_head(kind: int, field: int) -> bytes:
+    return _field(kind, field)
+
+
 def number(field: int, kind: int, value: int | None) -> bytes:
     return b"" if value is None else _field(kind, field) + _number(kind, value)
 
@@ -74,7 +78,11 @@ def message_id(field: int, value: MessageId | None) -> bytes:
 
 
 def call(method: str, *arguments: bytes, sequence_id: int = 0) -> bytes:
-    return frame(_CALL, _sized(method), length(sequence_id), *arguments)
+    return frame(call_head(method, sequence_id), *arguments)
+
+
+def call_head(method: str, sequence_id: int = 0) -> bytes:
+    return _CALL + _sized(method) + length(sequence_id)
 
 
 def frame(*parts: bytes) -> bytes:
@@ -112,4 +120,4 @@ def key_tail(key: Data | None) -> tuple[bytes, int | None]:
 
 
 def message(topic: Data, value: Data, headers: Mapping[str, Data] | None) -> bytes:
-    return message_head(topic) + _sized(value) + message_tail(None, headers)[0]
+    return message_head(topic) + _sized(value) + (STOP if headers is None else message_tail(None, headers)[0])

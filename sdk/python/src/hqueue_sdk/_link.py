@@ -75,8 +75,12 @@ class Link:
 
     async def call(self, method: str, returns: _decode.Kind, arguments: Sequence[bytes], timeout: float) -> Any:
         self.send(_encode.call(method, *arguments))
-        timer = self._loop.call_later(timeout, self.close, f"no reply to {method} within {timeout:g} s")
-        check = self._loop.call_later(CHECK_SECONDS, self.watchdog.add, self) if self.watchdog else None
+        return await self.reply(method, returns, timeout)
+
+    async def reply(self, method: str, returns: _decode.Kind, timeout: float, waited: float = 0) -> Any:
+        """Waits for the reply to a call that was sent `waited` seconds ago."""
+        timer = self._loop.call_later(timeout - waited, self.close, f"no reply to {method} within {timeout:g} s")
+        check = self._loop.call_later(CHECK_SECONDS - waited, self.watchdog.add, self) if self.watchdog else None
         try:
             return _decode.reply(await self.receive(), method, returns)
         except (NetworkError, asyncio.CancelledError):

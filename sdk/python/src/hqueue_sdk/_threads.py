@@ -30,10 +30,15 @@ def native(module: str, name: str) -> Any:
     return saved.get(name) or getattr(sys.modules.get(module) or importlib.import_module(module), name)
 
 
+def has_greenlets() -> bool:
+    """Whether gevent has patched the standard library, so that a blocking call would hold up the other greenlets."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_anything_patched())
+
+
 def _cooperative_gevent() -> Any:
     """Returns gevent if the caller should yield to other greenlets. A signal handler may run in the hub, which cannot yield."""
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is None or not monkey.is_anything_patched():
+    if not has_greenlets():
         return None
     gevent = sys.modules["gevent"]
     return None if gevent.getcurrent() is gevent.get_hub() else gevent

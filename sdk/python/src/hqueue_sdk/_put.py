@@ -1,0 +1,144 @@
+"""Single puts: their requests, and how they get to the broker."""
+
+import functools
+import struct
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+
+from . import _decode, _encode, _fields, _runtime
+from ._brokers import Brokers
+from ._encode import BOOL, I16, I64, STOP, STRUCT
+from ._errors import Error
+from ._loans import CAN_LEND, Loan, Loans
+from ._message import Data, MessageId, Receipt, epoch_ms
+from ._threads import has_greenlets
+from ._watchdog import CHECK_SECONDS
+
+_PUBLISHED = _decode.struct(_decode.Published)
+_REQUEST_HEAD = _encode.field_head(STRUCT, _fields.PUBLISH_ARGS_REQUEST) + _encode.sequence_head(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, 1)
+_CALL_HEAD = _encode.call_head("publish")
+
+# The usual reply begins with these bytes, with a number after each part. Reading them directly costs a fraction of Thrift's decoder.
+_STORED_PARTS = (
+    b"\x80\x01\x00\x02" + _CALL_HEAD[4:] + _encode.field_head(STRUCT, 0) + _encode.field_head(I16, _fields.PUBLISH_RESULT_PARTITION_ID),
+    _encode.sequence_head(_fields.PUBLISH_RESULT_IDS, STRUCT, 1) + _encode.field_head(I64, _fields.MESSAGE_ID_TIMESTAMP),
+    _encode.field_head(I16, _fields.MESSAGE_ID_SEQUENCE_ID),
+    STOP + _encode.field_head(BOOL, _fields.PUBLISH_RESULT_DUPLICATE),
+)
+_STORED = struct.Struct(">{}sh{}sq{}sh{}s?".format(*map(len, _STORED_PARTS)))
+
+
+@functools.lru_cache(maxsize=1024)
+def _arguments_head(queue: str) -> bytes:
+    return _encode.string(_fields.PUBLISH_ARGS_QUEUE_NAME, queue) + _REQUEST_HEAD
+
+
+def encode(
+    queue: str,
+    topic: Data,
+    value: Data,
+    key: Data | None,
+    headers: Mapping[str, Data] | None,
+    partition: int | None,
+    idempotency_key: Data | None,
+    delay: float | timedelta | None,
+    deliver_at: datetime | None,
+) -> bytes:
+    """Returns the arguments of `publish`. This runs on the caller's thread, because a mapping or a time zone may run application code."""
+    parts = [_arguments_head(queue), _encode.message(topic, value, headers)]
+    if partition is not None:
+        if partition < 0:
+            raise ValueError(f"invalid partition {partition}")
+        parts.append(_encode.number(_fields.PUBLISH_REQUEST_PARTITION_ID, I16, partition))
+    if key is not None:
+        parts.append(_encode.string(_fields.PUBLISH_REQUEST_KEY, key))
+    if idempotency_key is not None:
+        if not idempotency_key:
+            raise ValueError("the idempotency key is empty")
+        parts.append(_encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key))
+    if delay is not None or deliver_at is not None:
+        parts.append(_due(delay, deliver_at))
+    parts.append(STOP)
+    return b"".join(parts)
+
+
+def _due(delay: float | timedelta | None, deliver_at: datetime | None) -> bytes:
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    if not isinstance(seconds, int | float | None) or not isinstance(deliver_at, datetime | None):
+        raise TypeError("delay must be seconds or a timedelta, and deliver_at a datetime")
+    at = _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, None if deliver_at is None else epoch_ms(deliver_at))
+    return at + _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, None if seconds is None else round(seconds * 1000))
+
+
+def _receipt(result: _decode.Published) -> Receipt:
+    return Receipt(result.partition, result.ids[0].public() if result.ids else None, result.duplicate, result.handle)
+
+
+async def publish(brokers: Brokers, arguments: bytes, is_idempotent: bool, begun: list[Loan] | None = None) -> Receipt:
+    """Puts from the I/O thread. If `begun` has a connection on which the put was sent, this takes it out and continues there."""
+
+    async def attempt() -> Receipt:
+        if begun:
+            return _receipt(await brokers.finish_call(begun.pop(), "publish", _PUBLISHED, arguments))
+        return _receipt(await brokers.call("publish", _PUBLISHED, arguments))
+
+    return await (brokers.retrying(attempt) if is_idempotent else attempt())
+
+
+def publish_blocking(brokers: Brokers, arguments: bytes, is_idempotent: bool) -> Receipt:
+    """Puts from the calling thread if it can borrow a connection."""
+    if has_greenlets() or not CAN_LEND:
+        return _runtime.block_on(publish(brokers, arguments, is_idempotent))
+    _runtime.check_can_wait()
+    request = _encode.frame(_CALL_HEAD, arguments)
+    loans = brokers.loans
+    loan = None if brokers.is_closed else loans.borrow(brokers.preferred)
+    if loan is None:
+        return _runtime.block_on(_publish_and_lend(brokers, arguments, is_idempotent, []))
+    begun = [loan]
+    try:
+        if not loan.is_ready():
+            _runtime.call_soon(functools.partial(brokers.take_back, begun.pop()))
+        elif (receipt := _try_put(loan, request, min(CHECK_SECONDS, brokers.timeout))) is not None:
+            loans.idle[loan.connection.address].append(begun.pop())
+            if brokers.is_closed:
+                _runtime.call_soon(brokers.close)
+            return receipt
+        return _runtime.block_on(_publish_and_lend(brokers, arguments, is_idempotent, begun))
+    finally:
+        if begun:
+            # The caller was interrupted, and the reply must not reach another put.
+            _runtime.call_soon(functools.partial(_abandon, loans, begun))
+
+
+def _abandon(loans: Loans, begun: list[Loan]) -> None:
+    if begun:
+        loans.take_back(begun.pop()).close()
+
+
+def _try_put(loan: Loan, request: bytes, seconds: float) -> Receipt | None:
+    reply = loan.exchange(request, seconds)
+    receipt = None if reply is None else _read_receipt(reply)
+    if receipt is not None:
+        loan.finish()
+    return receipt
+
+
+def _read_receipt(reply: bytes) -> Receipt | None:
+    """Returns None for an error."""
+    if len(reply) > _STORED.size and (found := _STORED.unpack_from(reply))[::2] == _STORED_PARTS:
+        partition, timestamp, sequence, is_duplicate = found[1::2]
+        return Receipt(partition, MessageId(timestamp, sequence), is_duplicate)
+    try:
+        return _receipt(_decode.reply(reply, "publish", _PUBLISHED))
+    except Error as error:
+        # The decoder wraps every exception, including one that a signal handler has raised.
+        if error.__cause__ is not None:
+            raise error.__cause__ from None
+        return None
+
+
+async def _publish_and_lend(brokers: Brokers, arguments: bytes, is_idempotent: bool, begun: list[Loan]) -> Receipt:
+    receipt = await publish(brokers, arguments, is_idempotent, begun)
+    brokers.lend()
+    return receipt
