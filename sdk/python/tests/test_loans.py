@@ -85,7 +85,7 @@ def test_only_an_idempotent_put_is_repeated_if_its_connection_breaks(relay, idem
         put = pool.submit(queue.put, "t", "cut", partition=0, idempotency_key=idempotency_key)
         wait(lambda: relay.held)
         relay.stalled = None
-        relay.pipes[0].client.shutdown(socket.SHUT_RDWR)
+        relay.held[0][0].client.shutdown(socket.SHUT_RDWR)
         assert put.result().duplicate if idempotency_key else put.exception().maybe_stored
         assert values(queue.scan()) == ["first", "cut"]
 

@@ -50,13 +50,14 @@ class Connection(Link, asyncio.Protocol):
         self._buffer = bytearray()
         self._unsent: list[bytes] = []
 
-    async def open(self, opened: socket.socket, context: ssl.SSLContext | None, host: str) -> None:
+    async def open(self, opened: socket.socket, tls: Tls | None) -> None:
         """Takes over a connected socket. Raises `OSError` if the TLS handshake fails."""
         self._socket = opened
+        # This comes first, so that no byte is ever taken as plaintext.
+        self._tls = tls
         await self._loop.create_connection(lambda: self, sock=opened)
-        if context is None:
+        if tls is None:
             return
-        self._tls = Tls(context, host)
         self.data_received(b"")
         try:
             await self.receive()

@@ -9,6 +9,7 @@ from ._errors import Error, ErrorCode, NetworkError, has_code, is_refusal, is_tr
 from ._identity import UnverifiedError, identify
 from ._settings import is_unspecified, split_address
 from ._target import Target
+from ._tls import Tls
 from ._waiting import within
 
 _REREAD_SECONDS = 1
@@ -54,6 +55,7 @@ async def _open(target: Target, context: ssl.SSLContext | None, token: str | Non
 async def _connect(connection: Connection, context: ssl.SSLContext | None) -> None:
     try:
         host, port = split_address(connection.address)
-        await connection.open(await _runtime.loop().connect(host, port), context, host)
+        tls = Tls(context, host) if context else None
+        await connection.open(await _runtime.loop().connect(host, port), tls)
     except (OSError, ValueError) as error:
         raise network_error(f"cannot connect to {connection.address}: {str(error) or type(error).__name__}", error) from error

@@ -11,8 +11,8 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from ._awaitables import Opening, coroutine_function, settle
 from . import _put
+from ._awaitables import Opening, coroutine_function, settle
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import ClosedError, Error
