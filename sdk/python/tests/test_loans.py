@@ -147,7 +147,8 @@ def is_accepted(broker, directory, token):
 INTERRUPTED = """
 import itertools, signal, sys, hqueue_sdk
 
-queue = hqueue_sdk.connect(sys.argv[1]).queue("q")
+client = hqueue_sdk.connect(sys.argv[1])
+queue = client.queue("q")
 receipts = []
 
 def put(value):
@@ -178,6 +179,8 @@ for line in itertools.count():
     if next(lines) <= line:
         break
     assert was_raised == (sys.argv[2] == "raises"), line
+client.close()
+assert not client._brokers.loans._all
 for value, receipt in receipts:
     print(value, receipt.id)
 """

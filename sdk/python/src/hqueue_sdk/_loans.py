@@ -79,7 +79,7 @@ class Loans:
     """The lent connections of one client. Any thread can take an idle one from its queue, and put it back."""
 
     def __init__(self, addresses: list[str]) -> None:
-        self.idle: dict[str, deque[Loan]] = {address: deque() for address in addresses}
+        self._idle: dict[str, deque[Loan]] = {address: deque() for address in addresses}
         self._all: set[Loan] = set()
 
     @property
@@ -90,13 +90,28 @@ class Loans:
         """This runs on the I/O thread."""
         loan = Loan(connection)
         self._all.add(loan)
-        self.idle[connection.address].append(loan)
+        self._idle[connection.address].append(loan)
 
     def borrow(self, address: str) -> Loan | None:
+        """This runs on the I/O thread."""
         try:
-            return self.idle[address].pop()
+            return self._idle[address].pop()
         except (IndexError, KeyError):
             return None
+
+    def borrow_into(self, held: list[Loan], address: str) -> None:
+        """Moves an idle loan to `held`, if there is one.
+
+        No Python code runs during the move, so the loan is not lost if a signal handler raises.
+        """
+        try:
+            held.extend(map(deque.pop, [self._idle[address]]))
+        except IndexError:
+            return
+
+    def give_back(self, held: list[Loan]) -> None:
+        """The reverse of `borrow_into`."""
+        self._idle[held[0].connection.address].extend(map(list.pop, [held]))
 
     def take_back(self, loan: Loan) -> Connection:
         """Ends a loan that no thread is using. This runs on the I/O thread."""

@@ -92,15 +92,14 @@ def publish_blocking(brokers: Brokers, arguments: bytes, is_idempotent: bool) ->
     _runtime.check_can_wait()
     request = _encode.frame(_CALL_HEAD, arguments)
     loans = brokers.loans
-    loan = None if brokers.is_closed else loans.borrow(brokers.preferred)
-    if loan is None:
-        return _runtime.block_on(_publish_and_lend(brokers, arguments, is_idempotent, []))
-    begun = [loan]
+    begun: list[Loan] = []
     try:
-        if not loan.is_ready():
-            _runtime.call_soon(functools.partial(brokers.take_back, begun.pop()))
-        elif (receipt := _try_put(loan, request, min(CHECK_SECONDS, brokers.timeout))) is not None:
-            loans.idle[loan.connection.address].append(begun.pop())
+        if not brokers.is_closed:
+            loans.borrow_into(begun, brokers.preferred)
+        if begun and not begun[0].is_ready():
+            _runtime.call_soon(functools.partial(_return, brokers, begun))
+        elif begun and (receipt := _try_put(begun[0], request, min(CHECK_SECONDS, brokers.timeout))) is not None:
+            loans.give_back(begun)
             if brokers.is_closed:
                 _runtime.call_soon(brokers.close)
             return receipt
@@ -109,6 +108,11 @@ def publish_blocking(brokers: Brokers, arguments: bytes, is_idempotent: bool) ->
         if begun:
             # The caller was interrupted, and the reply must not reach another put.
             _runtime.call_soon(functools.partial(_abandon, loans, begun))
+
+
+def _return(brokers: Brokers, begun: list[Loan]) -> None:
+    """This runs before the put's own job, which then finds the list empty."""
+    brokers.take_back(begun.pop())
 
 
 def _abandon(loans: Loans, begun: list[Loan]) -> None:
