@@ -54,25 +54,26 @@ fn a_forwarded_read_does_not_wait_for_the_replies_to_the_owners_clients() {
 }
 
 #[test]
-fn puts_to_a_locked_queue_leave_the_memory_for_requests_to_other_queues() {
+fn puts_to_locked_queues_leave_the_memory_for_requests_to_other_queues() {
     simulate(seeds(2), async || {
         let (cluster, brokers) = Cluster::start().await;
-        cluster.create("locked", 1, &[]).await;
-        cluster.create("healthy", 1, &[]).await;
+        let locked = ["a", "b", "c", "d", "e", "f"];
+        join_all(locked.iter().chain(&["healthy"]).map(|queue| cluster.create(queue, 1, &[]))).await;
         sleep(Duration::from_secs(5)).await;
-        let lock_time = Duration::from_secs(25);
+        // Longer than the store waits for a write, so that the queues take puts again and stall a second time.
+        let lock_time = Duration::from_secs(50);
         let unlocked = Instant::now() + lock_time;
-        cluster.database.lock_of("locked").begin(lock_time);
+        locked.iter().for_each(|queue| cluster.database.lock_of(queue).begin(lock_time));
 
         let put = async |queue: &str, bytes| {
             let request =
                 TPublishRequest { messages: Some(vec![Label { key: 0, number: 1 }.message(bytes)]), ..Default::default() };
             cluster.client_of(0).call::<rpc::Publish>(&rpc::PublishArgs { queue_name: queue.into(), request }).await
         };
-        let flood = async |_| {
+        let flood = async |queue| {
             while Instant::now() < unlocked {
-                drop(put("locked", 1_000_000).await);
-                sleep(Duration::from_millis(300)).await;
+                drop(put(queue, 1_000_000).await);
+                sleep(Duration::from_secs(1)).await;
             }
         };
         let measure = async {
@@ -85,11 +86,11 @@ fn puts_to_a_locked_queue_leave_the_memory_for_requests_to_other_queues() {
             }
             waited
         };
-        let (_, waited) = tokio::join!(join_all((0..12).map(flood)), measure);
-        assert!(waited < lock_time / 2, "{waited:?}");
+        let (_, waited) = tokio::join!(join_all(locked.repeat(2).into_iter().map(flood)), measure);
+        assert!(waited < lock_time / 3, "{waited:?}");
 
         sleep(Duration::from_secs(15)).await;
-        put("locked", 1_000_000).await.unwrap();
+        put("a", 1_000_000).await.unwrap();
         assert!(brokers.iter().all(|broker| broker.budget(Use::AbandonedPuts).used() == 0));
     });
 }

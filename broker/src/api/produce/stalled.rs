@@ -7,31 +7,34 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::server::RequestThrottle;
-use tokio::time::sleep;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::context::Context;
+use crate::catalog::Queue;
 use crate::memory::limit::Limit;
 use crate::memory::{Budget, Tenant, Use};
 use crate::refusal::Refusal;
 
 /// A store that is only slow finishes some put in this time. Reads wait for memory just as long.
 const STALL: Duration = Duration::from_secs(8);
-/// A put is in memory as its request and as its batch.
-const COPIES: usize = 2;
+/// The patience while a stall is known, so that each further queue does not hold up the others for as long. It still covers a commit.
+const FURTHER_STALL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub struct StalledPuts {
     broker: Arc<Context>,
     requests: Arc<RequestThrottle>,
     budget: Budget,
+    /// When a put was last found to have waited for [`STALL`].
+    last_stall: Mutex<Option<Instant>>,
 }
 
 impl StalledPuts {
     pub fn new(broker: Arc<Context>, requests: Arc<RequestThrottle>) -> Self {
-        Self { budget: broker.memory.budget(Use::AbandonedPuts), broker, requests }
+        Self { budget: broker.memory.budget(Use::AbandonedPuts), broker, requests, last_stall: Mutex::default() }
     }
 
     /// Rejects a large put to a queue in which an earlier one has stalled.
@@ -55,19 +58,50 @@ impl StalledPuts {
             result = &mut put => return Ok(result),
             () = self.must_give_way(&queue) => {}
         }
-        let memory = self.budget.count(Tenant::of(queue.as_slice()), COPIES * bytes);
-        self.broker.scope.spawn_until_abort(put.map(move |_| drop(memory)));
+        let memory = self.budget.count(Tenant::of(queue.as_slice()), self.copies(&queue) * bytes);
+        let this = Arc::clone(&self);
+        self.broker.scope.spawn_until_abort(async move {
+            while timeout(STALL, &mut put).await.is_err() {
+                this.note_stall();
+            }
+            drop(memory);
+        });
         Err(Limit::StalledPuts.busy(None, "the put has stalled, and other requests need its memory: it may still be stored"))
     }
 
     async fn must_give_way(&self, queue: &[u8]) {
         let stored = || self.broker.registry.get(queue).map(|queue| queue.puts.messages.load(Relaxed));
+        let mut before = stored();
+        let mut since = Instant::now();
         loop {
-            let before = stored();
-            sleep(STALL).await;
-            if stored() == before && self.requests.is_contended() && self.budget.used() < self.budget.max() {
+            sleep(FURTHER_STALL).await;
+            let now = stored();
+            if now != before {
+                before = now;
+                since = Instant::now();
+                continue;
+            }
+            if since.elapsed() >= STALL {
+                self.note_stall();
+            }
+            if self.is_stall_known() && self.requests.is_contended() && self.budget.used() < self.budget.max() {
                 return;
             }
         }
+    }
+
+    fn note_stall(&self) {
+        *self.last_stall.lock() = Some(Instant::now());
+    }
+
+    /// A stall that lasts is noted at least once per [`STALL`]. The margin covers the time between a put's timeout and its retry.
+    fn is_stall_known(&self) -> bool {
+        self.last_stall.lock().is_some_and(|at| at.elapsed() < 2 * STALL)
+    }
+
+    /// A put that is being forwarded is in memory as its batch, and also as its request.
+    fn copies(&self, queue: &[u8]) -> usize {
+        let is_local = |queue: Arc<Queue>| (0..queue.partitions()).all(|partition| queue.ownership.claim_of(partition).is_some());
+        if self.broker.registry.get(queue).is_some_and(is_local) { 1 } else { 2 }
     }
 }
