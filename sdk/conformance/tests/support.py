@@ -148,10 +148,15 @@ Start = Callable[..., Adapter]
 Join = Callable[[], Broker]
 
 
-@contextlib.contextmanager
-def frozen(program: Adapter | Broker) -> Iterator[None]:
+def freeze(program: Adapter | Broker) -> None:
+    """The program's threads keep running for a moment after the signal, so this waits until all have stopped."""
     program.process.send_signal(signal.SIGSTOP)
     os.waitid(os.P_PID, program.process.pid, os.WSTOPPED)
+
+
+@contextlib.contextmanager
+def frozen(program: Adapter | Broker) -> Iterator[None]:
+    freeze(program)
     try:
         yield
     finally:

@@ -3,7 +3,7 @@ import time
 
 from cluster import share_queue
 from proxy import Proxy
-from support import Load, key_of, partition_of, wait
+from support import Load, freeze, key_of, partition_of, wait
 
 
 def test_broker_kills_under_load_lose_duplicate_and_reorder_nothing(broker, start):
@@ -96,7 +96,7 @@ def test_clients_leave_a_frozen_first_broker(join, start):
     load.producer.wait_for("ok", *load.send(100))
     putter.wait_for("ok", "before")
 
-    first.process.send_signal(signal.SIGSTOP)
+    freeze(first)
     frozen_at = time.monotonic()
     available = [value for value in load.send(100) if owners[partition_of(key_of(value), 6)] != first.address]
     # A put that has reached the frozen broker may fail, since it is not safe to repeat.

@@ -1,10 +1,9 @@
 import itertools
-import signal
 import threading
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from helpers import add_subscriber, fill, subscription, values, wait
+from helpers import add_subscriber, fill, freeze, subscription, values, wait
 
 import hqueue_sdk
 from hqueue_sdk import ErrorCode
@@ -135,7 +134,7 @@ def test_a_pull_leaves_a_frozen_broker(broker, queue):
             messages = client.queue("q").pull("s", start="earliest", idle_timeout=0)
             assert values(messages) == []
             queue.put("t", "v")
-            frozen.process.send_signal(signal.SIGSTOP)
+            freeze(frozen)
             found = []
             wait(lambda: found.extend(values(messages)) or found)
             assert found == ["v"]
