@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::memory::limit::Limit;
-use crate::memory::{Budget, Tenant, Use};
+use crate::memory::{Budget, Reservation, Tenant, Use};
 use crate::refusal::Refusal;
 
 /// A store that is only slow finishes some put in this time. Reads wait for memory just as long.
@@ -53,12 +53,11 @@ impl StalledPuts {
         bytes: usize,
         mut put: BoxFuture<'static, T>,
     ) -> Result<T, Refusal> {
-        tokio::select! {
+        let memory = tokio::select! {
             biased;
             result = &mut put => return Ok(result),
-            () = self.must_give_way(&queue) => {}
-        }
-        let memory = self.budget.count(Tenant::of(queue.as_slice()), self.copies(&queue) * bytes);
+            memory = self.give_way(&queue, bytes) => memory,
+        };
         let this = Arc::clone(&self);
         self.broker.scope.spawn_until_abort(async move {
             while timeout(STALL, &mut put).await.is_err() {
@@ -69,7 +68,8 @@ impl StalledPuts {
         Err(Limit::StalledPuts.busy(None, "the put has stalled, and other requests need its memory: it may still be stored"))
     }
 
-    async fn must_give_way(&self, queue: &[u8]) {
+    /// Waits until the put has to give way, and returns the memory in which it can go on.
+    async fn give_way(&self, queue: &[u8], bytes: usize) -> Reservation {
         let stored = || self.broker.registry.get(queue).map(|queue| queue.puts.messages.load(Relaxed));
         let mut before = stored();
         let mut since = Instant::now();
@@ -84,8 +84,13 @@ impl StalledPuts {
             if since.elapsed() >= STALL {
                 self.note_stall();
             }
-            if self.is_stall_known() && self.requests.is_contended() && self.budget.used() < self.budget.max() {
-                return;
+            if self.is_stall_known() && self.requests.is_contended() {
+                let size = self.copies(queue) * bytes;
+                let used = self.budget.used();
+                // A full budget would close healthy queues to large puts.
+                if used == 0 || used + size < self.budget.max() {
+                    return self.budget.count(Tenant::of(queue), size);
+                }
             }
         }
     }
