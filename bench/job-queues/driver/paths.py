@@ -1,0 +1,8 @@
+"""Where the programs are."""
+
+import os
+from pathlib import Path
+
+SOURCE = Path(__file__).resolve().parent.parent
+PEERS = Path(os.environ["HQUEUE_BENCH_CACHE"])
+INSTALLED = PEERS / "job-queues"

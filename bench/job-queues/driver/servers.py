@@ -1,0 +1,130 @@
+"""Starts the servers that systems store their jobs in."""
+
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+from paths import PEERS
+from processes import Process, Processes
+
+# Starting takes a few seconds at most on an idle machine.
+START_SECONDS = 60
+POSTGRES_SETTINGS = [
+    # The same sizes as in bench/postgres: the data fits into memory, and no checkpoint is forced.
+    "shared_buffers=512MB",
+    "max_wal_size=4GB",
+    # The pools of all systems are open at once.
+    "max_connections=200",
+]
+
+
+class Servers:
+    """Each method returns a URL. Redis and PostgreSQL start when they are first needed, and are shared."""
+
+    def __init__(self, processes: Processes) -> None:
+        self.versions: dict[str, str] = {}
+        self._processes = processes
+        self._redis_ports: dict[str, int] = {}
+        self._postgres_port: int | None = None
+
+    def hqueue(self, name: str) -> str:
+        return self._broker(name, ["standalone"])
+
+    def hqueue_on_postgres(self, name: str) -> str:
+        return self._broker(name, ["broker", "--postgres", self.postgres(name)])
+
+    def synced_redis(self, _name: str) -> str:
+        return self._redis("redis-synced", ["--appendonly", "yes", "--appendfsync", "always"])
+
+    def default_redis(self, _name: str) -> str:
+        """By default Redis only writes snapshots, at most once a minute. It evicts nothing, as BullMQ requires."""
+        return self._redis("redis-default", [])
+
+    def postgres(self, name: str) -> str:
+        """Creates a database with this name."""
+        if self._postgres_port is None:
+            self._postgres_port = self._start_postgres()
+        port = str(self._postgres_port)
+        self._run(f"{name}-createdb", [postgres_program("createdb"), "-h", "127.0.0.1", "-p", port, "-U", "bench", name])
+        return f"postgres://bench@127.0.0.1:{port}/{name}"
+
+    def _broker(self, name: str, arguments: list[str]) -> str:
+        program = os.environ["HQUEUE_BIN"]
+        self.versions["HQueue"] = version_of(program)
+        address = f"127.0.0.1:{free_port()}"
+        flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0"]
+        broker = self._processes.start(f"{name}-broker", [program, *arguments, *flags])
+        wait_for_line(broker, "serving on")
+        return f"hqueue://{address}"
+
+    def _redis(self, name: str, settings: list[str]) -> str:
+        if name not in self._redis_ports:
+            self._redis_ports[name] = self._start_redis(name, settings)
+        return f"redis://127.0.0.1:{self._redis_ports[name]}"
+
+    def _start_redis(self, name: str, settings: list[str]) -> int:
+        # bench/peers/install takes Redis from conda-forge if it can, and otherwise unpacks Debian's.
+        program = PEERS / "redis/bin/redis-server"
+        environment = {}
+        if not program.exists():
+            program = PEERS / "debian/usr/bin/redis-server"
+            environment["LD_LIBRARY_PATH"] = ":".join(str(path) for path in PEERS.glob("debian/usr/lib/*-linux-gnu"))
+        (self._processes.directory / name).mkdir()
+        port = free_port()
+        command = [str(program), "--bind", "127.0.0.1", "--port", str(port), "--dir", name, *settings]
+        server = self._processes.start(name, command, environment=environment)
+        wait_for_line(server, "Ready to accept connections")
+        self.versions["Redis"] = wait_for_line(server, r"Redis version=([\d.]+)")[1]
+        return port
+
+    def _start_postgres(self) -> int:
+        data = self._processes.directory / "postgres"
+        data.mkdir()
+        # PostgreSQL refuses to run as root.
+        user = "nobody" if os.geteuid() == 0 else None
+        if user is not None:
+            self._processes.directory.chmod(0o711)
+            shutil.chown(data, user)
+        self._run("initdb", [postgres_program("initdb"), "-D", str(data), "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale"], user)
+        port = free_port()
+        command = [postgres_program("postgres"), "-D", str(data), "-h", "127.0.0.1", "-p", str(port), "-k", ""]
+        settings = [f"--{setting}" for setting in POSTGRES_SETTINGS]
+        # After SIGKILL, its children and its shared memory would stay behind.
+        server = self._processes.start("postgres", [*command, *settings], user=user, stop_signal=signal.SIGQUIT)
+        wait_for_line(server, "ready to accept connections")
+        self.versions["PostgreSQL"] = version_of(command[0])
+        return port
+
+    def _run(self, name: str, command: list[str], user: str | None = None) -> None:
+        process = self._processes.start(name, command, user=user)
+        if process.popen.wait() != 0:
+            raise process.failure("failed")
+
+
+def postgres_program(name: str) -> str:
+    newest = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=lambda path: float(path.parent.parent.name))
+    return str(newest.with_name(name))
+
+
+def version_of(program: str) -> str:
+    output = subprocess.check_output([program, "--version"], text=True)
+    return next(word for word in output.split() if word[0].isdigit())
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def wait_for_line(server: Process, pattern: str) -> re.Match[str]:
+    deadline = time.monotonic() + START_SECONDS
+    while not (line := re.search(pattern, server.log.read_text(errors="replace"))):
+        if server.has_ended() or time.monotonic() > deadline:
+            raise server.failure("did not start")
+        time.sleep(0.02)
+    return line

@@ -1,0 +1,68 @@
+"""The systems that are compared. A new one needs a program and a row in SYSTEMS."""
+
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from paths import INSTALLED, SOURCE
+from servers import Servers
+
+
+@dataclass(frozen=True)
+class Program:
+    command: tuple[str, ...]
+    needs: tuple[str, ...] = ()
+    """Arguments of the script `install`."""
+
+
+@dataclass(frozen=True)
+class Store:
+    url: Callable[[Servers, str], str]
+    needs: tuple[str, ...] = ()
+    is_hqueue: bool = False
+    is_on_postgres: bool = False
+
+
+@dataclass(frozen=True)
+class System:
+    name: str
+    title: str
+    program: Program
+    store: Store
+
+    def is_compared_with(self, other: "System") -> bool:
+        """HQueue on its local log is compared with the peers on Redis, and HQueue on PostgreSQL with those on PostgreSQL."""
+        return self.store.is_hqueue and not other.store.is_hqueue and self.store.is_on_postgres == other.store.is_on_postgres
+
+
+def python(file: str) -> Program:
+    return Program((sys.executable, str(SOURCE / "python" / file)))
+
+
+def node(file: str) -> Program:
+    return Program(("node", str(INSTALLED / "node" / file)), needs=("node",))
+
+
+def go(package: str) -> Program:
+    return Program((str(INSTALLED / "go" / package),), needs=("go",))
+
+
+HQUEUE = Store(Servers.hqueue, is_hqueue=True)
+HQUEUE_ON_POSTGRES = Store(Servers.hqueue_on_postgres, needs=("postgres",), is_hqueue=True, is_on_postgres=True)
+SYNCED_REDIS = Store(Servers.synced_redis, needs=("redis",))
+DEFAULT_REDIS = Store(Servers.default_redis, needs=("redis",))
+POSTGRES = Store(Servers.postgres, needs=("postgres",), is_on_postgres=True)
+
+# Systems take turns in this order, so those that are compared are close in time.
+SYSTEMS = [
+    System("hqueue", "HQueue", python("with_hqueue.py"), HQUEUE),
+    System("bullmq", "BullMQ, synced", node("with-bullmq.ts"), SYNCED_REDIS),
+    System("dramatiq", "Dramatiq, synced", python("with_dramatiq.py"), SYNCED_REDIS),
+    System("celery", "Celery, synced", python("with_celery.py"), SYNCED_REDIS),
+    System("bullmq-unsynced", "BullMQ, unsynced", node("with-bullmq.ts"), DEFAULT_REDIS),
+    System("dramatiq-unsynced", "Dramatiq, unsynced", python("with_dramatiq.py"), DEFAULT_REDIS),
+    System("celery-unsynced", "Celery, unsynced", python("with_celery.py"), DEFAULT_REDIS),
+    System("hqueue-postgres", "HQueue on PostgreSQL", python("with_hqueue.py"), HQUEUE_ON_POSTGRES),
+    System("graphile-worker", "graphile-worker", node("with-graphile-worker.ts"), POSTGRES),
+    System("river", "River", go("river"), POSTGRES),
+]

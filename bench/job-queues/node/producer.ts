@@ -1,0 +1,51 @@
+// Enqueues the loads that the driver asks for.
+
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Job, nowUs } from "./job.ts";
+
+/** Resolves when the server has acknowledged the job. */
+type Enqueue = (job: Job) => Promise<unknown>;
+
+interface Load {
+  first: number;
+  jobs: number;
+  callers: number;
+  interval_us: number;
+  work_ms: number;
+}
+
+export function versionOf(name: string): string {
+  const manifest = readFileSync(new URL(`node_modules/${name}/package.json`, import.meta.url), "utf8");
+  return (JSON.parse(manifest) as { version: string }).version;
+}
+
+export async function serveLoads(version: string, enqueue: Enqueue): Promise<void> {
+  console.log(JSON.stringify({ version: `${version} on Node.js ${process.versions.node}` }));
+  for await (const line of createInterface({ input: process.stdin })) {
+    console.log(JSON.stringify(await run(JSON.parse(line) as Load, enqueue)));
+  }
+}
+
+async function run(load: Load, enqueue: Enqueue): Promise<object> {
+  const calledUs = new Array<number>(load.jobs).fill(0);
+  const beganUs = nowUs();
+  let next = 0;
+
+  async function callInTurn(): Promise<void> {
+    while (next < load.jobs) {
+      const index = next;
+      next += 1;
+      const earlyUs = beganUs + index * load.interval_us - nowUs();
+      if (earlyUs > 0) {
+        await sleep(earlyUs / 1000);
+      }
+      calledUs[index] = nowUs();
+      await enqueue({ number: load.first + index, work_ms: load.work_ms });
+    }
+  }
+
+  await Promise.all(Array.from({ length: load.callers }, callInTurn));
+  return { called_us: calledUs, acknowledged_us: nowUs() };
+}
