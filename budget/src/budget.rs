@@ -377,6 +377,7 @@ impl Reservation {
     }
 
     /// Changes the size, even beyond the capacity.
+    #[inline]
     pub fn set(&mut self, size: usize) {
         self.update(size, 0);
     }
@@ -412,7 +413,14 @@ impl Reservation {
         self.excess += std::mem::take(&mut other.excess);
     }
 
+    #[inline]
     fn update(&mut self, amount: usize, excess: usize) {
+        if amount != self.amount || excess != self.excess {
+            self.change(amount, excess);
+        }
+    }
+
+    fn change(&mut self, amount: usize, excess: usize) {
         self.budget.0.shared.update(std::mem::replace(&mut self.excess, excess), excess);
         self.budget.resize(self.key, std::mem::replace(&mut self.amount, amount), amount);
     }

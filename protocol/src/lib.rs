@@ -9,6 +9,7 @@ pub mod dial;
 pub mod duration;
 pub mod endpoint;
 pub mod filter;
+mod future_set;
 pub mod generated;
 pub mod id;
 pub mod key;

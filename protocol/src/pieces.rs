@@ -10,6 +10,8 @@ use tokio::io::AsyncWrite;
 
 /// Pieces handed to one write.
 const PIECES_A_WRITE: usize = 256;
+/// A reply or a frame with one push has fewer pieces than this. Preparing the full list would cost more than the rest of its write.
+const FEW_PIECES: usize = 8;
 /// Copying a piece of up to this size costs less than handing it to the kernel separately.
 const TINY_BYTES: usize = 128;
 const TAIL_BYTES: usize = 512;
@@ -58,19 +60,31 @@ impl Pieces {
 
     /// Writes once, as much as the socket takes; says how many bytes that were.
     pub(crate) fn poll_write(&mut self, socket: Pin<&mut impl AsyncWrite>, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.end_tail();
-        let mut slices = [IoSlice::new(&[]); PIECES_A_WRITE];
-        let mut used = 0;
-        for (slice, piece) in slices.iter_mut().zip(&self.queue) {
-            *slice = IoSlice::new(piece);
-            used += 1;
-        }
-        let written = ready!(socket.poll_write_vectored(cx, slices.get(..used).unwrap_or(&[])))?;
+        let written = ready!(if self.queue.len() < FEW_PIECES {
+            self.poll_write_first::<FEW_PIECES>(socket, cx)
+        } else {
+            self.poll_write_first::<PIECES_A_WRITE>(socket, cx)
+        })?;
         if written == 0 && !self.is_empty() {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
         self.advance(written);
         Poll::Ready(Ok(written))
+    }
+
+    fn poll_write_first<const N: usize>(
+        &self,
+        socket: Pin<&mut impl AsyncWrite>,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let tail = Some(&*self.tail).filter(|tail| !tail.is_empty());
+        let mut slices = [IoSlice::new(&[]); N];
+        let mut used = 0;
+        for (slice, piece) in slices.iter_mut().zip(self.queue.iter().map(|piece| &**piece).chain(tail)) {
+            *slice = IoSlice::new(piece);
+            used += 1;
+        }
+        socket.poll_write_vectored(cx, slices.get(..used).unwrap_or(&[]))
     }
 
     fn advance(&mut self, mut written: usize) {
@@ -83,8 +97,12 @@ impl Pieces {
             written -= front.len();
             self.queue.pop_front();
         }
-        // An idle connection keeps no buffer.
-        self.tail = BytesMut::new();
+        if written < self.tail.len() {
+            self.tail.advance(written);
+        } else {
+            // An idle connection keeps no buffer.
+            self.tail = BytesMut::new();
+        }
     }
 }
 
@@ -107,13 +125,31 @@ impl From<Pieces> for Vec<Bytes> {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn pieces_arrive_in_order_through_a_narrow_socket() {
+        use tokio::io::AsyncReadExt;
+
+        for count in [1, FEW_PIECES, 3 * PIECES_A_WRITE] {
+            let parts: Vec<_> = (0..count).map(|n| Bytes::from(vec![n as u8; [200, 3][n % 2]])).collect();
+            let (mut socket, mut peer) = tokio::io::duplex(150);
+            let mut pieces = Pieces::from(parts.clone());
+            let write = async move {
+                while !pieces.is_empty() {
+                    std::future::poll_fn(|cx| pieces.poll_write(Pin::new(&mut socket), cx)).await.unwrap();
+                }
+            };
+            let mut received = Vec::new();
+            tokio::join!(write, peer.read_to_end(&mut received)).1.unwrap();
+            assert_eq!(received, parts.concat());
+        }
+    }
+
     #[test]
     fn a_write_may_end_inside_any_piece() {
         let parts = [3, 0, 1, 200, 129, 5].map(|length: u8| Bytes::from_iter(0..length));
         let all = parts.concat();
         for written in 0..=all.len() {
             let mut pieces = Pieces::from(parts.to_vec());
-            pieces.end_tail();
             pieces.advance(written);
             assert_eq!(pieces.len(), all.len() - written);
             assert_eq!(Vec::<Bytes>::from(pieces).concat(), all[written..]);

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWrite, ReadHalf, WriteHalf};
-use tokio::time::timeout;
 
 use super::frame::{self, Arrived};
 use crate::deadline::Deadline;
@@ -76,17 +75,23 @@ pub(super) async fn write(
     give_up: impl Fn(usize, Duration) -> bool,
 ) -> io::Result<()> {
     let mut stalled = Duration::ZERO;
+    let mut deadline = Deadline::default();
     loop {
         let is_written = pieces.is_empty();
         let step = poll_fn(|cx| match Pin::new(&mut *socket) {
             socket if is_written => socket.poll_flush(cx).map_ok(|()| 0),
             socket => pieces.poll_write(socket, cx),
         });
-        let written;
-        (written, stalled) = match timeout(STALL_INTERVAL, step).await {
-            Ok(flushed) if is_written => return flushed.map(drop),
-            Ok(written) => (written?, Duration::ZERO),
-            Err(_) => (0, stalled + STALL_INTERVAL),
+        let written = match deadline.within(STALL_INTERVAL, step).await {
+            Some(flushed) if is_written => return flushed.map(drop),
+            Some(written) => {
+                stalled = Duration::ZERO;
+                written?
+            }
+            None => {
+                stalled += STALL_INTERVAL;
+                0
+            }
         };
         if give_up(written, stalled) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, NOT_READING));

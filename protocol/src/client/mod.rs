@@ -39,6 +39,8 @@ pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
 
 #[doc(hidden)]
 pub use crate::deadline::Deadline;
+#[doc(hidden)]
+pub use crate::future_set::FutureSet;
 
 /// Calls of one connection that wait for their replies. A further one waits until another is answered.
 pub const MAX_OUTSTANDING: usize = 64;

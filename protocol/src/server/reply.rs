@@ -42,7 +42,7 @@ fn encode_message(out: &mut Pieces, dialect: Dialect, head: &Head, message_type:
             *length = frame::length_of(size);
         }
     }
-    out.push(first.into());
+    out.push_copy(&first);
     pieces.into_iter().for_each(|piece| out.push(piece));
 }
 

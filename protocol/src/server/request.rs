@@ -57,6 +57,8 @@ pub(super) struct Input {
     /// Size of the last request: the next one is likely to need the room.
     usual: usize,
     max_bytes: usize,
+    /// The method of the last request. The next one usually has the same, and then shares this copy.
+    method: Bytes,
 }
 
 /// Room for one read, in bytes, while nothing larger has arrived.
@@ -68,7 +70,7 @@ const ABSURD: usize = 8;
 
 impl Input {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { buffer: BytesMut::new(), dialect: None, delimiter: None, at_least: 1, usual: 0, max_bytes }
+        Self { buffer: BytesMut::new(), dialect: None, delimiter: None, at_least: 1, usual: 0, max_bytes, method: Bytes::new() }
     }
 
     /// `None` until the first bytes have told.
@@ -169,11 +171,11 @@ impl Input {
             let reason = "expected a call, but received a reply".to_owned();
             return Cut::Refused { head: head_of(protocol, &message), reason };
         }
-        let head = Head {
-            method: Bytes::copy_from_slice(header.method),
-            sequence: header.sequence,
-            oneway: header.message_type == MessageType::Oneway,
-        };
+        if self.method != header.method {
+            self.method = Bytes::copy_from_slice(header.method);
+        }
+        let head =
+            Head { method: self.method.clone(), sequence: header.sequence, oneway: header.message_type == MessageType::Oneway };
         Cut::Request(Request { head, args: message.slice(end..) })
     }
 

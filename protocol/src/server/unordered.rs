@@ -1,22 +1,27 @@
 //! The calls of one connection whose replies leave as soon as they are ready.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::options::MAX_UNORDERED_CALLS;
 use super::request::Head;
 use super::service::{Reply, ReplyFuture};
+use crate::future_set::FutureSet;
 
 /// What a call takes beyond its arguments. So many are allowed that this has to count.
 const CALL_OVERHEAD: usize = 2 << 10;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Unordered {
-    calls: FuturesUnordered<Running>,
+    calls: FutureSet<Running>,
     bytes: usize,
+}
+
+impl std::fmt::Debug for Unordered {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Unordered").field("calls", &self.calls.len()).field("bytes", &self.bytes).finish()
+    }
 }
 
 struct Running {
@@ -45,8 +50,8 @@ impl Unordered {
 
     pub(super) fn next_reply(&mut self, cx: &mut Context<'_>) -> Option<(Head, Reply)> {
         // Once the task's budget is spent, every call would be polled in vain.
-        let next = std::pin::pin!(tokio::task::unconstrained(self.calls.next()));
-        let Poll::Ready(Some((head, bytes, reply))) = next.poll(cx) else { return None };
+        let next = std::pin::pin!(tokio::task::unconstrained(poll_fn(|cx| self.calls.poll_next(cx))));
+        let Poll::Ready((head, bytes, reply)) = next.poll(cx) else { return None };
         self.bytes -= bytes;
         Some((head, reply))
     }

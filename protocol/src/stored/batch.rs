@@ -1,6 +1,7 @@
 //! The messages of one put on their way into the log.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::message::{self, BLANK_PREFIX, Headers, PREFIX_LEN, StoredMessage};
 use super::slice::StoredSlice;
@@ -16,7 +17,7 @@ use crate::wire::WireError;
 pub struct PutBatch {
     bytes: Vec<u8>,
     /// How many bytes each message has.
-    lengths: Vec<usize>,
+    lengths: SmallVec<[usize; 2]>,
     topics: TopicTable,
     /// False if no message has a key header, which spares [`keys`](Self::keys) from looking.
     pub(super) may_have_keys: bool,
@@ -27,7 +28,7 @@ impl PutBatch {
     /// Room for `bytes` bytes in `messages` messages before memory is taken again.
     #[must_use]
     pub fn with_capacity(messages: usize, bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), lengths: Vec::with_capacity(messages), ..Self::default() }
+        Self { bytes: Vec::with_capacity(bytes), lengths: SmallVec::with_capacity(messages), ..Self::default() }
     }
 
     /// Adds a message from its parts.
@@ -91,6 +92,12 @@ impl PutBatch {
     #[must_use]
     pub fn topics(&self) -> &TopicTable {
         &self.topics
+    }
+
+    /// Takes the topics of a batch that is about to be sealed.
+    #[doc(hidden)]
+    pub fn take_topics(&mut self) -> TopicTable {
+        std::mem::take(&mut self.topics)
     }
 
     /// Fills in the partition and the ids that `next_id` gives, one for each message in order. `None` if there is no message.

@@ -7,6 +7,9 @@ use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
 use crate::wire::{Encode, Kind, Protocol, WireError, skip};
 
+/// A call's count of requests is not trusted for more memory than this many take.
+const EXPECTED_PARTS: usize = 256;
+
 /// One request of a `publishMany` call.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -85,7 +88,8 @@ fn read_parts<E: Source>(
     if count > 0 && element != Kind::Struct {
         return Err(PutError::ArgumentKind { field: 2 });
     }
-    let (mut parts, mut size) = (Vec::new(), 0);
+    let mut parts = Vec::with_capacity((count as usize).min(EXPECTED_PARTS));
+    let mut size = 0;
     for _ in 0..count {
         if parts.len() > MAX_PUBLISH_REQUESTS {
             skip::<E>(args, at, Kind::Struct, 2)?;

@@ -4,14 +4,14 @@
 //! directly after its predecessor.
 
 use std::collections::{HashMap, HashSet};
+use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
+use hqueue_protocol::client::FutureSet;
 use hqueue_protocol::stored::{PublishOptions, PublishPart};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -41,7 +41,7 @@ pub(super) struct Sender {
     lanes: HashMap<i16, Lane>,
     /// The partitions whose lanes have waiting batches.
     stalled: HashSet<i16>,
-    in_flight: FuturesUnordered<BoxFuture<'static, Reply>>,
+    in_flight: FutureSet<BoxFuture<'static, Reply>>,
     /// The requested and the chosen partition of the first batch of each call in flight.
     busy: Vec<(i16, i16)>,
     /// The latest error that was retried.
@@ -62,7 +62,7 @@ impl Sender {
             options,
             lanes: HashMap::new(),
             stalled: HashSet::new(),
-            in_flight: FuturesUnordered::new(),
+            in_flight: FutureSet::default(),
             busy: Vec::new(),
             last_failure: None,
             lacked_many: None,
@@ -78,7 +78,7 @@ impl Sender {
             let has_room = self.has_room();
             let due = self.next_due().filter(|_| has_room).map(|(due, _)| due);
             tokio::select! {
-                Some(reply) = self.in_flight.next() => self.receive(reply),
+                reply = poll_fn(|cx| self.in_flight.poll_next(cx)) => self.receive(reply),
                 () = self.buffer.changed(), if has_room => {}
                 () = self.routes.refreshed() => {}
                 () = async { if let Some(due) = due { sleep_until(due).await } }, if due.is_some() => {}

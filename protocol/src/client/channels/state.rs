@@ -1,6 +1,6 @@
 //! What the channels of one connection share with the task that owns its socket.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::task::Waker;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) struct Shared {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) inboxes: HashMap<u32, Inbox>,
+    pub(super) inboxes: BTreeMap<u32, Inbox>,
     pub(super) last_number: u32,
     pub(super) output: Pieces,
     /// How many bytes have been queued, and how many of them written.
