@@ -30,5 +30,6 @@ pub mod marks;
 pub mod memory;
 mod model;
 pub mod per_partition;
+mod round;
 pub mod store;
 pub mod tails;

@@ -19,6 +19,7 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
@@ -37,6 +38,7 @@ pub use crate::model::read::{
     Block, Committed, Count, Cursor, Missing, MissingReason, PartitionStatistics, PlaceHint, ReadBatch, TailRead,
 };
 pub use crate::model::spec::{QueueSpec, SizeLimit, WhenFull};
+pub use crate::round::{AppendRound, Appended, RoundPart};
 
 /// All the queues of one broker.
 pub trait MessageStore: Debug + Send + Sync + 'static {
@@ -109,6 +111,23 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
             reason: "not supported by this store".to_owned(),
             retryable: false,
         })
+    }
+
+    /// Has the effect of [`append`](Self::append) or [`append_tagged`](Self::append_tagged) for each part in turn. The parts succeed or
+    /// fail independently. A store that can commit them together overrides this.
+    fn append_round(&self, parts: Vec<RoundPart>) -> AppendRound {
+        let start = |(index, RoundPart { partition, batch, tag }): (usize, RoundPart)| {
+            let started = match tag {
+                Some(tag) => {
+                    self.append_tagged(partition, batch, tag).map(|append| append.map(move |done| (index, done)).boxed())
+                }
+                None => self.append(partition, batch).map(|Append { ids, done }| {
+                    done.map(move |done| (index, done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(ids)))).boxed()
+                }),
+            };
+            started.unwrap_or_else(|error| std::future::ready((index, Err(error))).boxed())
+        };
+        AppendRound::apart(parts.into_iter().enumerate().map(start))
     }
 
     /// What is committed in a partition.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use futures_util::StreamExt;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PREFIX_LEN, PutBatch};
 
 use super::{Message, World, batch};
-use crate::store::{Append, Cursor, TailRead};
+use crate::store::{Append, Cursor, RoundPart, StoreError, TailRead};
 
 pub(super) async fn what_was_appended_is_read_in_order(world: &mut World) {
     let queue = world.queue(2).await;
@@ -192,4 +193,20 @@ pub(super) async fn counters_count_appends(world: &mut World) {
     assert!(after.appended_bytes - before.appended_bytes > bytes);
     assert!(after.commits > before.commits);
     assert_eq!((after.damaged_blocks, after.expired_messages), (0, 0));
+}
+
+pub(super) async fn the_parts_of_a_round_succeed_or_fail_independently(world: &mut World) {
+    let queue = world.queue(2).await;
+    let parts: [(i16, &[&str]); 5] = [(1, &["a", "b"]), (7, &["lost"]), (0, &["c"]), (0, &[]), (1, &["d"])];
+    let parts = parts.map(|(partition, values)| RoundPart::new(partition, batch("t", values), None));
+    let mut results: Vec<_> = queue.store.append_round(parts.into()).collect().await;
+    results.sort_by_key(|(index, _)| *index);
+    assert!(results.iter().map(|(index, _)| *index).eq(0..5));
+    assert!(matches!(results[1].1, Err(StoreError::NoSuchPartition { partition: 7, .. })));
+    let ids = |index: usize| results[index].1.clone().unwrap().unwrap().iter().collect::<Vec<_>>();
+    assert_eq!(ids(3), []);
+    let queue = world.reopened(queue).await;
+    assert_eq!(queue.all(0).await.ids(), ids(2));
+    assert_eq!(queue.all(1).await.ids(), [ids(0), ids(4)].concat());
+    assert_eq!(queue.all(1).await.texts(), ["a", "b", "d"]);
 }

@@ -21,6 +21,7 @@ macro_rules! each_conformance_case {
                 everything_is_there_after_a_reopening,
                 listeners_are_told_once_a_commit,
                 counters_count_appends,
+                the_parts_of_a_round_succeed_or_fail_independently,
             }
             ids::{
                 ids_follow_the_clock,

@@ -196,6 +196,12 @@ impl SharedExpiryClock {
 
     /// Reads the guarded clock, and logs a jump.
     pub fn read(&self, clock: &dyn Clock) -> GuardedTime {
+        self.read_part(clock, |now| now)
+    }
+
+    /// A reading is large. With this inlined, only the part that `take` uses is copied.
+    #[inline]
+    fn read_part<T>(&self, clock: &dyn Clock, take: impl FnOnce(GuardedTime) -> T) -> T {
         let mut state = self.state.lock();
         let (expiry, periods) = &mut *state;
         let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
@@ -205,7 +211,7 @@ impl SharedExpiryClock {
             self.jumped.notify_one();
         }
         periods.observe_doubt(latest_ms.saturating_sub(earliest_ms));
-        let now = GuardedTime {
+        let part = take(GuardedTime {
             earliest_ms,
             latest_ms,
             uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms),
@@ -213,21 +219,25 @@ impl SharedExpiryClock {
             corrections: periods.corrections,
             offsets: periods.offsets,
             holds_expiry: false,
-        };
+        });
         drop(state);
-        match report {
-            Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
-                by_ms,
-                event = "clock_jumped",
-                "the wall clock has jumped: expiry ignores the new time until it has been stable for 10 minutes"
-            ),
-            Some(ClockReport::Believed { by_ms }) => {
-                tracing::warn!(by_ms, "the wall clock is stable after its jump: expiry now uses the new time");
-            }
-            Some(ClockReport::Corrected) => tracing::info!("the wall clock has returned to the expected time"),
-            None => {}
+        report.into_iter().for_each(log_report);
+        part
+    }
+}
+
+#[cold]
+fn log_report(report: ClockReport) {
+    match report {
+        ClockReport::Doubted { by_ms } => tracing::warn!(
+            by_ms,
+            event = "clock_jumped",
+            "the wall clock has jumped: expiry ignores the new time until it has been stable for 10 minutes"
+        ),
+        ClockReport::Believed { by_ms } => {
+            tracing::warn!(by_ms, "the wall clock is stable after its jump: expiry now uses the new time");
         }
-        now
+        ClockReport::Corrected => tracing::info!("the wall clock has returned to the expected time"),
     }
 }
 
@@ -246,7 +256,14 @@ impl GuardedClock {
     }
 
     pub fn read(&self) -> GuardedTime {
-        GuardedTime { holds_expiry: self.holds_expiry.load(Relaxed), ..self.guard.read(&*self.clock) }
+        let mut now = self.guard.read(&*self.clock);
+        now.holds_expiry = self.holds_expiry.load(Relaxed);
+        now
+    }
+
+    /// Reads only [`GuardedTime::latest_ms`].
+    pub(crate) fn latest_ms(&self) -> i64 {
+        self.guard.read_part(&*self.clock, |now| now.latest_ms)
     }
 
     /// Keeps every stored message from expiring until the store is closed. Call it before a queue is opened.

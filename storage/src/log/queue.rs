@@ -1,5 +1,6 @@
 //! An open queue: implements [`QueueStore`] on a committer and a reader, and replaces both after a failed write.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -9,6 +10,7 @@ use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::oneshot;
 
 use super::delayed::LocalTable;
 use super::layout::manifest::Expected;
@@ -20,6 +22,7 @@ use super::recover::recovery::Scan;
 use super::shared::Shared;
 use super::state::LogState;
 use super::state::health;
+use super::write::answer::Answer;
 use super::write::committer::Committer;
 use super::write::indexing;
 use super::write::intake::Command;
@@ -30,9 +33,10 @@ use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::log::layout::ending::Ending;
+use crate::round::Completion;
 use crate::store::{
-    Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
-    TailRead,
+    Append, AppendRound, Backlog, CommitListener, Committed, Count, Cursor, IdRuns, PartitionStatistics, QueueSpec, QueueStore,
+    ReadBatch, RoundPart, StoreError, TailRead,
 };
 
 /// The parts of a log, from one recovery to the next.
@@ -200,15 +204,35 @@ impl QueueHandle {
 
 impl QueueStore for QueueHandle {
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
-        self.log_of(partition)?.committer.append(partition, batch, None)
+        let (answer, done) = oneshot::channel();
+        let mut ids = IdRuns::default();
+        let answer = |given| {
+            ids = given;
+            Answer::Alone(answer)
+        };
+        self.log_of(partition)?.committer.receive(|reception| reception.take(RoundPart::new(partition, batch, None), answer))?;
+        Ok(Append { ids, done })
     }
 
     fn append_tagged(&self, partition: i16, batch: PutBatch, tag: Tag) -> Result<TaggedAppend, StoreError> {
-        let (sender, mut skipped) = tokio::sync::oneshot::channel();
-        let Append { ids, done } = self.log_of(partition)?.committer.append(partition, batch, Some((tag, sender)))?;
-        Ok(Box::pin(
-            async move { done.await.unwrap_or(Err(StoreError::Closed)).map(|()| skipped.try_recv().map_or(Ok(ids), Err)) },
-        ))
+        let completion = Completion::with_capacity(1);
+        let part = RoundPart::new(partition, batch, Some(tag));
+        let answer = |ids| Answer::InRound(completion.slot(0), ids);
+        self.log_of(partition)?.committer.receive(|reception| reception.take(part, answer))?;
+        let only = |result: Option<_>| result.map_or(Err(StoreError::Closed), |(_, appended)| appended);
+        Ok(Box::pin(poll_fn(move |cx| completion.poll_next(cx).map(only))))
+    }
+
+    fn append_round(&self, parts: Vec<RoundPart>) -> AppendRound {
+        let completion = Completion::with_capacity(parts.len());
+        self.log().committer.receive(|reception| {
+            for (index, part) in parts.into_iter().enumerate() {
+                if let Err(error) = reception.take(part, |ids| Answer::InRound(completion.slot(index), ids)) {
+                    completion.slot(index).fill(Err(error));
+                }
+            }
+        });
+        completion.into()
     }
 
     fn committed(&self, partition: i16) -> Result<Committed, StoreError> {

@@ -38,7 +38,7 @@ impl OpenFiles {
 
     /// The file of that use, opened at `path` if it is not open.
     pub(crate) fn open(&self, disk: &dyn Disk, key: FileKey, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        if let Some(file) = self.lock().touch(key) {
+        if let Some(file) = self.lock().touch(key, self.limit) {
             return Ok(file);
         }
         let file = disk.open(path)?;
@@ -78,12 +78,16 @@ impl OpenFiles {
 }
 
 impl State {
-    fn touch(&mut self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
+    fn touch(&mut self, key: FileKey, limit: usize) -> Option<Arc<dyn DiskFile>> {
+        let (used, file) = self.files.get_mut(&key)?;
+        let file = Arc::clone(file);
+        // A file in the newer half is far from being closed, so its place need not change with every commit.
+        if self.uses - *used < limit as u64 / 2 {
+            return Some(file);
+        }
         self.uses += 1;
         let number = self.uses;
-        let (used, file) = self.files.get_mut(&key)?;
         let before = std::mem::replace(used, number);
-        let file = Arc::clone(file);
         self.by_use.remove(&before);
         self.by_use.insert(number, key);
         Some(file)

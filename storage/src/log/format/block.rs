@@ -147,12 +147,17 @@ impl Place {
         crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &offset.to_be_bytes()), rest)
     }
 
-    /// Appends the header of a block that will stand at `offset`. `header.header_len` is not used: it follows from the topics.
+    #[cfg(test)]
     pub(crate) fn encode(&self, header: &BlockHeader, offset: u64, out: &mut Vec<u8>) {
+        self.encode_with(header, &header.topics, offset, out);
+    }
+
+    /// Appends the header of a block that will stand at `offset`. It uses `topics` in place of the header's own, and derives the length.
+    pub(crate) fn encode_with(&self, header: &BlockHeader, topics: &TopicTable, offset: u64, out: &mut Vec<u8>) {
         let start = out.len();
-        let topics = encode_topics(&header.topics);
+        let topics_len = topics_len(topics);
         let (compressed, extra_len) = header.original_len.map_or((0, 0), |_| (COMPRESSED, ORIGINAL_LEN_BYTES));
-        let header_len = FIXED_LEN + extra_len + topics.as_ref().map_or(0, Vec::len) + header.receipts.len();
+        let header_len = FIXED_LEN + extra_len + topics_len.unwrap_or(0) + header.receipts.len();
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&self.epoch.to_be_bytes());
@@ -160,7 +165,7 @@ impl Place {
             Kind::Messages => 1,
             Kind::Control => 2,
         });
-        out.push(compressed | if topics.is_some() { TOPICS_NOTED } else { 0 });
+        out.push(compressed | if topics_len.is_some() { TOPICS_NOTED } else { 0 });
         out.extend_from_slice(&u16::try_from(header_len).unwrap_or(u16::MAX).to_be_bytes());
         out.extend_from_slice(&header.body_len.to_be_bytes());
         out.extend_from_slice(&header.body_crc.to_be_bytes());
@@ -174,7 +179,9 @@ impl Place {
         put_id(out, header.last);
         out.extend_from_slice(&header.arrival_ms.to_be_bytes());
         out.extend(header.original_len.into_iter().flat_map(u32::to_be_bytes));
-        out.extend_from_slice(&topics.unwrap_or_default());
+        if let (TopicTable::Few(known), Some(_)) = (topics, topics_len) {
+            encode_topics(known, out);
+        }
         out.extend_from_slice(&header.receipts);
         let crc = self.crc(offset, out.get(start + 8..).unwrap_or_default());
         if let Some(place) = out.get_mut(start + 4..start + 8) {
@@ -286,17 +293,14 @@ fn topics_len(topics: &TopicTable) -> Option<usize> {
     (FIXED_LEN + ORIGINAL_LEN_BYTES + len + MAX_RECEIPT_BYTES <= MAX_HEADER_LEN && known.len() <= MAX_TOPICS).then_some(len)
 }
 
-/// `None` if they are not noted.
-fn encode_topics(topics: &TopicTable) -> Option<Vec<u8>> {
-    let TopicTable::Few(known) = topics else { return None };
-    let mut out = Vec::with_capacity(topics_len(topics)?);
-    out.push(u8::try_from(known.len()).ok()?);
+/// The topics must have a [`topics_len`], which keeps their number and lengths within these fields.
+fn encode_topics(known: &[(Box<[u8]>, u32)], out: &mut Vec<u8>) {
+    out.push(u8::try_from(known.len()).unwrap_or(u8::MAX));
     for (topic, count) in known {
-        out.extend_from_slice(&u16::try_from(topic.len()).ok()?.to_be_bytes());
+        out.extend_from_slice(&u16::try_from(topic.len()).unwrap_or(u16::MAX).to_be_bytes());
         out.extend_from_slice(topic);
         out.extend_from_slice(&count.to_be_bytes());
     }
-    Some(out)
 }
 
 fn decode_topics(taker: &mut Taker<'_>) -> Option<TopicTable> {
@@ -399,6 +403,6 @@ mod tests {
     #[test]
     fn topics_too_long_to_note_are_not_noted() {
         let long = TopicTable::Few(vec![(vec![1; 9000].into(), 1)]);
-        assert_eq!(encode_topics(&long), None);
+        assert_eq!(topics_len(&long), None);
     }
 }

@@ -102,6 +102,10 @@ impl LogReader {
 
     /// The unexpired blocks from `from` on, if they are in memory.
     pub(super) fn tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> TailRead {
+        // Every reader that has caught up asks once more, and that answer needs no clock.
+        if self.log.partition(partition).is_none_or(|partition| partition.mark.committed.last < Some(from)) {
+            return TailRead::End;
+        }
         let expiry = self.log.expiry();
         let is_expired = |block: &Block| expiry.covers(block.arrival_ms);
         self.log.partition(partition).map_or(TailRead::End, |partition| partition.read_tail(from, max_bytes, is_expired))

@@ -156,3 +156,17 @@ async fn disk_bytes_are_the_size_of_segments_and_spares() {
         assert_eq!(queue.store.disk_bytes(), Some(actual()));
     }
 }
+
+#[tokio::test]
+async fn a_busy_queue_reuses_its_files_without_a_sweep() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    for _ in 0..10 {
+        rig.clock.advance(rig.spec.ttl_ms + 1);
+        fill(&queue, 40).await;
+    }
+    let files = rig.files(".segment").len() + rig.files(".spare").len();
+    assert!(files <= 7, "{files} files for three segments of live messages");
+    assert_eq!(numbers(&queue, 0).await.0, (360..400).collect::<Vec<_>>());
+}

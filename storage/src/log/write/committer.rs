@@ -7,23 +7,22 @@ use std::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
 use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::PutBatch;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use super::intake::{Command, Intake, Waiting};
 use super::pipeline::{Pipeline, Recycled};
 use super::receipts::Receipts;
+use super::reception::Reception;
 use super::retention::is_expiry_due;
 use super::writer::LogWriter;
-use crate::dedup::{Skipped, Tag};
 use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::layout::folder;
 use crate::log::recover::recovery::Recovered;
 use crate::log::shared_sync::journal::Round;
 use crate::log::shared_sync::{Finish, MAX_GROUP_BYTES, Participant};
 use crate::log::state::LogState;
-use crate::store::{Append, CommitListener, Durability, IdRuns, StoreError};
+use crate::store::{CommitListener, Durability, StoreError};
 
 /// The largest group that is committed inline, and an upper bound for its size with block headers.
 const INLINE_BYTES: usize = 16 << 10;
@@ -70,38 +69,15 @@ impl Committer {
         }
     }
 
-    pub(crate) fn append(
-        self: &Arc<Self>,
-        partition: i16,
-        batch: PutBatch,
-        tag: Option<(Tag, oneshot::Sender<Skipped>)>,
-    ) -> Result<Append, StoreError> {
-        let shared = &self.log.shared;
-        let (answer, done) = oneshot::channel();
+    /// Lets `add` queue batches under one lock, so that they join the same group, and then has them committed.
+    pub(crate) fn receive<T>(self: &Arc<Self>, add: impl FnOnce(&mut Reception<'_>) -> T) -> T {
         let mut intake = self.intake.lock();
-        if intake.is_closed {
-            return Err(StoreError::Closed);
-        }
-        self.log.health.check()?;
-        if batch.count() == 0 {
-            let _ = answer.send(Ok(()));
-            return Ok(Append { ids: IdRuns::default(), done });
-        }
-        let (waiting_bytes, limit) = (intake.unanswered.bytes(), shared.options.waiting_bytes);
-        if waiting_bytes > 0 && waiting_bytes.saturating_add(batch.byte_len()) > limit {
-            return Err(StoreError::Busy { waiting_bytes: waiting_bytes as u64, limit_bytes: limit as u64 });
-        }
-        // Read under the lock, so that times and ids rise together.
-        let now_ms = shared.clock.now_ms();
-        let behind_ms = intake.clock_behind(partition, now_ms, shared.clock.monotonic_ms());
-        let tag = tag.map(|(tag, skipped)| (tag, shared.now().latest_ms, skipped));
-        let Some(ids) = intake.take(partition, batch, now_ms, answer, tag, self.log.compressor()) else {
-            let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
-            return Err(StoreError::Io { what: "append to", path: self.log.dir.clone(), reason });
-        };
-        let was_idle = !std::mem::replace(&mut intake.committing, true);
+        let mut reception = Reception::new(&self.log, &mut intake);
+        let result = add(&mut reception);
+        let clock_behind = reception.clock_behind;
+        let was_idle = !intake.waiting.is_empty() && !std::mem::replace(&mut intake.committing, true);
         drop(intake);
-        if let Some(behind_ms) = behind_ms {
+        if let Some((partition, behind_ms)) = clock_behind {
             let queue = &self.log.spec.name;
             tracing::warn!(
                 queue,
@@ -114,7 +90,7 @@ impl Committer {
         if was_idle && !self.commit_inline() {
             self.schedule();
         }
-        Ok(Append { ids, done })
+        result
     }
 
     /// Queues a command to run after the next group.

@@ -8,19 +8,13 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use tokio::sync::oneshot;
 
+use super::answer::Answer;
 use crate::dedup::{Receipt, Skipped, Tag};
-use crate::log::format::compressed::ORIGINAL_BYTES;
-use crate::log::shared::compressor::{Compressing, Compressor};
+use crate::log::shared::compressor::Compressing;
 use crate::store::{IdRun, IdRuns, StoreError};
 
 /// A clock that is further behind the last id is reported. Milliseconds.
 const CLOCK_BEHIND_MS: i64 = 60_000;
-
-/// A batch of this size compresses well by itself, so it need not wait for the rest of its group.
-const COMPRESS_ALONE_BYTES: usize = 32 << 10;
-
-/// Tells who waits for a batch or a command how it went.
-pub(super) type Answer = oneshot::Sender<Result<(), StoreError>>;
 
 /// Held under the log's short lock.
 #[derive(Debug)]
@@ -42,7 +36,7 @@ pub(super) struct Intake {
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     pub(super) parts: Vec<WaitingPart>,
-    pub(super) commands: Vec<(Command, Answer)>,
+    pub(super) commands: Vec<(Command, oneshot::Sender<Result<(), StoreError>>)>,
 }
 
 /// Work that runs between two groups.
@@ -73,8 +67,6 @@ pub(super) struct WaitingPart {
 pub(super) struct Tagged {
     pub(super) tag: Tag,
     pub(super) receipt: Receipt,
-    /// Told before the answer, if the batch is not stored.
-    pub(super) skipped: oneshot::Sender<Skipped>,
 }
 
 /// Counts the bytes that wait or are being written. They are subtracted before the answer, so a caller that retries finds room.
@@ -88,15 +80,13 @@ impl Unanswered {
 
     pub(super) fn answer(&self, bytes: usize, answers: impl IntoIterator<Item = Answer>, outcome: &Result<(), StoreError>) {
         self.0.fetch_sub(bytes, Relaxed);
-        answers.into_iter().for_each(|answer| drop(answer.send(outcome.clone())));
+        answers.into_iter().for_each(|answer| answer.send(outcome.clone()));
     }
 
     pub(super) fn skip(&self, parts: Vec<(WaitingPart, Skipped)>) {
         for (part, why) in parts {
-            if let Some(tagged) = part.tagged {
-                let _ = tagged.skipped.send(why);
-            }
-            self.answer(part.slice.bytes.len(), [part.answer], &Ok(()));
+            self.0.fetch_sub(part.slice.bytes.len(), Relaxed);
+            part.answer.skip(why);
         }
     }
 
@@ -142,19 +132,10 @@ impl Intake {
         }
     }
 
-    /// Gives the ids of a batch and lets it wait. `None` if the partition has no ids left, which takes a floor at the end of time.
-    pub(super) fn take(
-        &mut self,
-        partition: i16,
-        batch: PutBatch,
-        now_ms: i64,
-        answer: Answer,
-        tag: Option<(Tag, i64, oneshot::Sender<Skipped>)>,
-        compressor: Option<Compressor<'_>>,
-    ) -> Option<IdRuns> {
+    /// Gives a batch its ids. `None` if the partition has no ids left, which takes a floor at the end of time.
+    pub(super) fn seal(&mut self, partition: i16, batch: PutBatch, now_ms: i64) -> Option<(StoredSlice, IdRuns)> {
         let last = self.last_ids.get_mut(partition.unsigned_abs() as usize)?;
         let runs = id_runs(*last, now_ms, batch.count())?;
-        let topics = batch.topics().clone();
         let mut next = *last;
         let slice = batch.seal(partition, || {
             let id = MessageId::next(next, now_ms);
@@ -162,24 +143,22 @@ impl Intake {
             id
         })?;
         *last = next;
-        self.unanswered.0.fetch_add(slice.bytes.len(), Relaxed);
-        let tagged = tag.map(|(tag, window_start_ms, skipped)| {
-            Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, window_start_ms), skipped })
-        });
-        let is_large = (COMPRESS_ALONE_BYTES..=*ORIGINAL_BYTES.end()).contains(&slice.bytes.len());
-        let compressing = compressor.filter(|_| is_large).map(|compressor| compressor.start([slice.bytes.clone()].into()));
-        self.waiting.parts.push(WaitingPart { partition, slice, topics, answer, tagged, compressing });
-        Some(runs)
+        Some((slice, runs))
+    }
+
+    pub(super) fn add(&mut self, part: WaitingPart) {
+        self.unanswered.0.fetch_add(part.slice.bytes.len(), Relaxed);
+        self.waiting.parts.push(part);
     }
 
     /// By how many milliseconds the clock is behind the last id of the partition, if that is to be reported: it is more than a minute,
     /// and nothing was reported for a minute of the monotonic clock.
-    pub(super) fn clock_behind(&mut self, partition: i16, now_ms: i64, monotonic_ms: i64) -> Option<i64> {
+    pub(super) fn clock_behind(&mut self, partition: i16, now_ms: i64, monotonic_ms: impl FnOnce() -> i64) -> Option<i64> {
         let last = self.last_ids.get(partition.unsigned_abs() as usize).copied().flatten()?;
-        let behind_ms = last.timestamp.saturating_sub(now_ms);
+        let behind_ms = Some(last.timestamp.saturating_sub(now_ms)).filter(|behind_ms| *behind_ms > CLOCK_BEHIND_MS)?;
+        let monotonic_ms = monotonic_ms();
         let is_new = |reported_ms| monotonic_ms.saturating_sub(reported_ms) > CLOCK_BEHIND_MS;
-        let to_report = behind_ms > CLOCK_BEHIND_MS && self.clock_reported_ms.is_none_or(is_new);
-        to_report.then(|| {
+        self.clock_reported_ms.is_none_or(is_new).then(|| {
             self.clock_reported_ms = Some(monotonic_ms);
             behind_ms
         })
@@ -241,10 +220,10 @@ mod tests {
     #[test]
     fn a_clock_that_falls_behind_is_reported_once_a_minute() {
         let mut intake = Intake::new(vec![Some(MessageId::new(100_000, 0)), None]);
-        assert_eq!(intake.clock_behind(0, 50_000, 0), None);
-        assert_eq!(intake.clock_behind(0, 39_999, 10), Some(60_001));
-        assert_eq!(intake.clock_behind(1, 39_999, 20), None);
-        assert_eq!(intake.clock_behind(0, 39_999, 60_010), None);
-        assert_eq!(intake.clock_behind(0, 0, 60_011), Some(100_000));
+        assert_eq!(intake.clock_behind(0, 50_000, || 0), None);
+        assert_eq!(intake.clock_behind(0, 39_999, || 10), Some(60_001));
+        assert_eq!(intake.clock_behind(1, 39_999, || 20), None);
+        assert_eq!(intake.clock_behind(0, 39_999, || 60_010), None);
+        assert_eq!(intake.clock_behind(0, 0, || 60_011), Some(100_000));
     }
 }

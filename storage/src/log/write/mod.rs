@@ -1,7 +1,7 @@
 //! Everything that changes an open log.
 //!
-//! The `committer` gathers appends in the `intake` and hands each group to the `pipeline`, which removes duplicates, asks `retention`
-//! for room and calls the `writer`.
+//! The `reception` admits appends to the `intake`. The `committer` hands each group to the `pipeline`, which removes duplicates, asks
+//! `retention` for room and calls the `writer`.
 //!
 //! A group shares one sync. With `Async` durability it is acknowledged once it is written, and a lone small put is written by the
 //! thread that read it. After a failed write, the log is reopened through recovery.
@@ -10,11 +10,13 @@
 //! synced. Small puts are compressed together once their group is formed. All accounting uses the original length, and the
 //! checksum covers the stored bytes, so recovery decompresses nothing.
 
+pub(super) mod answer;
 pub(super) mod committer;
 pub(super) mod indexing;
 pub(super) mod intake;
 mod pipeline;
 pub(super) mod receipts;
+mod reception;
 mod retention;
 mod screen;
 mod writer;

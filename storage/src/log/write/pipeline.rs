@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use super::intake::{Answer, Unanswered, Waiting, WaitingPart};
-use super::retention::{Admission, Eviction, Retention, split_for_limit};
+use super::answer::Answer;
+use super::intake::{Command, Unanswered, Waiting, WaitingPart};
+use super::retention::{Admission, Eviction, Retention, has_expired_front, split_for_limit};
 use super::screen;
 use super::writer::{LogWriter, Written, compress, contributions};
 use crate::dedup::{Identity, Receipt};
@@ -63,20 +64,28 @@ impl Pipeline {
 
     /// `share` is how many of the queue's partitions are in this store, and out of how many.
     pub(super) fn commit(&mut self, Waiting { parts, commands }: Waiting, share: (i16, i16), recycled: &Recycled) {
+        let epoch = self.writer.epoch();
         match self.limit(share) {
             None => self.commit_screened(parts, None),
             Some(limit) => {
                 split_for_limit(parts, size, &limit).into_iter().for_each(|parts| self.commit_screened(parts, Some(&limit)));
             }
         }
+        // Only a few spare files are kept, so a busy log cannot wait for the sweep. If this fails, the sweep retries.
+        if self.writer.epoch() != epoch && has_expired_front(&self.log) {
+            let _ = self.run(&Command::Expire);
+        }
         for (command, answer) in commands {
-            let health = &self.log.health;
-            let run = |()| self.retention.run(&mut self.writer, &command).map_err(|failure| health.record(failure));
-            let outcome = health.check().and_then(run);
+            let outcome = self.run(&command);
             self.reclaim(recycled);
             let _ = answer.send(outcome);
         }
         self.reclaim(recycled);
+    }
+
+    fn run(&mut self, command: &Command) -> Result<(), StoreError> {
+        self.log.health.check()?;
+        self.retention.run(&mut self.writer, command).map_err(|failure| self.log.health.record(failure))
     }
 
     /// Whether puts of this size need only a write: no new segment and no eviction.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use self::size_limit::SizeLimiter;
 pub(super) use self::size_limit::{Admission, Eviction, split_for_limit};
-pub(super) use self::sweep::is_expiry_due;
 use self::sweep::{Expired, expired_segments};
+pub(super) use self::sweep::{has_expired_front, is_expiry_due};
 use super::intake::Command;
 use super::writer::LogWriter;
 use crate::log::cache::source::Source;

@@ -50,6 +50,12 @@ pub(crate) fn is_expiry_due(log: &LogState) -> bool {
     expired_segments(log, log.expiry()) != Expired::Nothing || !log.unsaved_trims().is_empty()
 }
 
+/// Whether the oldest segments have expired and may be removed, while later ones stay. Does no I/O.
+pub(crate) fn has_expired_front(log: &LogState) -> bool {
+    let expiry = log.expiry();
+    expiry.may_delete && matches!(expired_segments(log, expiry), Expired::Below(_))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,7 +14,8 @@ use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::format::header::LogPosition;
 use crate::log::layout::segment::SegmentIndex;
 use crate::log::shared::compressor::{Compressing, Compressor};
-use crate::log::write::intake::{Answer, WaitingPart};
+use crate::log::write::answer::Answer;
+use crate::log::write::intake::WaitingPart;
 use crate::store::Block;
 
 /// No batch is added to a block that has so many bytes.
@@ -33,6 +34,7 @@ pub(super) struct Group {
 
 #[derive(Debug)]
 struct GroupBlock {
+    /// Without the topics, which `block` has.
     header: BlockHeader,
     header_end: usize,
     at: LogPosition,
@@ -174,6 +176,14 @@ impl Contribution {
     }
 }
 
+impl GroupBlock {
+    fn encode_header(&mut self, place: &Place, headers: &mut Vec<u8>) {
+        let topics = self.block.as_ref().map_or(&self.header.topics, |block| &block.topics);
+        place.encode_with(&self.header, topics, self.at.offset, headers);
+        self.header_end = headers.len();
+    }
+}
+
 impl Group {
     pub(super) fn with_capacity(blocks: usize) -> Self {
         Self { blocks: Vec::with_capacity(blocks), headers: Vec::with_capacity(blocks * 2 * FIXED_LEN), len: 0 }
@@ -209,7 +219,7 @@ impl Group {
             first,
             last,
             arrival_ms,
-            topics: made.topics.clone(),
+            topics: TopicTable::Many,
             receipts: made.receipts,
         };
         let block = Block {
@@ -254,8 +264,9 @@ impl Group {
         self.len += header.total_len();
         let header = BlockHeader { in_group: u32::try_from(in_group).unwrap_or(u32::MAX), ..header };
         let at = LogPosition { offset: start.offset + in_group, ..start };
-        place.encode(&header, at.offset, &mut self.headers);
-        self.blocks.push(GroupBlock { header, header_end: self.headers.len(), at, block, body });
+        let mut entry = GroupBlock { header, header_end: 0, at, block, body };
+        entry.encode_header(place, &mut self.headers);
+        self.blocks.push(entry);
     }
 
     /// Gives all blocks another place.
@@ -263,8 +274,7 @@ impl Group {
         self.headers.clear();
         for entry in &mut self.blocks {
             entry.at = LogPosition { offset: start.offset + u64::from(entry.header.in_group), ..start };
-            place.encode(&entry.header, entry.at.offset, &mut self.headers);
-            entry.header_end = self.headers.len();
+            entry.encode_header(place, &mut self.headers);
         }
     }
 

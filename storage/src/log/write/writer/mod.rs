@@ -243,7 +243,7 @@ impl LogWriter {
     }
 
     fn arrival_ms(&self) -> i64 {
-        let now_ms = self.log.shared.now().latest_ms;
+        let now_ms = self.log.shared.clock.latest_ms();
         match self.last_arrival_ms.saturating_sub(now_ms) {
             1..=SMALL_STEP_MS => self.last_arrival_ms,
             _ => now_ms,

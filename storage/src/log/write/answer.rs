@@ -1,0 +1,30 @@
+//! Tells the caller of an append how it ended.
+
+use tokio::sync::oneshot;
+
+use crate::dedup::Skipped;
+use crate::round::Slot;
+use crate::store::{IdRuns, StoreError};
+
+#[derive(Debug)]
+pub(crate) enum Answer {
+    /// The caller has the ids already. The batch has no tag.
+    Alone(oneshot::Sender<Result<(), StoreError>>),
+    InRound(Slot, IdRuns),
+}
+
+impl Answer {
+    pub(super) fn send(self, outcome: Result<(), StoreError>) {
+        match self {
+            Self::Alone(sender) => drop(sender.send(outcome)),
+            Self::InRound(slot, ids) => slot.fill(outcome.map(|()| Ok(ids))),
+        }
+    }
+
+    /// Reports that a tagged batch was not stored.
+    pub(super) fn skip(self, why: Skipped) {
+        if let Self::InRound(slot, _) = self {
+            slot.fill(Ok(Err(why)));
+        }
+    }
+}
