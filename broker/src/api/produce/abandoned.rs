@@ -6,7 +6,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, Stream, StreamExt};
 use hqueue_protocol::server::FREE_BYTES;
 use tokio::runtime::Handle;
 use uuid::Uuid;
@@ -48,19 +49,37 @@ impl AbandonedPuts {
 
     /// `stored` resolves when the store is done with a put of this size.
     pub(super) fn follow<F: Future + Send + Unpin + 'static>(&self, queue: Uuid, bytes: usize, stored: F) -> Followed<F> {
-        Followed { stored: Some(stored), budget: self.0.clone(), queue, bytes }
+        Followed { stored: Some(stored), wait: |stored| stored.map(drop).boxed(), budget: self.0.clone(), queue, bytes }
+    }
+
+    /// `stored` ends when the store is done with several puts of this total size.
+    pub(super) fn follow_all<S: Stream + Send + Unpin + 'static>(&self, queue: Uuid, bytes: usize, stored: S) -> Followed<S> {
+        let wait = |stored: S| stored.for_each(|_| std::future::ready(())).boxed();
+        Followed { stored: Some(stored), wait, budget: self.0.clone(), queue, bytes }
     }
 }
 
 /// If this is dropped early, its put is charged until the store is done with it.
-pub(super) struct Followed<F: Future + Send + Unpin + 'static> {
-    stored: Option<F>,
+pub(super) struct Followed<T> {
+    stored: Option<T>,
+    wait: fn(T) -> BoxFuture<'static, ()>,
     budget: Budget,
     queue: Uuid,
     bytes: usize,
 }
 
-impl<F: Future + Send + Unpin + 'static> Future for Followed<F> {
+impl<S: Stream + Unpin> Stream for Followed<S> {
+    type Item = S::Item;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
+        let Some(stored) = &mut self.stored else { return Poll::Ready(None) };
+        let next = ready!(stored.poll_next_unpin(context));
+        self.stored.take_if(|_| next.is_none());
+        Poll::Ready(next)
+    }
+}
+
+impl<F: Future + Unpin> Future for Followed<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -71,13 +90,13 @@ impl<F: Future + Send + Unpin + 'static> Future for Followed<F> {
     }
 }
 
-impl<F: Future + Send + Unpin + 'static> Drop for Followed<F> {
+impl<T> Drop for Followed<T> {
     fn drop(&mut self) {
         if let Some(stored) = self.stored.take()
             && let Ok(runtime) = Handle::try_current()
         {
             let memory = self.budget.count(Tenant::of(self.queue), self.bytes + OVERHEAD_BYTES);
-            runtime.spawn(stored.map(move |_| drop(memory)));
+            runtime.spawn((self.wait)(stored).map(move |()| drop(memory)));
         }
     }
 }
@@ -105,6 +124,21 @@ mod tests {
         drop(answer);
         tokio::task::yield_now().await;
         puts.follow(slow, 10_000, std::future::ready(())).await;
+        assert_eq!(puts.0.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_round_is_charged_until_its_last_result() {
+        let puts = AbandonedPuts(Budget::new(40_000, Share::Quarter));
+        let (answer, last) = oneshot::channel::<()>();
+        let results = futures_util::stream::iter([Ok(())]).chain(last.into_stream());
+        let mut round = puts.follow_all(Uuid::nil(), 100, results);
+        assert_eq!(round.next().await, Some(Ok(())));
+        drop(round);
+        tokio::task::yield_now().await;
+        assert_eq!(puts.0.used(), 100 + OVERHEAD_BYTES);
+        drop(answer);
+        tokio::task::yield_now().await;
         assert_eq!(puts.0.used(), 0);
     }
 }

@@ -10,7 +10,7 @@ use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutR
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
 use hqueue_storage::delayed::{NewPut, PutKey};
-use hqueue_storage::store::{IdRuns, StoreError};
+use hqueue_storage::store::{Appended, IdRuns, StoreError};
 
 use super::abandoned::AbandonedPuts;
 use crate::api::RequestContext;
@@ -61,9 +61,8 @@ pub(super) fn store(
     batch: PutBatch,
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
-    queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    match abandoned.admit(&queue, batch.byte_len()).and_then(|()| tags(context, &queue, &batch, options)) {
-        Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
+    match admit(abandoned, context, &queue, partition, &batch, options) {
+        Err(refusal) => ready(Err(refusal)).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
             schedule(abandoned, queue, partition, guard, batch, options, tags).right_future()
         }
@@ -71,11 +70,25 @@ pub(super) fn store(
     }
 }
 
+/// The last step before a batch goes to the store. A rejection is counted.
+pub(super) fn admit(
+    abandoned: &AbandonedPuts,
+    context: RequestContext,
+    queue: &Queue,
+    partition: i16,
+    batch: &PutBatch,
+    options: &PublishOptions,
+) -> Result<Tags, Refusal> {
+    queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
+    let admitted = abandoned.admit(queue, batch.byte_len()).and_then(|()| tags(context, queue, batch, options));
+    admitted.map_err(|refusal| rejected(queue, refusal))
+}
+
 /// How a put is deduplicated.
 #[derive(Default)]
-struct Tags {
+pub(super) struct Tags {
     /// A retry is usually a new span, so the trace context is not part of the content here.
-    tag: Option<Tag>,
+    pub(super) tag: Option<Tag>,
     /// The hash of the content with its trace context, which is what 0.1.0 stored.
     traced: Option<u64>,
 }
@@ -152,20 +165,43 @@ fn append(
     partition: i16,
     guard: Stay,
     batch: PutBatch,
-    Tags { tag, traced }: Tags,
+    tags: Tags,
 ) -> impl Future<Output = PutResult> + use<> {
-    let (messages, bytes, parents) = (batch.count() as u64, batch.byte_len() as u64, Parents::of(&batch));
-    let appended = match tag {
-        _ if messages == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
+    let bytes = batch.byte_len();
+    let pending = PendingAppend::new(partition, guard, &batch, &tags);
+    let appended = match tags.tag {
+        _ if batch.count() == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
         Some(tag) => queue.store.append_tagged(partition, batch, tag).map(FutureExt::right_future),
         None => queue.store.append(partition, batch).map(|append| {
             append.done.map(move |done| done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(append.ids))).left_future()
         }),
     };
-    let appended = appended.map(|stored| abandoned.follow(queue.uid, bytes as usize, stored));
-    async move {
-        let outcome = ready(appended).try_flatten().await.map_err(|error| rejected(&queue, error.into()))?;
-        check_owned(&queue, partition, &guard)?;
+    let appended = appended.map(|stored| abandoned.follow(queue.uid, bytes, stored));
+    ready(appended).try_flatten().map(move |appended| pending.finish(&queue, appended))
+}
+
+/// What is kept of a put while the store appends it.
+pub(super) struct PendingAppend {
+    partition: i16,
+    guard: Stay,
+    messages: u64,
+    bytes: u64,
+    parents: Parents,
+    traced: Option<u64>,
+}
+
+impl PendingAppend {
+    pub(super) fn new(partition: i16, guard: Stay, batch: &PutBatch, tags: &Tags) -> Self {
+        let messages = batch.count() as u64;
+        let bytes = batch.byte_len() as u64;
+        Self { partition, guard, messages, bytes, parents: Parents::of(batch), traced: tags.traced }
+    }
+
+    /// Turns the store's result into the put's, and counts it.
+    pub(super) fn finish(self, queue: &Queue, appended: Appended) -> PutResult {
+        let Self { partition, guard, messages, bytes, parents, traced } = self;
+        let outcome = appended.map_err(|error| rejected(queue, error.into()))?;
+        check_owned(queue, partition, &guard)?;
         let outcome = outcome.map_err(|skipped| match skipped {
             Skipped::Conflict(original) if matches!(original.identity, Identity::Key { content, .. } if Some(content) == traced) => {
                 Skipped::Duplicate(original)
@@ -180,7 +216,7 @@ fn append(
                 parents.put(queue.name.as_str(), partition, &ids);
                 ids
             }
-            Err(skipped) => original_ids(&queue, skipped).map_err(|refusal| rejected(&queue, refusal))?,
+            Err(skipped) => original_ids(queue, skipped).map_err(|refusal| rejected(queue, refusal))?,
         };
         queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
         Ok(PutReceipt::Appended { partition, partitions: queue.partitions(), ids, duplicate })

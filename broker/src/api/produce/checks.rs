@@ -2,11 +2,9 @@
 
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
-use hqueue_protocol::stored::{PublishOptions, PublishPart};
+use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
-use super::place::{DeferredPut, Transport};
 use super::select::Selection;
-use crate::api::RequestContext;
 use crate::cluster::Feature;
 use crate::memory::limit::check_headers;
 use crate::peer::Router;
@@ -17,14 +15,15 @@ const MAX_KEY_GROWTH: usize = 4;
 /// Copies of keys up to this size do no harm, however small the messages are.
 const FREE_KEY_BYTES: usize = 1 << 20;
 
-/// Validates one request of a call that has passed [`check_call`], and makes it ready to be placed.
-pub(super) fn prepare(
-    router: &Router,
-    context: RequestContext,
-    part: PublishPart,
-    selection: Selection,
-    transport: Transport,
-) -> Result<DeferredPut, Refusal> {
+/// A request that is valid, and has its partition.
+pub(super) struct CheckedPut {
+    pub(super) selection: Selection,
+    pub(super) batch: PutBatch,
+    pub(super) options: PublishOptions,
+}
+
+/// Validates one request of a call that has passed [`check_call`].
+pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection) -> Result<CheckedPut, Refusal> {
     let PublishPart { partition, mut options, batch, .. } = part;
     let mut batch = batch?;
     options.check(partition).map_err(Refusal::invalid)?;
@@ -34,7 +33,7 @@ pub(super) fn prepare(
         batch.set_key(&key)?;
     }
     check_headers(batch.most_headers())?;
-    Ok(DeferredPut { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None })
+    Ok(CheckedPut { selection, batch, options })
 }
 
 /// A producer's sequence numbers are not checked here: it falls back to plain puts for each owner that lacks them.

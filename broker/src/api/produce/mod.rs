@@ -3,19 +3,21 @@
 //! Every request selects a partition (`select`), is validated (`checks`), and is then appended or forwarded (`place`).
 //!
 //! A put waits for a partition that is being handed over (`patience`), and later puts of the same connection and partition wait
-//! for that put (`put_order`). `publishMany` runs a lane of such puts per partition, and forwards those for one owner together
-//! (`many`). Messages in the binary protocol are forwarded without being decoded.
+//! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `lanes`, which forward the puts
+//! for one owner together. Messages in the binary protocol are forwarded without being decoded.
 
 mod abandoned;
 mod append;
 mod checks;
 pub mod forward;
+mod lanes;
 mod many;
 mod outbox;
 mod patience;
 mod place;
 pub mod producer;
 mod put_order;
+mod round;
 mod select;
 pub mod stalled;
 mod step;

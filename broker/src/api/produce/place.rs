@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::abandoned::AbandonedPuts;
 use super::append::{PutReceipt, PutResult, rejected, store};
+use super::checks::CheckedPut;
 use super::forward::EncodedPut;
 use super::outbox::Outbox;
 use super::patience::{Obstacle, Patience, patience};
@@ -49,6 +50,11 @@ pub(super) enum Transport {
 }
 
 impl DeferredPut {
+    pub(super) fn new(context: RequestContext, put: CheckedPut, transport: Transport) -> Self {
+        let CheckedPut { selection, batch, options } = put;
+        Self { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None }
+    }
+
     /// A request that only asks whether `partition` has this put.
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
@@ -114,8 +120,7 @@ impl Placer {
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
         let (name, stage) = (queue.name.as_str().as_bytes(), Stage::Partition(put.requested));
-        // An unknown partition may have just been added through another broker.
-        if put.requested < Some(queue.partitions()) && put.former.is_empty() && self.order.is_clear(context.peer, name, stage) {
+        if put.former.is_empty() && self.is_next(context, &queue, put.requested) {
             let partition = match self.pick(context.origin, &queue, put.requested, &[]) {
                 Ok(partition) => partition,
                 Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
@@ -128,6 +133,22 @@ impl Placer {
         }
         put.ticket = Some(self.order.join(context.peer, name, stage));
         self.clone().deliver(queue, put, None).boxed().right_future()
+    }
+
+    /// Returns the partition and its ownership guard, if [`start`](Self::start) would append the put at once.
+    pub(super) fn enter_now(&self, context: RequestContext, queue: &Queue, put: &CheckedPut) -> Option<(i16, Stay)> {
+        let requested = put.selection.partition;
+        if !put.selection.former.is_empty() || !self.is_next(context, queue, requested) {
+            return None;
+        }
+        let partition = self.pick(context.origin, queue, requested, &[]).ok()?;
+        Some((partition, self.enter(queue, partition, &put.batch)?))
+    }
+
+    /// Whether a put has neither to wait for an earlier one, nor for a partition that may have just been added through another broker.
+    fn is_next(&self, context: RequestContext, queue: &Queue, requested: Option<i16>) -> bool {
+        requested < Some(queue.partitions())
+            && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested))
     }
 
     /// Validates a put and returns its partition: the requested one, or a random one that a reachable broker serves.

@@ -9,10 +9,10 @@ use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 
 use super::abandoned::AbandonedPuts;
 use super::append::{PutResult, rejected};
-use super::checks::{check_call, prepare};
+use super::checks::{check_call, check_put};
 use super::forward::EncodedPut;
-use super::many::start_lanes;
-use super::place::{Placer, Transport};
+use super::many::start_call;
+use super::place::{DeferredPut, Placer, Transport};
 use super::put_order::Stage;
 use super::select::select;
 use crate::api::RequestContext;
@@ -58,8 +58,8 @@ impl Producer {
             let selection = select(router, &queue, context.origin, &part);
             // The owner is told a key's partition, because it may know another partition count.
             let transport = Transport::Alone(encoded.filter(|_| selection.partition == part.partition));
-            match check_call(std::slice::from_ref(&part)).and_then(|()| prepare(router, context, part, selection, transport)) {
-                Ok(put) => placer.start(context, queue, put).left_future(),
+            match check_call(std::slice::from_ref(&part)).and_then(|()| check_put(router, part, selection)) {
+                Ok(put) => placer.start(context, queue, DeferredPut::new(context, put, transport)).left_future(),
                 Err(refusal) => ready(Err(rejected(&queue, refusal))).right_future(),
             }
         })
@@ -84,7 +84,7 @@ impl Producer {
                 return ready(Err(refusal)).right_future();
             }
         };
-        self.with_queue(context, name, move |placer, queue| start_lanes(placer, context, &queue, parts).map(Ok))
+        self.with_queue(context, name, move |placer, queue| start_call(placer, context, queue, parts).map(Ok))
             .inspect(move |_| drop(permit))
             .left_future()
     }

@@ -1,0 +1,66 @@
+//! The requests of a `publishMany` call that go to the store together.
+
+use futures_util::StreamExt;
+use hqueue_protocol::stored::PublishOutcome;
+use hqueue_storage::store::{AppendRound, RoundPart};
+use smallvec::SmallVec;
+
+use super::abandoned::{AbandonedPuts, Followed};
+use super::append::{PendingAppend, Tags};
+use super::checks::CheckedPut;
+use crate::catalog::Queue;
+use crate::cluster::Stay;
+
+struct Member {
+    /// Its place in the call.
+    index: usize,
+    requested: Option<i16>,
+    pending: Option<PendingAppend>,
+}
+
+pub(super) struct Round {
+    parts: Vec<RoundPart>,
+    members: SmallVec<[Member; 1]>,
+}
+
+/// A round that the store has taken.
+pub(super) struct StartedRound {
+    results: Followed<AppendRound>,
+    members: SmallVec<[Member; 1]>,
+}
+
+impl Round {
+    pub(super) fn with_capacity(requests: usize) -> Self {
+        Self { parts: Vec::with_capacity(requests), members: SmallVec::with_capacity(requests) }
+    }
+
+    pub(super) fn add(&mut self, index: usize, put: CheckedPut, partition: i16, guard: Stay, tags: &Tags) {
+        let pending = PendingAppend::new(partition, guard, &put.batch, tags);
+        self.members.push(Member { index, requested: put.selection.partition, pending: Some(pending) });
+        self.parts.push(RoundPart::new(partition, put.batch, tags.tag));
+    }
+
+    /// Hands the batches to the store, if there are any.
+    pub(super) fn start(self, abandoned: &AbandonedPuts, queue: &Queue) -> Option<StartedRound> {
+        let Self { parts, members } = self;
+        if parts.is_empty() {
+            return None;
+        }
+        let bytes = parts.iter().map(|part| part.batch.byte_len()).sum();
+        Some(StartedRound { results: abandoned.follow_all(queue.uid, bytes, queue.store.append_round(parts)), members })
+    }
+}
+
+impl StartedRound {
+    /// Waits for the store, and reports each request's outcome with its place in the call.
+    pub(super) async fn finish(&mut self, queue: &Queue, mut report: impl FnMut(usize, PublishOutcome)) {
+        while let Some((at, appended)) = self.results.next().await {
+            if let Some(member) = self.members.get_mut(at)
+                && let Some(pending) = member.pending.take()
+            {
+                let result = pending.finish(queue, appended);
+                report(member.index, result.map(Into::into).map_err(|refusal| (refusal.into(), member.requested)));
+            }
+        }
+    }
+}
