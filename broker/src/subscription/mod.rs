@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A [`Subscription`] has one [`SubscriptionWorker`] per partition. A worker with something to send joins the ready queue of its
-//! endpoint. The endpoint runs one `MessageSender` per busy connection, and lends it to a worker for one call at a time.
+//! endpoint. The endpoint runs one `MessageSender` per busy connection, and lends it to a worker for one call at a time. The senders of a
+//! stream share one task.
 //!
 //! Each module imports only those below it:
 //!

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use hqueue_protocol::stored::StoredSlice;
+use smallvec::SmallVec;
 
 use super::ids::{Ordinal, Run, id_of, ordinal};
 
@@ -29,7 +30,7 @@ impl Bodies {
     }
 
     /// Keeps these slices of a read that returned `bytes_read`.
-    pub fn keep(&mut self, slices: Vec<StoredSlice>, bytes_read: usize) {
+    pub fn keep(&mut self, slices: SmallVec<[StoredSlice; 1]>, bytes_read: usize) {
         let must_copy = MIN_SHARE * slices.iter().map(|slice| slice.bytes.len()).sum::<usize>() < bytes_read;
         for mut slice in slices {
             if must_copy {

@@ -1,7 +1,6 @@
 //! The calls in flight.
 
-use std::collections::VecDeque;
-
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::event::CallId;
@@ -14,9 +13,9 @@ pub struct OpenCall {
     pub id: CallId,
     pub began: Instant,
     /// The ids of its messages, as ascending ranges.
-    pub parts: VecDeque<(Ordinal, Ordinal)>,
+    pub parts: SmallVec<[(Ordinal, Ordinal); 1]>,
     /// Its lanes, each with the id after its last message in the call.
-    pub lanes: Vec<(LaneId, Ordinal)>,
+    pub lanes: SmallVec<[(LaneId, Ordinal); 1]>,
     /// The lane that led it when it began.
     pub leader: LaneId,
 }
@@ -50,14 +49,15 @@ impl OpenCall {
     }
 
     pub fn drop_below(&mut self, limit: Ordinal) {
-        self.parts.drain(..self.parts.partition_point(|(_, end)| *end <= limit));
+        let finished = self.parts.partition_point(|(_, end)| *end <= limit);
+        self.parts.drain(..finished);
         self.parts.iter_mut().take(1).for_each(|(first, _)| *first = limit.max(*first));
         self.lanes.retain(|(_, to)| *to > limit);
     }
 
     /// The lane of its first message.
     pub fn head(&self, lanes: &Lanes) -> Option<LaneId> {
-        let (first, _) = self.parts.front()?;
+        let (first, _) = self.parts.first()?;
         self.lanes.iter().map(|(id, _)| *id).find(|id| lanes.get(*id).is_some_and(|lane| lane.first() == *first))
     }
 }

@@ -2,6 +2,7 @@
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use smallvec::SmallVec;
 
 /// An id as one number. The messages of a put have consecutive ordinals.
 pub type Ordinal = u64;
@@ -77,7 +78,11 @@ pub fn is_dense(slice: &StoredSlice) -> bool {
 }
 
 /// Splits a slice into dense parts whose messages have the same label. The parts share its memory.
-pub fn split<L: PartialEq>(slice: &StoredSlice, label: impl Fn(&StoredMessage<'_>) -> L, parts: &mut Vec<(L, StoredSlice)>) {
+pub fn split<L: PartialEq>(
+    slice: &StoredSlice,
+    label: impl Fn(&StoredMessage<'_>) -> L,
+    parts: &mut SmallVec<[(L, StoredSlice); 1]>,
+) {
     let mut messages = slice.messages().flatten().map(|message| (label(&message), message.id, message.raw.len())).peekable();
     let mut start = 0;
     while let Some((label, first, mut bytes)) = messages.next() {

@@ -3,6 +3,7 @@
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use smallvec::SmallVec;
 
 use super::bodies::Bodies;
 use super::event::{Chunk, Position};
@@ -108,7 +109,7 @@ impl Cursor {
         if let Ok(runs @ 1..) = u32::try_from(parts.len()) {
             self.messages_per_run = (messages / runs).max(1);
         }
-        let mut kept = Vec::with_capacity(parts.len());
+        let mut kept = SmallVec::with_capacity(parts.len());
         let mut cached = bodies.bytes();
         for ((id, fate), slice) in parts {
             let run = Run { start: self.mark(), first: ordinal(slice.first), count: slice.count };
@@ -167,10 +168,10 @@ fn cached_calls(lane: &Lane, run: Run) -> usize {
 }
 
 /// Splits slices into dense parts that each belong to one lane.
-pub fn split(slices: Vec<StoredSlice>, rules: &Rules, restored: Option<&Restored>) -> Vec<Part> {
+pub fn split(slices: Vec<StoredSlice>, rules: &Rules, restored: Option<&Restored>) -> SmallVec<[Part; 1]> {
     let is_keyed = rules.ordering == Ordering::Key;
     let common = (rules.ordering == Ordering::Partition).then(|| rules.naming.of_key(&[]));
-    let mut parts = Vec::with_capacity(slices.len());
+    let mut parts = SmallVec::with_capacity(slices.len());
     for slice in slices {
         if is_keyed || restored.is_some() {
             let label = |message: &StoredMessage<'_>| {

@@ -385,7 +385,7 @@ impl Delivery {
         let (mut replies, calls) = self.replies();
         if let Some(call) = calls.get_mut(id) {
             let returned = u32::try_from(call.messages()).unwrap_or(u32::MAX).saturating_sub(count);
-            let end = call.parts.back().map_or(0, |(_, end)| *end);
+            let end = call.parts.last().map_or(0, |(_, end)| *end);
             replies.keep(call, count);
             self.selector.given_back =
                 Some((end, returned)).filter(|_| returned > 0 && self.policy.ordering != Ordering::Partition);

@@ -68,7 +68,7 @@ pub fn restore(
         let may_be_next = || id.zip(record).is_some_and(|(id, record)| has_absent_ready && record.may_have(id));
         lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && sent_to(lane) <= ordinal(slice.last))
     };
-    let kept: Vec<StoredSlice> = parts.into_iter().filter(is_wanted).map(|(_, slice)| slice).collect();
+    let kept = parts.into_iter().filter(is_wanted).map(|(_, slice)| slice).collect();
     if bodies.bytes() >= 2 * CACHED_CALLS * call_bytes {
         bodies.forget_below(ordinal(from));
         bodies.shrink_to(CACHED_CALLS * call_bytes);

@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use hqueue_metadata::Ordering;
+use smallvec::{SmallVec, smallvec};
 
 use super::bodies::Bodies;
 use super::calls::OpenCall;
@@ -67,6 +68,24 @@ impl Member<'_> {
         }
         run.count = run.count_below(self.limit).min(self.left);
         Some(run).filter(|run| run.count > 0)
+    }
+}
+
+/// The first id of each member's next run, and the member's index. A call with one lane never needs the heap.
+struct Merge {
+    current: Option<Reverse<(Ordinal, usize)>>,
+    others: BinaryHeap<Reverse<(Ordinal, usize)>>,
+}
+
+impl Merge {
+    /// Removes the oldest run.
+    fn pop(&mut self) -> Option<Reverse<(Ordinal, usize)>> {
+        let current = self.current.take();
+        if current.as_ref() >= self.others.peek() {
+            return current;
+        }
+        self.others.extend(current);
+        self.others.pop()
     }
 }
 
@@ -133,10 +152,12 @@ impl Selector {
             max_lanes = keys.div_ceil(shares as usize).min(messages as usize).div_ceil(capacity.parts as usize);
         }
         let mut members = self.members(head, lanes, max_lanes);
-        let mut next: BinaryHeap<_> = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at))).collect();
+        let mut firsts = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at)));
+        let mut next = Merge { current: firsts.next(), others: firsts.collect() };
         let trouble = head.lane.trouble().unwrap_or_default();
         let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
-        let mut call = OpenCall { id, began: lanes.rules.now, parts: Default::default(), lanes: Vec::new(), leader: head.id };
+        let mut call = OpenCall { id, began: lanes.rules.now, parts: SmallVec::new(), lanes: SmallVec::new(), leader: head.id };
+        request.slices.reserve_exact(members.len());
         let mut bytes = capacity.bytes;
         let mut next_offset = 0;
         while let Some(Reverse((_, at))) = next.pop().filter(|_| messages > 0) {
@@ -156,9 +177,9 @@ impl Selector {
             bytes = bytes.saturating_sub(slice.bytes.len());
             member.left -= slice.count;
             member.taken_to = run.first + u64::from(slice.count);
-            call.parts.push_back((run.first, member.taken_to));
+            call.parts.push((run.first, member.taken_to));
             request.slices.push(slice);
-            next.extend(member.next_run().map(|run| Reverse((run.first, at))));
+            next.current = member.next_run().map(|run| Reverse((run.first, at)));
         }
         call.lanes = members.iter().filter(|member| member.taken_to > 0).map(|member| (member.id, member.taken_to)).collect();
         (request, call)
@@ -173,11 +194,11 @@ impl Selector {
     }
 
     /// The head, and the oldest later lanes that may join it.
-    fn members<'a>(&self, head: Head<'a>, lanes: &'a Lanes, max_lanes: usize) -> Vec<Member<'a>> {
+    fn members<'a>(&self, head: Head<'a>, lanes: &'a Lanes, max_lanes: usize) -> SmallVec<[Member<'a>; 1]> {
         let is_suspect = head.lane.history() == History::Suspect;
         let may_join = |lane: &Lane| !lane.is_isolated() && (lane.history() == History::Suspect) == is_suspect;
         let others = max_lanes.saturating_sub(1);
-        let mut chosen = vec![(head.id, head.lane)];
+        let mut chosen: SmallVec<[_; 1]> = smallvec![(head.id, head.lane)];
         for class in head.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
             let later = lanes.filed(class, head.lane.order + 1).take(others + MAX_PASSED);
             chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));

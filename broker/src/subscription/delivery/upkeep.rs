@@ -67,6 +67,11 @@ impl Upkeep<'_> {
         opening.map(Query::head).into_iter().chain(scans)
     }
 
+    /// The first of those scans. Most partitions have no record, and this is asked after every change.
+    pub fn next_query(&self) -> Option<Query> {
+        if self.0.opening.is_none() && self.0.record.is_none() { None } else { self.queries().next() }
+    }
+
     pub const fn is_opening(&self) -> bool {
         self.0.opening.is_some()
     }

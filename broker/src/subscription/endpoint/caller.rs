@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hqueue_protocol::tls::WriteProgress;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::blocked_write::{Abandon, BlockedWrite, Demand};
+use super::connections::Connection;
 use super::context::SenderContext;
 use super::flight::Flight;
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::{Outgoing, Transport};
+use crate::subscription::transport::Outgoing;
 
 /// A call that takes longer than this gives up its memory if others need it.
 pub const SLOW_CALL: Duration = Duration::from_millis(100);
@@ -37,7 +38,8 @@ impl<'a, 'f> Caller<'a, 'f> {
     }
 
     /// Returns the outcome, and how many of the batch's remaining messages were acknowledged before it.
-    pub async fn call(mut self, transport: &mut dyn Transport) -> (Outcome, u32) {
+    pub async fn call(mut self, connection: &mut Connection) -> (Outcome, u32) {
+        let Connection { transport, deadline, .. } = connection;
         let SenderContext { gate, turn, scope, .. } = self.flight.context;
         let endpoint = self.flight.endpoint;
         let partition = self.flight.source.partition();
@@ -61,13 +63,20 @@ impl<'a, 'f> Caller<'a, 'f> {
         self.flight.ticket.call.is_unproven = transport.is_unproven();
         let progress = transport.write_progress();
         let mut sending = transport.send(&call);
+        let mut is_slow = false;
         let outcome = loop {
-            tokio::select! {
-                biased;
-                outcome = &mut sending => break outcome,
-                () = scope.abort.cancelled() => break Outcome::Unsent("the broker stopped during the call".to_owned()),
-                () = sleep(self.interval) => {}
+            // The shutdown signal has one lock for the whole broker, so only a slow call waits for it.
+            let step = async {
+                tokio::select! {
+                    biased;
+                    outcome = &mut sending => outcome,
+                    () = scope.abort.cancelled(), if is_slow => Outcome::Unsent("the broker stopped during the call".to_owned()),
+                }
+            };
+            if let Some(outcome) = deadline.within(self.interval, step).await {
+                break outcome;
             }
+            is_slow = true;
             turn.set_slow(true);
             self.split_if_stuck(&call, &is_split);
             if let Some(outcome) = self.release_memory(&call, progress.as_ref()) {

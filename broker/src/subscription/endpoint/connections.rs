@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_protocol::client::Deadline;
 use tokio::time::Instant;
 
 use crate::subscription::flow::ConnectionAccount;
@@ -18,6 +19,8 @@ pub struct Connection {
     pub transport: Box<dyn Transport>,
     /// What created the transport. New options replace an endpoint's connector.
     pub connector: Arc<dyn Connector>,
+    /// The timer for the checks of a slow call.
+    pub deadline: Deadline,
     pub is_new: bool,
 }
 

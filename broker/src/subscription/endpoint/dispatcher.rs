@@ -1,4 +1,4 @@
-//! The tasks of a subscription's endpoints: one per busy connection, and those that open, test and close connections.
+//! The tasks of a subscription's endpoints: one per busy socket, and those that open, test and close connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,21 +42,38 @@ impl Dispatcher {
             return;
         }
         let Some(start) = endpoint.scheduler().dispatch() else { return };
-        let (dispatcher, endpoint) = (Arc::clone(self), Arc::clone(endpoint));
-        match start {
-            Start::Sender(connection) => {
-                let connection = connection.unwrap_or_else(|| endpoint.connection());
-                self.context.scope.spawn(dispatcher.run(endpoint, connection));
-            }
-            Start::Probe => self.context.scope.spawn(async move {
-                endpoint.closed.run_until_cancelled(dispatcher.add_connection(&endpoint)).await;
-            }),
+        let connection = match start {
+            Start::Sender(connection) => connection.unwrap_or_else(|| endpoint.connection()),
+            Start::Probe => return self.spawn(endpoint, Self::run_probe),
+        };
+        let Some(task) = &endpoint.stream_task else {
+            return self.spawn(endpoint, |dispatcher, endpoint| async move { dispatcher.run(&endpoint, connection).await });
+        };
+        if task.add(connection) {
+            self.spawn(endpoint, Self::run_stream);
         }
     }
 
-    /// Runs for as long as the endpoint has ready sources, or is down.
-    async fn run(self: Arc<Self>, endpoint: Arc<Endpoint>, mut connection: Connection) {
-        let dispatch = || self.dispatch(&endpoint);
+    fn spawn<F>(self: &Arc<Self>, endpoint: &Arc<Endpoint>, task: impl FnOnce(Arc<Self>, Arc<Endpoint>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.context.scope.spawn(task(Arc::clone(self), Arc::clone(endpoint)));
+    }
+
+    async fn run_probe(self: Arc<Self>, endpoint: Arc<Endpoint>) {
+        endpoint.closed.run_until_cancelled(self.add_connection(&endpoint)).await;
+    }
+
+    async fn run_stream(self: Arc<Self>, endpoint: Arc<Endpoint>) {
+        if let Some(task) = &endpoint.stream_task {
+            task.run(&endpoint.closed, |connection| self.run(&endpoint, connection)).await;
+        }
+    }
+
+    /// One sender. It runs for as long as the endpoint has ready sources, or is down.
+    async fn run(self: &Arc<Self>, endpoint: &Arc<Endpoint>, mut connection: Connection) {
+        let dispatch = || self.dispatch(endpoint);
         loop {
             if endpoint.closed.is_cancelled() {
                 endpoint.close();
@@ -71,19 +88,17 @@ impl Dispatcher {
             match task {
                 Task::Serve { source, capacity } => {
                     dispatch();
-                    let transport = &mut *connection.transport;
-                    let sender = MessageSender { context: &self.context, endpoint: &endpoint, transport, dispatch: &dispatch };
+                    let sender =
+                        MessageSender { context: &self.context, endpoint, connection: &mut connection, dispatch: &dispatch };
                     sender.serve(source, capacity, &settings).await;
                 }
-                Task::Recover => {
-                    _ = Box::pin(endpoint.closed.run_until_cancelled(self.recover(&endpoint, &mut connection))).await
-                }
+                Task::Recover => _ = Box::pin(endpoint.closed.run_until_cancelled(self.recover(endpoint, &mut connection))).await,
             }
         }
         endpoint.sender_exited.notify_waiters();
         dispatch();
         if endpoint.scheduler().connections.begin_idle_timer() {
-            self.context.scope.spawn(close_when_unused(endpoint));
+            self.context.scope.spawn(close_when_unused(Arc::clone(endpoint)));
         }
     }
 

@@ -34,6 +34,7 @@ mod set;
 mod sharing;
 mod source;
 mod spread;
+mod stream_task;
 mod supervisor;
 
 pub use adoption::await_workers;

@@ -188,7 +188,8 @@ impl Scheduler {
     }
 
     fn find_task(&mut self) -> Option<Task> {
-        let (allowed, now) = (self.allowed(), Instant::now());
+        let now = Instant::now();
+        let allowed = self.limit(true, now);
         if self.connections.lent() > allowed {
             return None;
         }
@@ -197,7 +198,7 @@ impl Scheduler {
             let has_failed = self.health.is_failing() || self.health.state(now) == State::Down;
             return (has_failed || !self.ready.is_empty() || self.is_greeting()).then_some(Task::Recover);
         }
-        let connections = self.limit(false).div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
+        let connections = self.limit(false, now).div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
         let source = self.ready.pop()?;
         self.serving += 1;
         let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
@@ -325,12 +326,12 @@ impl Scheduler {
     }
 
     fn allowed(&self) -> u32 {
-        self.limit(true)
+        self.limit(true, Instant::now())
     }
 
-    fn limit(&self, may_burst: bool) -> u32 {
+    fn limit(&self, may_burst: bool, now: Instant) -> u32 {
         let calls = self.tuning.calls(may_burst, self.health.calls());
-        let limit = if calls == 1 || self.health.is_serial(Instant::now()) { 1 } else { calls.min(self.ceiling(Instant::now())) };
+        let limit = if calls == 1 || self.health.is_serial(now) { 1 } else { calls.min(self.ceiling(now)) };
         match &self.worker {
             _ if self.is_reserved && !self.health.needs_ping() => 0,
             // A ping needs none of the worker's threads.

@@ -9,6 +9,7 @@ use tokio::time::{sleep, sleep_until};
 use super::batch::Batch;
 use super::caller::{Caller, SLOW_CALL};
 use super::conclusion::conclude;
+use super::connections::Connection;
 use super::context::{SenderContext, Settings};
 use super::flight::Flight;
 use super::pause::pause;
@@ -20,14 +21,13 @@ use super::supervisor::Supervisor;
 use crate::subscription::delivery::Capacity;
 use crate::subscription::flow::Room;
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::Transport;
 use crate::trace;
 
 /// A connection, lent to one source for one call.
 pub struct MessageSender<'a> {
     pub context: &'a SenderContext,
     pub endpoint: &'a Arc<Endpoint>,
-    pub transport: &'a mut dyn Transport,
+    pub connection: &'a mut Connection,
     /// Starts another sender if the endpoint allows one.
     pub dispatch: &'a (dyn Fn() + Sync),
 }
@@ -80,8 +80,8 @@ impl MessageSender<'_> {
             Flight { context, endpoint, source: &source, batch: &mut batch, ticket: &mut ticket, rooms: &mut rooms, dispatch };
         let may_overtake = settings.options.ordering != Ordering::Partition;
         let (mut outcome, mut acknowledged) =
-            if can_call { Caller::new(&mut flight, may_overtake).call(self.transport).await } else { (Outcome::GivenBack, 0) };
-        if let Some(job) = self.transport.take_job() {
+            if can_call { Caller::new(&mut flight, may_overtake).call(self.connection).await } else { (Outcome::GivenBack, 0) };
+        if let Some(job) = self.connection.transport.take_job() {
             let age = flight.ticket.trial.started.elapsed();
             (outcome, acknowledged) = Box::pin(Supervisor(flight).follow(*job, age)).await;
         }

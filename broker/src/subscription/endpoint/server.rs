@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use hqueue_metadata::{Connections, Ordering, SubscriptionConfig};
+use hqueue_protocol::client::Deadline;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -12,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::connections::Connection;
 use super::scheduler::Scheduler;
-use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, Consumer, DeliveryBudget, Tuning, Window};
+use super::stream_task::StreamTask;
+use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, Consumer, DeliveryBudget, Multiplexing, Tuning, Window};
 use crate::subscription::health::State;
 use crate::subscription::transport::{Connector, EndpointSpec, Link, Reach};
 
@@ -32,6 +34,8 @@ pub struct Endpoint {
     /// Ends the backoff of the sender that waits for it to recover.
     pub(super) retry_now: Notify,
     pub(super) sender_exited: Notify,
+    /// Set for a stream. Any other connection has a task of its own while it is busy.
+    pub(super) stream_task: Option<StreamTask<Connection>>,
     scheduler: Mutex<Scheduler>,
 }
 
@@ -49,6 +53,7 @@ impl Endpoint {
             scheduler: Mutex::new(Scheduler::new(options, tuning(&spec, &*connector, options), connector.worker(), memory)),
             worker: connector.worker(),
             is_sharing: false.into(),
+            stream_task: (connector.multiplexing() == Multiplexing::Stream).then(StreamTask::new),
             address: spec.address.as_str().into(),
             retry_now: Notify::new(),
             sender_exited: Notify::new(),
@@ -64,7 +69,7 @@ impl Endpoint {
 
     pub(super) fn connection(&self) -> Connection {
         let connector = Arc::clone(&self.connector.lock());
-        Connection { transport: Arc::clone(&connector).transport(), connector, is_new: true }
+        Connection { transport: Arc::clone(&connector).transport(), connector, deadline: Deadline::default(), is_new: true }
     }
 
     /// Replaces a connection that was made for earlier options.

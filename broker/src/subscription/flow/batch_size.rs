@@ -102,9 +102,10 @@ impl BatchSizer {
         let size = size.clamp(least, safe);
         self.ceiling = self.ceiling.saturating_add(self.ceiling / 8 + 1);
         self.size = size.min(self.size.max(messages.saturating_mul(MAX_GROWTH))).clamp(1, self.ceiling);
-        self.short_size = fitting(SHORT_CALL).max(INITIAL);
+        let short_size = fitting(SHORT_CALL);
+        self.short_size = short_size.max(INITIAL);
         let is_raised = self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE);
-        self.unsplit = self.unsplit.max(fitting(SHORT_CALL)).saturating_add(is_raised.into());
+        self.unsplit = self.unsplit.max(short_size).saturating_add(is_raised.into());
     }
 
     /// A worker gave back the end of a batch after it had consumed this many messages.

@@ -98,6 +98,9 @@ impl Window {
 
     /// At most so much of the window; waits while nothing is left of it.
     pub async fn room(self: &Arc<Self>, messages: u32, bytes: usize) -> Room {
+        if let Some(room) = self.take(messages, bytes) {
+            return room;
+        }
         loop {
             let freed = self.freed.notified();
             if let Some(room) = self.take(messages, bytes) {

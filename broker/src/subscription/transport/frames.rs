@@ -9,6 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::bodies::Bodies;
@@ -113,7 +114,8 @@ impl BrokerFrame {
     }
 
     pub fn encode(&self) -> Vec<Bytes> {
-        let (mut out, mut cuts) = (Vec::with_capacity(16 + 80 * self.pushes.len()), Vec::with_capacity(self.pushes.len()));
+        let mut out = Vec::with_capacity(16 + 80 * self.pushes.len());
+        let mut cuts = SmallVec::<[usize; 2]>::with_capacity(self.pushes.len());
         if !self.pushes.is_empty() {
             list(&mut out, 1, Kind::Struct, self.pushes.len());
         }

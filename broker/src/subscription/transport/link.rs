@@ -277,8 +277,6 @@ impl Link {
         let mut deadline = Deadline::default();
         loop {
             let is_due = deadline.within(heartbeat, self.has_output.notified()).await.is_none();
-            // One commit wakes many partitions. Letting their senders run first puts them into one frame.
-            writer.gather().await;
             let (frame, is_last) = self.next_frame();
             if is_due || is_last || !frame.is_heartbeat() {
                 writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;

@@ -1,6 +1,6 @@
 //! The results that a stream is waiting for, and the jobs that its worker has named.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ struct Awaited {
 
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    awaited: HashMap<i64, Awaited>,
+    awaited: BTreeMap<i64, Awaited>,
     /// The named jobs that nobody has taken, each with the time of its result.
     named: Vec<(NamedJob, Option<Instant>)>,
     /// What `named` is charged to.

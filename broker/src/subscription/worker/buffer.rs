@@ -28,7 +28,7 @@ impl Scan {
         let mut fill = scanner.fill(messages, bytes)?;
         let was_cold = fill == Fill::Cold;
         if was_cold {
-            fill = scanner.fill_within(messages, bytes, MAX_READS).await?;
+            fill = Box::pin(scanner.fill_within(messages, bytes, MAX_READS)).await?;
         }
         let slices = scanner.take(messages, bytes)?;
         let is_drained = scanner.is_hand_empty();
@@ -71,21 +71,29 @@ impl ScanBuffer {
         if self.input.is_full() {
             return false;
         }
-        let held = scanner.buffered_bytes();
-        let scan = Scan::run(&mut scanner, messages, bytes).await;
-        self.bytes.fetch_add((scanner.buffered_bytes() + scan.as_ref().map_or(0, Scan::bytes)).wrapping_sub(held), Relaxed);
-        let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.chunk.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
-        self.has_backlog.store(has_backlog, Relaxed);
+        let scan = self.scan(&mut scanner, messages, bytes).await;
+        self.bytes.fetch_add(scan.as_ref().map_or(0, Scan::bytes), Relaxed);
         self.input.send(scan).await.is_ok()
     }
 
-    /// Takes the next chunk. Only one reader may call this at a time.
+    /// Takes the chunk in the buffer, or else scans the next one. Only one reader may call this at a time.
     pub async fn next(&self, messages: u32, bytes: usize) -> Result<Scan, StoreError> {
-        let is_fresh = self.fill(messages, bytes).await;
-        let mut scan = self.output.recv().await.map_err(|_| StoreError::Closed)??;
+        let mut scanner = self.scanner.lock().await;
+        let Ok(buffered) = self.output.try_recv() else { return self.scan(&mut scanner, messages, bytes).await };
+        let mut scan = buffered?;
         self.bytes.fetch_sub(scan.bytes(), Relaxed);
-        scan.chunk.at_end &= is_fresh;
+        // More may have been committed since it was scanned.
+        scan.chunk.at_end = false;
         Ok(scan)
+    }
+
+    async fn scan(&self, scanner: &mut MessageScanner, messages: u32, bytes: usize) -> Result<Scan, StoreError> {
+        let held = scanner.buffered_bytes();
+        let scan = Scan::run(scanner, messages, bytes).await;
+        self.bytes.fetch_add(scanner.buffered_bytes().wrapping_sub(held), Relaxed);
+        let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.chunk.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
+        self.has_backlog.store(has_backlog, Relaxed);
+        scan
     }
 
     pub fn bytes(&self) -> usize {

@@ -66,11 +66,12 @@ impl Keeping {
 
 /// Starts or wakes the task if the state calls for it.
 pub(super) fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) {
-    if (state.keeping.is_running && !state.keeping.is_sleeping) || worker.context.scope.stop.is_cancelled() {
+    if state.keeping.is_running && !state.keeping.is_sleeping {
         return;
     }
     match next_step(worker, state, now) {
         Step::End => {}
+        _ if worker.context.scope.stop.is_cancelled() => {}
         _ if !std::mem::replace(&mut state.keeping.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
         Step::Sleep(_) => {}
         Step::Work { .. } => {
@@ -83,7 +84,7 @@ pub(super) fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState
 fn next_step(worker: &SubscriptionWorker, state: &mut WorkerState, now: Instant) -> Step {
     let upkeep = state.delivery.upkeep();
     let keeping = &mut state.keeping;
-    let query = upkeep.queries().next();
+    let query = upkeep.next_query();
     let needs_eviction = upkeep.needs_eviction();
     let has_changes = upkeep.has_changes();
     keeping.scan_failure.take_if(|_| query.is_none());

@@ -122,7 +122,7 @@ impl<'a> BatchReader<'a> {
     }
 
     pub(super) async fn read(&self, messages: u32, epoch: u64) -> Result<(), StoreError> {
-        let Some(buffer) = self.if_current(epoch, |state| self.begin_read(state)).flatten() else { return Ok(()) };
+        let Some(buffer) = self.begin_read(epoch) else { return Ok(()) };
         let scan = buffer.next(messages, self.capacity.bytes).await?;
         self.worker.context.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
@@ -151,9 +151,10 @@ impl<'a> BatchReader<'a> {
         Ok(())
     }
 
-    /// Returns `None` if another read is in progress.
-    fn begin_read(&self, state: &mut WorkerState) -> Option<Arc<ScanBuffer>> {
-        if std::mem::replace(&mut state.reading.is_reading, true) {
+    /// Returns `None` if the worker was repositioned, or another read is in progress. This only takes work, so nothing is scheduled.
+    fn begin_read(&self, epoch: u64) -> Option<Arc<ScanBuffer>> {
+        let state = &mut *self.worker.state.lock();
+        if state.reading.epoch != epoch || std::mem::replace(&mut state.reading.is_reading, true) {
             return None;
         }
         // Cleared first, so that a commit during the read sets it again.
