@@ -20,6 +20,7 @@ pub(super) const SECTIONS: &[Section] = &[
         workloads: &[
             ("tput-100b", "Batches of 500 messages of 100 bytes"),
             ("tput-1k", "Batches of 100 messages of 1 KiB"),
+            ("tput-1k, retention", "The same while retention recycles the files"),
             ("handlers, 5 ms", "32 handlers of 5 ms, which can reach 6,400"),
         ],
         figures: &[("msgs/s", "")],
@@ -43,8 +44,8 @@ pub(super) const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Highest rate with many partitions and queues",
-        introduction: "The most single 1 KiB messages per second that one producer can put while 99% reach the listener within 20 ms \
-            (`spread`). Higher is better.",
+        introduction: "The most single 1 KiB messages per second that one producer can put while half of them reach the listener within \
+            5 ms, and 99% within 20 ms (`spread`). Higher is better.",
         workloads: &[
             ("spread, 1 partition, highest rate", "1 partition"),
             ("spread, 32 partitions, highest rate", "32 partitions"),

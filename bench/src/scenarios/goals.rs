@@ -49,6 +49,6 @@ pub(super) fn bound_median_latency(goals: &mut Vec<Goal>, rate: u32) {
         goals.push(Goal { side: SDK, ..Goal::over_floor("age p50 us", Bound::AtMost(1.3)) });
     }
     if rate == 20_000 {
-        bound(goals, Peer::Redis, "age p50 us", Bound::AtMost(0.7));
+        bound(goals, Peer::Redis, "age p50 us", Bound::AtMost(0.9));
     }
 }

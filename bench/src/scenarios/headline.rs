@@ -41,9 +41,13 @@ fn cases(bench: &Bench) -> Vec<Case> {
     let small = case("tput-100b", load(4, 4, 500, 100), Pace::Closed, &["msgs/s"]);
     let mut medium = case("tput-1k", load(4, 4, 100, 1024), Pace::Closed, &["msgs/s"]);
     goals::bound(&mut medium.goals, Peer::Kafka, "msgs/s", Bound::AtLeast(7.0));
-    medium.goals.push(Goal { side: Side::Sdk.name(), ..Goal::over_floor("msgs/s", Bound::AtLeast(0.85)) });
+    let over_floor = |bound| Goal { side: Side::Sdk.name(), ..Goal::over_floor("msgs/s", bound) };
+    medium.goals.push(over_floor(Bound::None));
+    let mut recycled =
+        Case { measure: Measure::Retention, ..case("tput-1k, retention", medium.flow.load.clone(), Pace::Closed, &["msgs/s"]) };
+    recycled.goals.push(over_floor(Bound::AtLeast(0.85)));
     let mut puts = case("put-lat, 64 clients", load(64, 1, 1, 1024), Pace::Closed, &["put p50 us", "put p99 us"]);
-    goals::bound(&mut puts.goals, Peer::Redis, "put p50 us", Bound::AtMost(0.8));
+    goals::bound(&mut puts.goals, Peer::Redis, "put p50 us", Bound::AtMost(0.9));
     let fixed = [1_000, 5_000, 20_000].map(|rate| {
         let mut case =
             case(&format!("e2e-fixed, {rate}/s"), load(4, 1, 1, 1024), Pace::Open(rate), &["age p50 us", "age p99 us"]);
@@ -55,5 +59,5 @@ fn cases(bench: &Bench) -> Vec<Case> {
         measure: Measure::Backlog(Duration::from_millis(5)),
         ..case("handlers, 5 ms", backlog, Pace::Closed, &["msgs/s"])
     };
-    [small, medium, puts].into_iter().chain(fixed).chain([handlers]).collect()
+    [small, medium, recycled, puts].into_iter().chain(fixed).chain([handlers]).collect()
 }

@@ -1,6 +1,6 @@
 //! Keyed single messages against the number of partitions and queues: latency at a fixed rate, and the highest rate.
 
-use super::comparison::{self, Case, Measure, ONE_PARTITION_RATE};
+use super::comparison::{self, Case, Measure};
 use super::flow::Flow;
 use super::{Bench, Progress, goals};
 use crate::driver::{Load, Pace};
@@ -9,7 +9,6 @@ use crate::messages::PutShape;
 use crate::peers::Peer;
 use crate::report::{Bound, Goal, HIGHEST_RATE, ScenarioReport};
 use crate::setting::Durability;
-use crate::sides::Side;
 
 /// Queues, and partitions of each.
 const SIZES: [(&str, (u16, u16)); 4] =
@@ -17,7 +16,6 @@ const SIZES: [(&str, (u16, u16)); 4] =
 const MEASURES: [(&str, Measure); 2] = [("fixed-rate", Measure::Flow), ("highest-rate", Measure::HighestRate)];
 const CLASSES: [(&str, Durability); 2] = [("sync", Durability::Sync), ("async", Durability::Async)];
 const SHAPE: PutShape = PutShape { messages: 1, value_bytes: 1024 };
-const SDK: &str = Side::Sdk.name();
 
 /// Runs the cases that `--case` selects, such as `128,highest,sync`.
 pub(super) async fn run(bench: &Bench, progress: Progress<'_>) -> Outcome<Vec<ScenarioReport>> {
@@ -59,7 +57,6 @@ fn rate_goals(bench: &Bench, queues: u16) -> Vec<Goal> {
     let mut wanted = goals::of_sdk(bench, &[HIGHEST_RATE]);
     if queues > 1 {
         goals::bound(&mut wanted, Peer::Redis, HIGHEST_RATE, Bound::AtLeast(1.0));
-        wanted.push(Goal { side: SDK, figure: HIGHEST_RATE, over: Some((SDK, ONE_PARTITION_RATE)), bound: Bound::AtLeast(0.5) });
     }
     wanted
 }

@@ -106,22 +106,15 @@ pub(super) async fn wait_acknowledged(broker: SocketAddr) -> Outcome<()> {
     Ok(())
 }
 
-/// Subscribes to these queues, as the subscriber with this number.
+/// Attaches to these queues, as the subscriber with this number.
 pub(super) async fn consume(broker: SocketAddr, queues: Range<u16>, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
-    // Only attached subscribers can share a connection.
-    let (mut tasks, shares_streams) = (JoinSet::new(), queues.len() > 1);
+    let mut tasks = JoinSet::new();
     for queue in queues {
         let queue = hqueue.queue(&queue_name(queue)).map_err(failed("opening a queue"))?;
         let listener = Listener(Arc::clone(intake));
         let wanted = Subscription::new(format!("receiver{number}")).from(Position::Earliest);
-        let mut subscriber = queue.create_subscriber(wanted, Listeners::batch(listener));
-        if std::env::var("ATTACH").is_ok() {
-            subscriber = subscriber.attach();
-        } // EXPERIMENT
-        if shares_streams {
-            subscriber = subscriber.attach();
-        }
+        let mut subscriber = queue.create_subscriber(wanted, Listeners::batch(listener)).attach();
         subscriber.start().await.map_err(failed("subscribing"))?;
         tasks.spawn(async move {
             // It serves as long as it is not dropped.

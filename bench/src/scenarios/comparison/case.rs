@@ -11,6 +11,8 @@ use crate::sides::Side;
 pub(in crate::scenarios) enum Measure {
     /// Rate and latency at the flow's pace.
     Flow,
+    /// The same while retention removes messages as fast as they are put.
+    Retention,
     /// The highest rate that meets the latency limit.
     HighestRate,
     /// How fast a backlog drains if the consumer spends this long on each message.
@@ -31,10 +33,11 @@ impl Case {
         if let Measure::Backlog(handler) = self.measure { Some(handler) } else { None }
     }
 
-    /// The floor runs only where a goal refers to it.
+    /// The floor runs only where a goal refers to it, and the peers only without retention.
     pub(super) fn includes(&self, side: Side) -> bool {
         match side {
             Side::Floor => self.goals.iter().any(|goal| goal.over.is_some_and(|(over, _)| over == side.name())),
+            Side::Peer(_) if self.measure == Measure::Retention => false,
             _ => side.has(self.flow.durability),
         }
     }
@@ -43,7 +46,7 @@ impl Case {
     pub(super) fn shares_queues_with(&self, other: &Self) -> bool {
         let setup = |case: &Self| {
             let plan = case.flow.plan();
-            (plan.load, plan.durability, plan.ages, case.is_keyed, case.handler())
+            (plan.load, plan.durability, plan.ages, case.is_keyed, case.handler(), case.measure == Measure::Retention)
         };
         setup(self) == setup(other)
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::case::{Case, Measure};
 use super::warm_up::WarmUp;
-use super::{backlog, highest_rate};
+use super::{backlog, highest_rate, retention};
 use crate::driver::{Pace, Producers, Until};
 use crate::failure::Outcome;
 use crate::host::calm;
@@ -70,6 +70,7 @@ impl Contender {
                 let is_scheduled = matches!(case.flow.pace, Pace::Open(_));
                 figures.maybe(OVERLOADED, is_scheduled.then_some(f64::from(producers.fell_behind())))
             }
+            Measure::Retention => retention::measure(self.side, &mut live, &mut producers, bench, &case.flow).await?,
             Measure::HighestRate => {
                 self.rate = highest_rate::find(&mut live, &mut producers, bench, &case.flow, self.rate).await?;
                 Figures::default().with(HIGHEST_RATE, self.rate)
@@ -91,7 +92,7 @@ impl Contender {
             (Some(live), Some(producers)) => (live, producers),
             (server, _) => self.connect(server, bench, case).await?,
         };
-        if self.is_tuned || case.handler().is_some() {
+        if self.is_tuned || matches!(case.measure, Measure::Backlog(_) | Measure::Retention) {
             return Ok((live, producers));
         }
         producers.limit_wait(MAX_WAIT);

@@ -1,4 +1,4 @@
-//! Finds the highest rate at which the p99 from put to listener stays under 20 ms.
+//! Finds the highest rate at which the time from put to listener stays under 5 ms at the median and 20 ms at the p99.
 
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use crate::scenarios::Bench;
 use crate::scenarios::flow::{Flow, wait_all_taken};
 use crate::sides::Live;
 
+/// A loaded virtual machine pauses for about 13 ms at a time, so the p99 alone would mostly measure the host.
+const MAX_P50_US: f64 = 5_000.0;
 const MAX_P99_US: f64 = 20_000.0;
 const WINDOW: Duration = Duration::from_millis(300);
 /// A window ends early once a put has waited this long, which keeps the backlog short.
@@ -45,7 +47,9 @@ async fn passes(live: &mut Live, producers: &mut Producers, bench: &Bench, flow:
     wait_all_taken(live, before + messages).await?;
     // Puts that were due but never sent have no latency, so they must be few.
     let kept_schedule = bench.puts.is_some() || messages as f64 >= 0.95 * rate * WINDOW.as_secs_f64();
-    Ok(kept_schedule && !producers.fell_behind() && ages(live).percentile_us(99.0).is_some_and(|p99| p99 < MAX_P99_US))
+    let mut ages = ages(live);
+    let mut is_under = |percentile, limit| ages.percentile_us(percentile).is_some_and(|age| age < limit);
+    Ok(kept_schedule && !producers.fell_behind() && is_under(50.0, MAX_P50_US) && is_under(99.0, MAX_P99_US))
 }
 
 /// Takes growing steps until one rate has passed and one has failed, and then bisects.

@@ -7,6 +7,7 @@ mod backlog;
 mod case;
 mod contender;
 mod highest_rate;
+mod retention;
 mod warm_up;
 
 use serde_json::json;
@@ -19,11 +20,9 @@ use super::{Bench, Progress};
 use crate::driver::Pace;
 use crate::failure::Outcome;
 use crate::peers::Peer;
-use crate::report::{Goal, HIGHEST_RATE, OVERLOADED, Round, ScenarioReport};
+use crate::report::{Goal, OVERLOADED, ScenarioReport};
 use crate::sides::Side;
 
-/// The same side's highest rate on one partition, in the round with the same number.
-pub(super) const ONE_PARTITION_RATE: &str = "1-partition rate";
 const PAIRED_PEERS: [Peer; 2] = [Peer::Kafka, Peer::Redis];
 const MAX_UNPAIRED_ROUNDS: usize = 3;
 
@@ -56,7 +55,7 @@ pub(super) async fn run(bench: &Bench, cases: &[Case], progress: Progress<'_>) -
 }
 
 fn reports(bench: &Bench, results: &[Results<'_>]) -> Vec<ScenarioReport> {
-    results.iter().filter(|result| !result.rounds.rounds.is_empty()).map(|result| result.report(bench, results)).collect()
+    results.iter().filter(|result| !result.rounds.rounds.is_empty()).map(|result| result.report(bench)).collect()
 }
 
 /// What has been measured for one case.
@@ -79,6 +78,9 @@ impl Results<'_> {
             }
             self.settings.extend(contender.setting.map(|setting| format!("{}: {setting}", side.name())));
         }
+        if sides.is_empty() {
+            return Ok(());
+        }
         for _ in 0..rounds {
             for side in self.rounds.begin_with(sides.clone()) {
                 let Some(contender) = contenders.iter_mut().find(|contender| contender.side == side) else { continue };
@@ -94,7 +96,7 @@ impl Results<'_> {
         Ok(())
     }
 
-    fn report(&self, bench: &Bench, all: &[Results<'_>]) -> ScenarioReport {
+    fn report(&self, bench: &Bench) -> ScenarioReport {
         let Case { name, flow, measure, goals, .. } = self.case;
         let rate = if let (Measure::Flow, Pace::Open(rate)) = (*measure, flow.pace) { Some(rate) } else { None };
         let load = &flow.load;
@@ -103,26 +105,9 @@ impl Results<'_> {
             "in_flight": load.in_flight, "messages_a_put": load.shape.messages, "value_bytes": load.shape.value_bytes,
             "messages_per_second": rate, "seconds": bench.time.as_secs_f64(), "best_settings": self.settings,
         });
-        let mut rounds = self.rounds.rounds.clone();
-        let one_partition = all.iter().find(|other| {
-            other.case.measure == *measure
-                && other.case.flow.durability == flow.durability
-                && other.case.flow.load.all_partitions() == 1
-        });
-        if let Some(one_partition) = one_partition {
-            add_one_partition_rate(&mut rounds, &one_partition.rounds.rounds);
-        }
         let is_unpaired = |side: &str| bench.places.peers.iter().any(|peer| peer.name() == side && !PAIRED_PEERS.contains(peer));
         let goals: Vec<Goal> =
             goals.iter().filter(|goal| goal.over.is_none_or(|(side, _)| !is_unpaired(side))).cloned().collect();
-        ScenarioReport::new(name, settings, rounds, self.rounds.failures.clone(), &goals)
-    }
-}
-
-fn add_one_partition_rate(rounds: &mut [Round], one_partition: &[Round]) {
-    for (round, reference) in rounds.iter_mut().zip(one_partition) {
-        for (side, figures) in &mut round.sides {
-            *figures = std::mem::take(figures).maybe(ONE_PARTITION_RATE, reference.get(side, HIGHEST_RATE));
-        }
+        ScenarioReport::new(name, settings, self.rounds.rounds.clone(), self.rounds.failures.clone(), &goals)
     }
 }
