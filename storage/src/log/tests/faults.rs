@@ -31,6 +31,37 @@ async fn a_full_disk_refuses_puts_and_nothing_else() {
     store.close().await;
 }
 
+#[tokio::test]
+async fn a_refused_group_does_not_come_back_with_a_restart() {
+    use futures_util::StreamExt;
+
+    use crate::conformance::batch;
+    use crate::store::RoundPart;
+
+    for ending in [None, Some(PowerCut::KeepAll), Some(PowerCut::LoseUnsynced)] {
+        let mut rig = Rig::simulated();
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        let ids = queue.put(0, &["before"]).await;
+        rig.simulated.set_free_bytes(Some(5000));
+        let large = "x".repeat(40_000);
+        let parts =
+            [(0, "this block fits"), (1, &large)].map(|(partition, value)| RoundPart::new(partition, batch("t", &[value]), None));
+        let results: Vec<_> = queue.store.append_round(parts.into()).collect().await;
+        assert!(matches!(results[..], [(_, Err(StoreError::NoSpace { .. })), (_, Err(StoreError::NoSpace { .. }))]));
+        match ending {
+            Some(how) => rig.cut_power(how),
+            None => store.close().await,
+        }
+        drop(store);
+        rig.simulated.set_free_bytes(None);
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        assert_eq!(queue.all(0).await.ids(), ids, "{ending:?}");
+        store.close().await;
+    }
+}
+
 /// Where zeros find no room behind a put, the put alone may: to the last byte.
 #[tokio::test]
 async fn a_put_that_fits_is_written_without_its_zeros() {

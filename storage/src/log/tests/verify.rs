@@ -1,7 +1,7 @@
 //! Offline verification.
 
+use super::Rig;
 use super::recovery::block_ends;
-use super::{Rig, refused};
 use crate::log::{Finding, Report, verify};
 use crate::store::MessageStore;
 
@@ -71,15 +71,23 @@ async fn blocks_restored_after_they_were_given_up_are_noted() {
     assert!(run(&rig).notes[0].description.contains("not part of the log"));
 }
 
+/// Earlier versions did not erase them.
 #[tokio::test]
 async fn the_remains_of_a_put_that_did_not_fit_are_only_a_note() {
-    let rig = Rig::simulated();
-    let store = rig.open();
-    let queue = rig.queue(&store).await;
-    queue.put(0, &["fits"]).await;
-    rig.simulated.set_free_bytes(Some(0));
-    refused(&queue, 0, &[&"x".repeat(30_000)]).await;
-    store.close().await;
+    let large = "x".repeat(30_000);
+    let [rig, with_space] = [Some(0), None].map(|free_bytes| (Rig::simulated(), free_bytes));
+    for (rig, free_bytes) in [&rig, &with_space] {
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        queue.put(0, &["fits"]).await;
+        rig.simulated.set_free_bytes(*free_bytes);
+        assert_eq!(queue.try_put(0, &[&large]).await.is_ok(), free_bytes.is_none());
+        store.close().await;
+    }
+    let rig = rig.0;
+    assert!(run(&rig).notes.is_empty());
+    let path = &rig.files(".segment")[0];
+    rig.replace(path, &with_space.0.bytes(path)[..rig.bytes(path).len()]);
     for _ in 0..2 {
         let report = run(&rig);
         assert_eq!((report.problems.len(), report.notes.len(), report.queues[0].messages), (0, 1, Some(1)), "{report:?}");

@@ -7,7 +7,7 @@ use super::group::Group;
 use super::recycler::Recycler;
 use super::streaming::write_streaming;
 use super::syncer::Syncer;
-use crate::disk::{DiskFile, is_no_space, write_all_at};
+use crate::disk::{DiskFile, is_no_space, write_all_at, zeros};
 use crate::log::format::header::{LogPosition, PAGE, SegmentHeader};
 use crate::log::format::table::PartitionMark;
 use crate::log::layout::folder;
@@ -93,7 +93,10 @@ impl ActiveSegment {
         }
         match written {
             Ok(()) => {}
-            Err(error) if is_no_space(&error) => return Err(log.rejected("write", path, &error)),
+            Err(error) if is_no_space(&error) => {
+                self.erase(log, syncer, file, group.len())?;
+                return Err(log.rejected("write", path, &error));
+            }
             Err(error) => return Err(Failure::Uncertain(format!("write to {}: {error}", path.display()))),
         }
         let to = Destination { uid: log.spec.uid, name: &log.spec.name, at: self.end(), created_ms: self.created_ms };
@@ -104,6 +107,25 @@ impl ActiveSegment {
             Durability::Async => syncer.defer(file, &self.segment, self.end..end),
         }
         self.end = end;
+        Ok(())
+    }
+
+    /// Removes what was written of a group that did not fit. Its puts are reported as not stored, but recovery would keep its whole blocks.
+    fn erase(&self, log: &LogState, syncer: &Arc<Syncer>, file: Arc<dyn DiskFile>, len: u64) -> Result<(), Failure> {
+        let failed = |error| Failure::Uncertain(format!("write to {}: {error}", self.segment.path.display()));
+        let written = file.len().map_err(failed)?.saturating_sub(self.end).min(len);
+        if written == 0 {
+            return Ok(());
+        }
+        // Zeros keep the space for a smaller group. A copy-on-write file system may have no room even for them.
+        if write_all_at(&*file, &mut zeros(written).collect::<Vec<_>>(), self.end).is_err() {
+            file.set_len(self.end).map_err(failed)?;
+            self.segment.set_file_len(self.end);
+        }
+        match log.shared.options.durability {
+            Durability::Sync => syncer.sync_group(&*file, &self.segment, self.end)?,
+            Durability::Async => syncer.defer(file, &self.segment, self.end..self.end),
+        }
         Ok(())
     }
 
