@@ -1,10 +1,13 @@
-"""A proxy that records the calls on each connection, and can hold replies back or play an older broker."""
+"""A proxy that records the calls on each connection, and can hold replies back, refuse calls or play an older broker."""
 
 import contextlib
 import socket
+import struct
 import threading
 
 CALL, REPLY = b"\x80\x01\x00\x01", b"\x80\x01\x00\x02"
+I32 = 8
+STRUCT = 12
 SHARING = ("reorderReplies", "openChannels")
 
 
@@ -17,10 +20,20 @@ def method_and_id(frame: bytes) -> tuple[str, bytes]:
     return frame[8:end].decode(), frame[end : end + 4]
 
 
+def refusal(method: str, sequence_id: bytes, code: int, reason: int) -> bytes:
+    """A reply whose field 1 is an HQueueError."""
+    error = struct.pack(">bhibhi", I32, 1, code, I32, 3, reason)
+    return REPLY + sized(method.encode()) + sequence_id + struct.pack(">bh", STRUCT, 1) + error + b"\0\0"
+
+
 class Relay:
     def __init__(self, address: str) -> None:
         self.pipes: list[Pipe] = []
         self.is_old = False
+        self.hidden: set[str] = set()
+        """The broker does not know these methods."""
+        self.refusals: list[tuple[int, int]] = []
+        """The next calls do not reach the broker, and each fails with one of these codes and reasons."""
         self.limit: int | None = None
         """Replaces the number of calls or channels that the broker allows."""
         self.stalled: bytes | None = None
@@ -87,7 +100,10 @@ class Pipe:
             self.methods.append(method)
             if (stalled := self._relay.stalled) and stalled in frame:
                 self._stalled.add(call)
-            if self._relay.is_old and method in SHARING:
+            if self._relay.refusals:
+                self.client.sendall(sized(refusal(*call, *self._relay.refusals.pop(0))))
+                return
+            if method in self._relay.hidden or (self._relay.is_old and method in SHARING):
                 frame = frame.replace(sized(method.encode()), sized(b"unknown"))
         self._broker.sendall(sized(frame))
 

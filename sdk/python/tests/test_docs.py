@@ -56,6 +56,7 @@ def test_the_readme(hqueue_broker, tmp_path):
 MANUAL = examples("docs/python.md")
 PRINTS = [
     r"2 \d+:\d+ False",
+    "^True\nTrue True$",
     r"\d+:\d+",
     "paid k b'17' 1",
     "^17$",

@@ -15,6 +15,7 @@ from ._errors import (
     TimedOutError,
     UnsupportedError,
 )
+from ._explain import MessageStanding
 from ._health import State
 from ._job import Job, current_job
 from ._message import Lag, Message, MessageId, Position, Receipt
@@ -33,6 +34,7 @@ __all__ = [
     "Lag",
     "Message",
     "MessageId",
+    "MessageStanding",
     "NetworkError",
     "Position",
     "Producer",

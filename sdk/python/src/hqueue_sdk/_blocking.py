@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypeVar
 
-from . import _put
+from . import _cancel, _explain, _named, _put
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import Error
+from ._explain import MessageStanding
 from ._failures import current_sender
-from ._message import Data, Lag, Message, Position, Receipt
+from ._message import Data, Lag, Message, MessageId, Position, Receipt
+from ._named import IfPending, Naming
 from ._producer import BaseProducer, deadline_after
 from ._puller import BasePuller
 from ._push import Push
@@ -158,13 +160,37 @@ class Queue(BaseQueue):
         idempotency_key: Data | None = None,
         delay: float | timedelta | None = None,
         deliver_at: datetime | None = None,
+        name: str | None = None,
+        if_pending: IfPending | None = None,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        every: float | timedelta | None = None,
     ) -> Receipt:
         """Stores one message durably. Messages with the same `key` go to the same partition.
 
-        A repeat with the same `idempotency_key` stores nothing, so only such a put is retried. `delay` is in seconds.
+        A repeat with the same `idempotency_key` stores nothing, so such a put is retried. `delay` and `every` are in seconds.
+
+        At most one delayed put per `key` and `name` is pending. A second one replaces it, unless `if_pending` is "keep". With `every`, or
+        with `cron` in the IANA `time_zone` (UTC by default), a named put repeats until it is cancelled. A name excludes `partition` and
+        `idempotency_key`. A named put is retried only after errors that have certainly stored nothing.
         """
-        arguments = _put.encode(self.name, topic, value, key, headers, partition, idempotency_key, delay, deliver_at)
-        return _put.publish_blocking(self._brokers, arguments, idempotency_key is not None)
+        if name is None and if_pending is None and cron is None and time_zone is None and every is None:
+            arguments = _put.encode(self.name, topic, value, key, headers, partition, idempotency_key, delay, deliver_at)
+            return _put.publish_blocking(self._brokers, arguments, idempotency_key is not None)
+        naming = Naming(name, if_pending, cron, time_zone, every)
+        arguments = _named.encode(self.name, topic, value, key, headers, partition, idempotency_key, delay, deliver_at, naming)
+        return block_on(_named.publish(self._brokers, arguments))
+
+    def cancel(self, handle: str | None = None, *, name: str | None = None, key: Data | None = None) -> bool:
+        """Cancels a delayed put by the `handle` of its receipt, or by its `name` and `key`. Returns whether it was pending.
+
+        Cancel a schedule by its name, because its handle changes with each occurrence.
+        """
+        return block_on(_cancel.cancel(self._brokers, self.name, handle, name, key))
+
+    def explain(self, partition: int, id: MessageId) -> dict[str, MessageStanding]:
+        """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant."""
+        return block_on(_explain.explain(self._brokers, self.name, partition, id))
 
     def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Producer:
         """Opens a producer that batches messages, and retries them without duplicates and in order.

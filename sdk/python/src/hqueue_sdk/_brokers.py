@@ -288,6 +288,17 @@ class Brokers(_runtime.ForkAware):
     async def call_with_retries(self, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
         return await self.retrying(lambda: self.call(method, returns, *arguments))
 
+    async def call_at_most_once(self, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
+        """Like `call_with_retries`, but gives up as soon as an attempt may have taken effect."""
+        retries = Retries(self.timeout)
+        while True:
+            try:
+                return await self.call(method, returns, *arguments)
+            except Error as error:
+                if error.maybe_stored:
+                    raise
+                await retries.pause_or_raise(error)
+
     async def owners(self, queue: str, may_share: bool = False) -> list[str]:
         """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
         named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)

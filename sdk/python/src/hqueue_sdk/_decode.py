@@ -93,6 +93,7 @@ class Published(Struct):
     handle: str | None = None
     partitions = 0
     forwarded = False
+    replaced = False
     thrift_spec = _spec(
         partition=(_fields.PUBLISH_RESULT_PARTITION_ID, I16),
         ids=(_fields.PUBLISH_RESULT_IDS, list_of(struct(Id))),
@@ -100,6 +101,7 @@ class Published(Struct):
         handle=(_fields.PUBLISH_RESULT_HANDLE, TEXT),
         partitions=(_fields.PUBLISH_RESULT_PARTITIONS, I32),
         forwarded=(_fields.PUBLISH_RESULT_FORWARDED, BOOL),
+        replaced=(_fields.PUBLISH_RESULT_REPLACED, BOOL),
     )
 
 
@@ -159,6 +161,40 @@ class Subscription(Struct):
 class QueueStatus(Struct):
     subscriptions: Sequence[Subscription] = ()
     thrift_spec = _spec(subscriptions=(_fields.QUEUE_STATUS_SUBSCRIPTIONS, list_of(struct(Subscription))))
+
+
+class Standing(Struct):
+    subscriber = ""
+    state = ""
+    reason: str | None = None
+    text = ""
+    time: str | None = None
+    endpoint: str | None = None
+    attempts: int | None = None
+    last_error: str | None = None
+    behind: Id | None = None
+    ahead: int | None = None
+    wait_ms: int | None = None
+    letter_id: Id | None = None
+    thrift_spec = _spec(
+        subscriber=(_fields.MESSAGE_STANDING_SUBSCRIBER, TEXT),
+        state=(_fields.MESSAGE_STANDING_STATE, TEXT),
+        reason=(_fields.MESSAGE_STANDING_REASON, TEXT),
+        text=(_fields.MESSAGE_STANDING_TEXT, TEXT),
+        time=(_fields.MESSAGE_STANDING_TIME, TEXT),
+        endpoint=(_fields.MESSAGE_STANDING_ENDPOINT, TEXT),
+        attempts=(_fields.MESSAGE_STANDING_ATTEMPTS, I32),
+        last_error=(_fields.MESSAGE_STANDING_LAST_ERROR, TEXT),
+        behind=(_fields.MESSAGE_STANDING_BEHIND, struct(Id)),
+        ahead=(_fields.MESSAGE_STANDING_AHEAD, I64),
+        wait_ms=(_fields.MESSAGE_STANDING_WAIT_MS, I64),
+        letter_id=(_fields.MESSAGE_STANDING_LETTER_ID, struct(Id)),
+    )
+
+
+class Explanation(Struct):
+    standings: Sequence[Standing] = ()
+    thrift_spec = _spec(standings=(_fields.EXPLANATION_SUBSCRIPTIONS, list_of(struct(Standing))))
 
 
 class Pushed(Struct):

@@ -45,6 +45,17 @@ def string(field: int, value: Data | None) -> bytes:
     return b"" if value is None else _field(STRING, field) + _sized(value)
 
 
+def text(field: int, argument: str, value: str | None) -> bytes:
+    """Like `string`, for a field that must be UTF-8, and that the broker would take as absent if it were empty."""
+    if value is None:
+        return b""
+    if not isinstance(value, str):
+        raise TypeError(f"{argument} must be str, not {type(value).__name__}")
+    if not value:
+        raise ValueError(f"{argument} is empty")
+    return string(field, value.encode())
+
+
 def nested(field: int, *fields: bytes) -> bytes:
     return b"".join((_field(STRUCT, field), *fields, STOP))
 

@@ -45,9 +45,24 @@ class Receipt(NamedTuple):
     id: MessageId | None
     """None for a delayed message, which gets its id when it is due."""
     duplicate: bool = False
-    """An earlier put with the same idempotency key had stored it."""
+    """An earlier put with the same idempotency key had stored it, or `if_pending="keep"` has found a pending put."""
     handle: str | None = None
-    """Identifies a delayed message in `hqueue delayed`."""
+    """Identifies a delayed message in `Queue.cancel` and `hqueue delayed`."""
+
+    @property
+    def replaced(self) -> bool:
+        """Whether a named put has replaced a pending one, which is never released. It is not an item of the tuple."""
+        return False
+
+
+class ReplacingReceipt(Receipt):
+    """Carries `replaced` in its type, because applications unpack a receipt into four values."""
+
+    __slots__ = ()
+
+    @property
+    def replaced(self) -> bool:
+        return True
 
 
 class Lag(NamedTuple):

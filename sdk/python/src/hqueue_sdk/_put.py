@@ -57,17 +57,19 @@ def encode(
             raise ValueError("the idempotency key is empty")
         parts.append(_encode.string(_fields.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotency_key))
     if delay is not None or deliver_at is not None:
-        parts.append(_due(delay, deliver_at))
+        delay_ms, deliver_at_ms = due_ms(delay, deliver_at)
+        parts.append(_encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, deliver_at_ms))
+        parts.append(_encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, delay_ms))
     parts.append(STOP)
     return b"".join(parts)
 
 
-def _due(delay: float | timedelta | None, deliver_at: datetime | None) -> bytes:
+def due_ms(delay: float | timedelta | None, deliver_at: datetime | None) -> tuple[int | None, int | None]:
+    """Returns both arguments in milliseconds."""
     seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
     if not isinstance(seconds, int | float | None) or not isinstance(deliver_at, datetime | None):
         raise TypeError("delay must be seconds or a timedelta, and deliver_at a datetime")
-    at = _encode.number(_fields.PUBLISH_REQUEST_DELIVER_AT_MS, I64, None if deliver_at is None else epoch_ms(deliver_at))
-    return at + _encode.number(_fields.PUBLISH_REQUEST_DELAY_MS, I64, None if seconds is None else round(seconds * 1000))
+    return None if seconds is None else round(seconds * 1000), None if deliver_at is None else epoch_ms(deliver_at)
 
 
 def _receipt(result: _decode.Published) -> Receipt:

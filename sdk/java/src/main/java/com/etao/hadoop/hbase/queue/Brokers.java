@@ -45,6 +45,22 @@ final class Brokers implements AutoCloseable {
     return tryInTurn(false, connection -> connection.call(method, arguments, result), value -> null);
   }
 
+  /** Like {@link #call}, and retries transient errors for a time, until an attempt may have taken effect. */
+  <T> T callAtMostOnce(long retryForMs, String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    long deadlineMs = Threads.nowMs() + retryForMs;
+    for (int failures = 0;; failures++) {
+      try {
+        return call(method, arguments, result);
+      } catch (HQueueException error) {
+        long leftMs = deadlineMs - Threads.nowMs();
+        if (!error.isTransient() || error.mayHaveTakenEffect() || leftMs <= 0) {
+          throw error;
+        }
+        Threads.sleep(Math.min(leftMs, Threads.backoffMs(failures)));
+      }
+    }
+  }
+
   /** Makes a call that is safe to repeat, and tries the other brokers if this one cannot answer. */
   <T> T callAny(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
     return askAny(connection -> connection.call(method, arguments, result));

@@ -162,7 +162,7 @@ final class Connection implements Caller, AutoCloseable {
     if (header.type == TMessageType.EXCEPTION) {
       TApplicationException error = TApplicationException.readFrom(reply.protocol());
       throw error.getType() == TApplicationException.UNKNOWN_METHOD
-          ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method)
+          ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method + "; upgrade it")
           : new HQueueException(Code.FAILED, method + " failed at " + address + ": " + error.getMessage());
     }
     if (header.type != TMessageType.REPLY || !header.name.equals(method)) {

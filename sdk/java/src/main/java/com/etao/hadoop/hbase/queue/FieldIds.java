@@ -56,6 +56,15 @@ final class FieldIds {
   static final int PUBLISH_RESULT_DELIVER_AT_MS = 5;
   static final int PUBLISH_RESULT_PARTITIONS = 6;
   static final int PUBLISH_RESULT_FORWARDED = 7;
+  static final int PUBLISH_RESULT_REPLACED = 8;
+
+  // TNaming
+  static final int NAMING_NAME = 1;
+  static final int NAMING_KEEP_PENDING = 2;
+  static final int NAMING_CRON = 3;
+  static final int NAMING_TIME_ZONE = 4;
+  static final int NAMING_EVERY_MS = 5;
+  static final int NAMING_PARTITIONS = 6;
 
   // TPublishOutcome
   static final int PUBLISH_OUTCOME_RESULT = 1;
@@ -69,6 +78,12 @@ final class FieldIds {
   static final int DELAYED_PUT_MESSAGES = 4;
   static final int DELAYED_PUT_BYTES = 5;
   static final int DELAYED_PUT_TOPIC = 6;
+  static final int DELAYED_PUT_NAME = 7;
+  static final int DELAYED_PUT_KEY = 8;
+  static final int DELAYED_PUT_CRON = 9;
+  static final int DELAYED_PUT_TIME_ZONE = 10;
+  static final int DELAYED_PUT_EVERY_MS = 11;
+  static final int DELAYED_PUT_MESSAGE = 12;
 
   // TRunningJob
   static final int RUNNING_JOB_PUSH_ID = 1;
@@ -357,6 +372,7 @@ final class FieldIds {
   static final int QUEUE_STATUS_DELAYED_BYTES = 7;
   static final int QUEUE_STATUS_DEAD_LETTERS = 8;
   static final int QUEUE_STATUS_OLDEST_DEAD_LETTERS = 9;
+  static final int QUEUE_STATUS_SCHEDULES = 10;
 
   // TBrokerStatus
   static final int BROKER_STATUS_NAME = 1;
@@ -560,6 +576,27 @@ final class FieldIds {
   // The arguments of prepareSubscriber
   static final int PREPARE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
   static final int PREPARE_SUBSCRIBER_ARGS_REGISTRATION = 2;
+
+  // The arguments of publishNamed
+  static final int PUBLISH_NAMED_ARGS_QUEUE_NAME = 1;
+  static final int PUBLISH_NAMED_ARGS_REQUEST = 2;
+  static final int PUBLISH_NAMED_ARGS_NAMING = 3;
+
+  // The arguments of cancelNamed
+  static final int CANCEL_NAMED_ARGS_QUEUE_NAME = 1;
+  static final int CANCEL_NAMED_ARGS_NAME = 2;
+  static final int CANCEL_NAMED_ARGS_KEY = 3;
+
+  // The arguments of findNamed
+  static final int FIND_NAMED_ARGS_QUEUE_NAME = 1;
+  static final int FIND_NAMED_ARGS_NAME = 2;
+  static final int FIND_NAMED_ARGS_KEY = 3;
+
+  // The arguments of listSchedules
+  static final int LIST_SCHEDULES_ARGS_QUEUE_NAME = 1;
+  static final int LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
+  static final int LIST_SCHEDULES_ARGS_LIMIT = 3;
+  static final int LIST_SCHEDULES_ARGS_WITH_MESSAGES = 4;
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;

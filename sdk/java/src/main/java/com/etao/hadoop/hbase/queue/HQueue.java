@@ -51,7 +51,41 @@ public final class HQueue implements Queue {
 
   @Override
   public PutResult put(List<Message> messages, PutOptions options) throws HQueueException {
-    return options.put(brokers, name, messages);
+    return options.put(this, messages);
+  }
+
+  @Override
+  public boolean cancel(String handle) throws HQueueException {
+    Objects.requireNonNull(handle, "handle");
+    try {
+      brokers.callAtMostOnce(retryForMs, "cancelDelayed",
+          out -> out.string(FieldIds.CANCEL_DELAYED_ARGS_QUEUE_NAME, name)
+              .string(FieldIds.CANCEL_DELAYED_ARGS_HANDLE, handle),
+          null);
+      return true;
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.NOT_FOUND) {
+        throw error;
+      }
+    }
+    // A missing queue has the same code, and stays an error.
+    brokers.owners(name);
+    return false;
+  }
+
+  @Override
+  public boolean cancelNamed(String putName, byte[] key) throws HQueueException {
+    Objects.requireNonNull(putName, "name");
+    return brokers.callAtMostOnce(retryForMs, "cancelNamed",
+        out -> out.string(FieldIds.CANCEL_NAMED_ARGS_QUEUE_NAME, name)
+            .string(FieldIds.CANCEL_NAMED_ARGS_NAME, putName)
+            .binary(FieldIds.CANCEL_NAMED_ARGS_KEY, key == null ? new byte[0] : key),
+        Decoder::bool);
+  }
+
+  @Override
+  public Map<String, MessageStanding> explain(short partition, MessageID id) throws HQueueException {
+    return MessageStanding.fetch(this, partition, Objects.requireNonNull(id, "id"));
   }
 
   @Override

@@ -120,7 +120,7 @@ public final class HQueueBuilder {
     return this;
   }
 
-  /** How long producers and scanners retry, from zero to 5 minutes. Default: 1 minute. */
+  /** How long producers, scanners, named puts and cancellations retry, from zero to 5 minutes. Default: 1 minute. */
   public HQueueBuilder retryFor(Duration time) {
     if (time.compareTo(MAX_RETRY) > 0) {
       throw new IllegalArgumentException("retryFor is at most 5 minutes, not " + time);

@@ -9,6 +9,7 @@ public final class PutResult {
   private short partition;
   private List<MessageID> ids = Collections.emptyList();
   private boolean duplicate;
+  private boolean replaced;
   private String handle;
   /** The queue's partition count, or 0 if the broker did not say. */
   int partitions;
@@ -30,12 +31,17 @@ public final class PutResult {
     return Collections.unmodifiableList(ids);
   }
 
-  /** Whether an earlier put with the same idempotency key had stored the messages. */
+  /** Whether an earlier put with the same idempotency key had stored the messages, or {@code KEEP} has found a pending put. */
   public boolean isDuplicate() {
     return duplicate;
   }
 
-  /** What identifies a delayed put to {@code hqueue delayed}, otherwise null. */
+  /** Whether a named put has replaced a pending one, which is never released. */
+  public boolean isReplaced() {
+    return replaced;
+  }
+
+  /** What identifies a delayed put to {@link Queue#cancel} and {@code hqueue delayed}, otherwise null. */
   public String getHandle() {
     return handle;
   }
@@ -58,6 +64,7 @@ public final class PutResult {
         case FieldIds.PUBLISH_RESULT_HANDLE: result.handle = in.string(); break;
         case FieldIds.PUBLISH_RESULT_PARTITIONS: result.partitions = in.i32(); break;
         case FieldIds.PUBLISH_RESULT_FORWARDED: result.forwarded = in.bool(); break;
+        case FieldIds.PUBLISH_RESULT_REPLACED: result.replaced = in.bool(); break;
         default: in.skip();
       }
     }
@@ -66,6 +73,7 @@ public final class PutResult {
 
   @Override
   public String toString() {
-    return "PutResult(partition " + partition + ", " + (handle == null ? "ids " + ids : "delayed as " + handle) + (duplicate ? ", duplicate)" : ")");
+    return "PutResult(partition " + partition + ", " + (handle == null ? "ids " + ids : "delayed as " + handle)
+        + (duplicate ? ", duplicate" : "") + (replaced ? ", replaced" : "") + ")";
   }
 }

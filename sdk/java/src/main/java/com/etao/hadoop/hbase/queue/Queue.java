@@ -1,5 +1,7 @@
 package com.etao.hadoop.hbase.queue;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.io.Closeable;
 import java.time.Duration;
 import java.util.Collections;
@@ -11,7 +13,7 @@ import java.util.Map;
  * interface, which may gain methods.
  */
 public interface Queue extends Closeable {
-  /** Stores a message in the partition of its key, or in a random one. It is durable when this returns. Puts are not retried. */
+  /** Stores a message in the partition of its key, or in a random one. It is durable when this returns. Only named puts are retried. */
   default PutResult put(Message message) throws HQueueException {
     return put(message, new PutOptions());
   }
@@ -34,6 +36,33 @@ public interface Queue extends Closeable {
   }
 
   PutResult put(List<Message> messages, PutOptions options) throws HQueueException;
+
+  /**
+   * Cancels a delayed put by its {@link PutResult#getHandle handle}, and returns whether it was pending. Cancel a schedule by its name,
+   * because its handle changes with each occurrence.
+   */
+  default boolean cancel(String handle) throws HQueueException {
+    throw new UnsupportedOperationException("cancel");
+  }
+
+  /** Cancels the put or schedule that has this name and no key, and returns whether one was pending. */
+  default boolean cancelNamed(String name) throws HQueueException {
+    return cancelNamed(name, new byte[0]);
+  }
+
+  /** Cancels the put or schedule that has this name and key, and returns whether one was pending. A null or empty key is no key. */
+  default boolean cancelNamed(String name, String key) throws HQueueException {
+    return cancelNamed(name, key == null ? null : key.getBytes(UTF_8));
+  }
+
+  default boolean cancelNamed(String name, byte[] key) throws HQueueException {
+    throw new UnsupportedOperationException("cancelNamed");
+  }
+
+  /** Asks what has happened to a message, for each subscriber by name. It needs the monitor grant. */
+  default Map<String, MessageStanding> explain(short partition, MessageID id) throws HQueueException {
+    throw new UnsupportedOperationException("explain");
+  }
 
   /** Creates a producer, which batches and retries puts. */
   Producer createProducer() throws HQueueException;

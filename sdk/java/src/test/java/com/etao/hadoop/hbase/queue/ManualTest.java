@@ -52,7 +52,8 @@ class ManualTest {
       System.setOut(standard);
       System.clearProperty("hqueue.connect");
     }
-    for (String line : List.of("stored as ", "billing order 18, attempt 1", "reporting order 18", "found order 18", "fetched order 18", "ACTIVE with a lag of 0")) {
+    for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
+        "fetched order 18", "ACTIVE with a lag of 0")) {
       assertTrue(printed.toString().contains(line), printed.toString());
     }
   }

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
+import java.io.ByteArrayOutputStream;
 import java.io.DataInputStream;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -9,16 +10,21 @@ import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Deque;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
+import org.apache.thrift.TException;
 
-/** Forwards connections to a broker, and can lose its replies, delay requests or play an older broker. */
+/** Forwards connections to a broker, and can lose its replies, delay or refuse requests or play an older broker. */
 final class Proxy implements AutoCloseable {
   private static final int CALL_HEADER = 0x80010001;
+  private static final int REPLY_HEADER = 0x80010002;
+  private static final int BUSY = 8;
 
   private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
@@ -30,6 +36,8 @@ final class Proxy implements AutoCloseable {
   volatile Set<String> hidden = Set.of();
   /** Requests that contain this text wait for {@link #release}, while later ones pass. */
   volatile String holds;
+  /** The next calls do not reach the broker, and each fails as BUSY with one of these reasons. */
+  final Deque<Integer> busyReasons = new ConcurrentLinkedDeque<>();
 
   Proxy(String target) throws IOException {
     InetSocketAddress broker = Dialer.parse(target);
@@ -73,7 +81,7 @@ final class Proxy implements AutoCloseable {
     held.clear();
   }
 
-  private void pumpRequests(Socket from, Socket to) throws IOException {
+  private void pumpRequests(Socket from, Socket to) throws IOException, TException {
     try (from; to) {
       for (DataInputStream in = new DataInputStream(from.getInputStream());;) {
         int length = in.readInt();
@@ -82,6 +90,11 @@ final class Proxy implements AutoCloseable {
         if (length > 8 && frame.getInt() == CALL_HEADER) {
           String method = new String(frame.array(), 12, frame.getInt(), StandardCharsets.UTF_8);
           callers.computeIfAbsent(method, absent -> ConcurrentHashMap.newKeySet()).add(from);
+          Integer reason = busyReasons.poll();
+          if (reason != null) {
+            replyBusy(from, method, frame.getInt(12 + method.length()), reason);
+            continue;
+          }
           if (hidden.contains(method)) {
             frame.put((byte) 'X');
           }
@@ -89,6 +102,15 @@ final class Proxy implements AutoCloseable {
         forward(frame.array(), to);
       }
     }
+  }
+
+  private static void replyBusy(Socket client, String method, int sequenceId, int reason) throws IOException, TException {
+    Encoder.Fields error = out -> out.i32(FieldIds.HQUEUE_ERROR_CODE, BUSY).i32(FieldIds.HQUEUE_ERROR_REASON, reason);
+    Encoder encoder = new Encoder();
+    encoder.frame(out -> out.callHeader(method, sequenceId).body(result -> result.struct(1, error)));
+    ByteArrayOutputStream frame = new ByteArrayOutputStream();
+    encoder.sendTo(frame);
+    client.getOutputStream().write(ByteBuffer.wrap(frame.toByteArray()).putInt(4, REPLY_HEADER).array());
   }
 
   private synchronized void forward(byte[] frame, Socket to) throws IOException {

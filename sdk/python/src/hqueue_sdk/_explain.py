@@ -1,0 +1,68 @@
+"""What has happened to a message, for each subscriber."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from . import _decode, _encode, _fields
+from ._brokers import Brokers
+from ._message import MessageId
+
+_EXPLANATION = _decode.struct(_decode.Explanation)
+
+
+@dataclass(frozen=True, kw_only=True)
+class MessageStanding:
+    """The delivery status of a message for one subscriber, from `Queue.explain`. A field that does not apply is None."""
+
+    state: str
+    """Such as `waiting`, `in_flight`, `delivered`, `filtered` or `dead_lettered`. Brokers may add values."""
+    text: str = ""
+    """A summary for people."""
+    reason: str | None = None
+    """Why it waits, such as `paused`, `no_endpoint` or `retrying`. Brokers may add values."""
+    time: datetime | None = None
+    """When its last call ended, or when the one in flight began."""
+    endpoint: str | None = None
+    """The endpoint of that call, or the one that it waits for."""
+    attempts: int | None = None
+    """Includes a call in flight."""
+    last_error: str | None = None
+    behind: MessageId | None = None
+    """The oldest message that it waits for."""
+    ahead: int | None = None
+    """An upper bound on the matching messages ahead of it."""
+    wait_seconds: float | None = None
+    """The longest expected wait until the next attempt."""
+    letter_id: MessageId | None = None
+    """Its id in the dead-letter queue."""
+
+
+async def explain(brokers: Brokers, queue: str, partition: int, message_id: MessageId) -> dict[str, MessageStanding]:
+    if not isinstance(partition, int) or not isinstance(message_id, MessageId):
+        raise TypeError("explain takes a partition number and a MessageId; a delayed message has no id until it is due")
+    explanation: _decode.Explanation = await brokers.call_with_retries(
+        "explainMessage",
+        _EXPLANATION,
+        _encode.string(_fields.EXPLAIN_MESSAGE_ARGS_QUEUE_NAME, queue),
+        _encode.number(_fields.EXPLAIN_MESSAGE_ARGS_PARTITION_ID, _encode.I16, partition),
+        _encode.message_id(_fields.EXPLAIN_MESSAGE_ARGS_ID, message_id),
+        _encode.string(_fields.EXPLAIN_MESSAGE_ARGS_SUBSCRIBER, ""),
+    )
+    return {each.subscriber: _public(each) for each in explanation.standings}
+
+
+def _public(read: _decode.Standing) -> MessageStanding:
+    return MessageStanding(
+        state=read.state,
+        text=read.text,
+        reason=read.reason,
+        # Python 3.10 does not read the suffix Z.
+        time=datetime.fromisoformat(read.time.replace("Z", "+00:00")) if read.time else None,
+        endpoint=read.endpoint,
+        attempts=read.attempts,
+        last_error=read.last_error,
+        behind=None if read.behind is None else read.behind.public(),
+        ahead=read.ahead,
+        wait_seconds=None if read.wait_ms is None else read.wait_ms / 1000,
+        letter_id=None if read.letter_id is None else read.letter_id.public(),
+    )
