@@ -17,5 +17,6 @@ describe("console", async () => {
   await import("./navigation.mjs");
   await import("./queues.mjs");
   await import("./repair.mjs");
+  await import("./schedules.mjs");
   await import("./subscribers.mjs");
 });

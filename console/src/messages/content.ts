@@ -6,7 +6,7 @@ const MAX_INDENT = 32;
 
 const fromBase64 = (text: string) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 const hex = (bytes: Uint8Array) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0"));
-const hexLiteral = (base64?: string | null) => `0x${hex(fromBase64(base64 ?? "")).join("")}`;
+export const hexLiteral = (base64?: string | null): string => `0x${hex(fromBase64(base64 ?? "")).join("")}`;
 
 export const refOf = ({ partition, id }: MessageRef) => `${partition}/${id}`;
 export const topicOf = (message: Content) => message.topic ?? hexLiteral(message.topic_base64);

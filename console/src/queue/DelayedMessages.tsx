@@ -1,108 +1,90 @@
+import type { VNode } from "preact";
 import { useRef } from "preact/hooks";
-import { get, send } from "../api/client";
 import { useGrants } from "../api/grants";
 import { usePages } from "../api/pages";
-import { POLL_MS, useLoader, useResource } from "../api/resource";
+import { POLL_MS, useLoader } from "../api/resource";
 import type { Content } from "../api/parts";
-import type { DelayedMessages as DelayedContent, DelayedPage, DelayedPut } from "../api/types";
-import { age, bytes, count, NONE, plural } from "../lib/format";
-import { queuePath } from "../lib/paths";
+import type { DelayedPage, DelayedPut } from "../api/types";
+import { bytes, count, NONE } from "../lib/format";
 import { keyCell, valueCell } from "../messages/MessageTable";
-import { Payload } from "../messages/Payload";
-import { FormDialog } from "../ui/FormDialog";
-import { Chips } from "../ui/layout";
-import { openDialog } from "../ui/overlays";
+import { Badge } from "../ui/Badge";
 import { Empty, Loaded } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
-import { Time } from "../ui/Time";
+import { cancelColumn } from "./CancelDelayed";
+import { DUE, DUE_IN, nameCell, namedKeyCell, TOPIC } from "./delayedColumns";
+import { DelayedDetails } from "./DelayedDetails";
+import { delayedPath, identityOf, isSchedule, readPut } from "./delayedPuts";
 
 /** The broker reads a whole put to return its first message, so larger ones are loaded only when their row is opened. */
 const MAX_PREVIEW_BYTES = 64 * 1024;
-const MESSAGES_SHOWN = 10;
 
-const WHEN: Column<DelayedPut>[] = [
-  { title: "Due", cell: (row) => <Time at={row.deliver_at} />, class: "wide" },
-  { title: "Due in", cell: (row) => age(Math.max(0, Date.parse(row.deliver_at) - Date.now()) / 1000) },
-];
-const TOPIC: Column<DelayedPut> = { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} /> };
+const markedName = (row: DelayedPut): VNode => (
+  <span class="lines">
+    {row.name ? nameCell(row) : !isSchedule(row) && <span class="muted">{NONE}</span>}
+    {isSchedule(row) && <Badge state="schedule" />}
+  </span>
+);
+
+const NAME: Column<DelayedPut> = { title: "Name", cell: markedName, class: "brief" };
+const KEY: Column<DelayedPut> = { title: "Key", cell: (row) => row.name && namedKeyCell(row), class: "wide brief" };
 const MESSAGES: Column<DelayedPut> = { title: "Messages", cell: (row) => count(row.messages), class: "number wide" };
 /** For callers who may not read messages. The others find these in a row's details. */
-const WITHOUT_CONTENT: Column<DelayedPut>[] = [
-  TOPIC,
+const STORAGE: Column<DelayedPut>[] = [
   { title: "Handle", cell: (row) => <code>{row.handle}</code>, class: "fill wide" },
   { title: "Partition", cell: (row) => row.partition, class: "number wide" },
   { title: "Size", cell: (row) => bytes(row.bytes), class: "number wide" },
 ];
 
-const putPath = (path: string, { handle }: DelayedPut) => `${path}/${encodeURIComponent(handle)}`;
+interface Preview {
+  handle: string;
+  first?: Content;
+}
 
-/** The key and value of each put's first message. A put never changes, so each is loaded once. */
-function useContentColumns(path: string, rows: DelayedPut[]): Column<DelayedPut>[] {
-  const known = useRef(new Map<string, Content | undefined>());
+/** The key and value of each put's first message, loaded once per handle. A schedule keeps its preview while the next loads. */
+function useContentColumns(queue: string, rows: DelayedPut[]): Column<DelayedPut>[] {
+  const known = useRef(new Map<string, Preview>());
   const small = rows.filter((row) => row.bytes <= MAX_PREVIEW_BYTES);
-  // The put may have been released since it was listed.
-  const read = (row: DelayedPut) =>
-    get<DelayedContent>(putPath(path, row), { limit: 1 }).then(
-      ({ messages }) => messages[0],
-      () => undefined,
-    );
+  const preview = async (row: DelayedPut): Promise<Preview> => {
+    const old = known.current.get(identityOf(row));
+    if (old?.first && old.handle === row.handle) return old;
+    // The put may have been released since it was listed.
+    const content = await readPut(queue, row, 1).catch(() => undefined);
+    return { handle: row.handle, first: content?.messages[0] };
+  };
   const load = async () => {
-    const entry = async (row: DelayedPut) => [row.handle, known.current.get(row.handle) ?? (await read(row))] as const;
+    const entry = async (row: DelayedPut) => [identityOf(row), await preview(row)] as const;
     known.current = new Map(await Promise.all(small.map(entry)));
   };
   useLoader(small.map(({ handle }) => handle).join(), load, null);
   const cell = (render: typeof keyCell, otherwise: (row: DelayedPut) => string) => (row: DelayedPut) => {
-    const first = known.current.get(row.handle);
+    const first = known.current.get(identityOf(row))?.first;
     return first ? render(first) : <span class="muted">{otherwise(row)}</span>;
   };
+  const firstKey = cell(keyCell, () => "");
+  const width = rows.some((row) => row.name) ? "wide brief" : "wide";
   return [
-    { ...TOPIC, class: "wide" },
-    { title: "Key", cell: cell(keyCell, () => ""), class: "wide" },
+    { ...TOPIC, class: width },
+    { title: "Key", cell: (row) => (row.name ? namedKeyCell(row) : firstKey(row)), class: width },
     { title: "Value", cell: cell(valueCell, (row) => (small.includes(row) ? "" : "Open the row to see it")), class: "fill" },
   ];
 }
 
-function Details({ path, row }: { path: string; row: DelayedPut }) {
-  return (
-    <Loaded from={useResource<DelayedContent>(`${putPath(path, row)}?limit=${MESSAGES_SHOWN}`, null)}>
-      {({ messages, more }) => (
-        <>
-          <p class="muted caption">
-            Handle <code>{row.handle}</code>
-            {more && `. Showing ${messages.length} of ${plural(row.messages, "message")}.`}
-          </p>
-          {messages.map((message, i) => (
-            <Payload key={i} message={{ ...message, partition: row.partition }} />
-          ))}
-        </>
-      )}
-    </Loaded>
-  );
-}
-
 export function DelayedMessages({ queue }: { queue: string }) {
-  const path = `${queuePath(queue)}/delayed`;
-  const page = usePages<DelayedPage>(path, {}, ({ delayed }) => delayed, POLL_MS);
-  const cancel = (row: DelayedPut) => {
-    const submit = () => send("DELETE", putPath(path, row)).then(() => "Cancelled the delivery.");
-    openDialog(
-      <FormDialog title="Cancel this delivery?" action="Delete" danger submit={submit}>
-        <p>
-          This permanently deletes {plural(row.messages, "message")} due at <Time at={row.deliver_at} />.
-        </p>
-      </FormDialog>,
-    );
-  };
-  const actions: Column<DelayedPut> = {
-    title: "Actions",
-    header: "",
-    cell: (row) => <button onClick={() => cancel(row)}>Cancel</button>,
-    class: "number",
-  };
+  const page = usePages<DelayedPage>(delayedPath(queue), {}, ({ delayed }) => delayed, POLL_MS);
+  const rows = page.data?.delayed ?? [];
   const may = useGrants(queue);
-  const content = useContentColumns(path, (may("consume") && page.data?.delayed) || []);
-  const columns = [...WHEN, ...(may("consume") ? content : WITHOUT_CONTENT), MESSAGES, ...(may("produce") ? [actions] : [])];
-  const details = may("consume") ? (row: DelayedPut) => <Details path={path} row={row} /> : undefined;
+  const content = useContentColumns(queue, may("consume") ? rows : []);
+  const hasNames = rows.some((row) => row.name);
+  const columns = [
+    DUE,
+    DUE_IN,
+    ...(hasNames || rows.some(isSchedule) ? [NAME] : []),
+    ...(may("consume") ? content : [...(hasNames ? [{ ...TOPIC, class: "wide brief" }, KEY] : [TOPIC]), ...STORAGE]),
+    // The names need the room more than a count that is always 1.
+    ...(hasNames && rows.every((row) => row.messages === 1) ? [] : [MESSAGES]),
+    ...(may("produce") ? [cancelColumn(queue)] : []),
+  ];
+  const details = may("consume") ? (row: DelayedPut) => <DelayedDetails queue={queue} put={row} /> : undefined;
   const empty = (
     <Empty title="No delayed messages">
       <p>A message that is published with a delay waits here until it is due.</p>
@@ -111,9 +93,7 @@ export function DelayedMessages({ queue }: { queue: string }) {
   return (
     <div class="card">
       <Loaded from={page}>
-        {({ delayed }) => (
-          <Table rows={delayed} rowKey={(row) => row.handle} columns={columns} details={details} paging={page} empty={empty} />
-        )}
+        {() => <Table rows={rows} rowKey={identityOf} columns={columns} details={details} paging={page} empty={empty} />}
       </Loaded>
     </div>
   );

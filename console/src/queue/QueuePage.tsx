@@ -16,6 +16,7 @@ import { openDialog } from "../ui/overlays";
 import { Loaded, Restricted, Warnings } from "../ui/states";
 import { DelayedMessages } from "./DelayedMessages";
 import { Partitions } from "./Partitions";
+import { Schedules } from "./Schedules";
 import { Settings } from "./Settings";
 import { Subscribers } from "./Subscribers";
 
@@ -59,6 +60,16 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
       label: "Delayed",
       count: status.data?.delayed_messages ?? undefined,
       content: <DelayedMessages queue={name} />,
+    },
+    {
+      id: "schedules",
+      label: "Schedules",
+      count: status.data?.schedules ?? undefined,
+      content: may("monitor") ? (
+        withStatus(({ schedules }) => <Schedules queue={name} none={!schedules} />)
+      ) : (
+        <Schedules queue={name} />
+      ),
     },
     { id: "settings", label: "Settings", content: <Settings queue={queue} /> },
   ];

@@ -1,7 +1,9 @@
+import type { ComponentChildren, VNode } from "preact";
 import { send } from "../api/client";
 import { useGrants } from "../api/grants";
-import type { QueueDescription } from "../api/types";
-import { bytes, count, NONE } from "../lib/format";
+import { useResource } from "../api/resource";
+import type { QueueDescription, QueueStatus } from "../api/types";
+import { bytes, count, NONE, plural } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { navigate } from "../lib/router";
 import { formatDuration } from "../lib/units";
@@ -12,7 +14,8 @@ import { Time } from "../ui/Time";
 import { AlterQueue, compressionOf, dedupWindowOf, FULL_POLICIES, policyOf } from "./QueueForms";
 
 const DISABLE = "A disabled queue rejects new messages and suspends delivery. Its messages can still be read.";
-const TRUNCATE = "Truncating permanently deletes all messages, including delayed ones. Subscribers and dead letters are kept.";
+const TRUNCATE =
+  "Truncating permanently deletes all messages, including delayed ones and schedules. Subscribers and dead letters are kept.";
 const DROP = "Dropping permanently deletes the queue with its messages, subscribers and dead letters.";
 
 export function Settings({ queue }: { queue: QueueDescription }) {
@@ -38,9 +41,18 @@ export function Settings({ queue }: { queue: QueueDescription }) {
   );
 }
 
+function TruncateEffect({ queue }: { queue: string }): VNode {
+  const schedules = useResource<QueueStatus>(`${queuePath(queue)}/status`).data?.schedules;
+  return (
+    <>
+      {TRUNCATE} {!!schedules && <strong>This deletes {plural(schedules, "schedule")}.</strong>}
+    </>
+  );
+}
+
 function DangerZone({ name, state }: QueueDescription) {
   const post = (action: string) => send("POST", `${queuePath(name)}/${action}`);
-  const confirm = (action: string, effect: string, submit: () => Promise<string>, confirmName?: string) => () =>
+  const confirm = (action: string, effect: ComponentChildren, submit: () => Promise<string>, confirmName?: string) => () =>
     openDialog(
       <FormDialog title={`${action} ${name}?`} action={action} danger confirmName={confirmName} submit={submit}>
         <p>{effect}</p>
@@ -68,7 +80,7 @@ function DangerZone({ name, state }: QueueDescription) {
       </div>
       <div class="setting">
         <p>{TRUNCATE}</p>
-        <button class="danger" onClick={confirm("Truncate", TRUNCATE, truncate, name)}>
+        <button class="danger" onClick={confirm("Truncate", <TruncateEffect queue={name} />, truncate, name)}>
           Truncate
         </button>
       </div>
