@@ -104,7 +104,10 @@ enum TErrorReason {
   NOT_OWNER = 1,
   /** OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done. */
   NO_SESSION = 2,
-  /** BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. */
+  /**
+   * BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
+   * for a name also gets it if partitions were added meanwhile. It has then changed nothing.
+   */
   EARLIER_FAILED = 3,
   /** WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. */
   OWNER_TOO_OLD = 4
@@ -177,7 +180,25 @@ struct TPublishResult {
   /** The queue's current number of partitions. */
   6: optional i32 partitions,
   /** Another broker owns the partition. Sending there saves a hop: see getQueueLocations. */
-  7: optional bool forwarded
+  7: optional bool forwarded,
+  /** Set by publishNamed. True: a pending put had the name, and is never released. */
+  8: optional bool replaced
+}
+
+/** What publishNamed adds to a TPublishRequest. Empty and zero values count as absent. */
+struct TNaming {
+  /** 1 to 255 bytes of UTF-8. It belongs to the request's key, and selects the partition if there is no key. */
+  1: string name,
+  /** If a put with this key and name is pending, store nothing and return its handle as a duplicate. The default is to replace it. */
+  2: optional bool keepPending,
+  /** Repeat the put at the times of this expression of five fields. */
+  3: optional string cron,
+  /** The IANA time zone of cron. The default is UTC. */
+  4: optional string timeZone,
+  /** Repeat the put at this interval, from 1 second to 366 days. Excludes cron. */
+  5: optional i64 everyMs,
+  /** Used only between brokers: the partition count by which the request's partition was chosen. */
+  6: optional i16 partitions
 }
 
 /** The outcome of one request of publishMany. Exactly one of result and error is set. */
@@ -197,7 +218,16 @@ struct TDelayedPut {
   4: i32 messages,
   5: i64 bytes,
   /** The topic of the first message. */
-  6: optional binary topic
+  6: optional binary topic,
+  /** The name and the key of a named put. They are left out for a caller that may neither produce nor consume. */
+  7: optional string name,
+  8: optional binary key,
+  /** A schedule has cron and timeZone, or everyMs. Its deliverAtMs is the next occurrence. */
+  9: optional string cron,
+  10: optional string timeZone,
+  11: optional i64 everyMs,
+  /** The put's first message, if findNamed was asked for it. */
+  12: optional TMessage message
 }
 
 /** A push that a worker received from a former owner or on a former stream, and whose result that broker may not have. */
@@ -528,7 +558,18 @@ service HQueueService {
    */
   i32 reorderReplies() throws (1: HQueueError error),
   /** Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open. */
-  i32 openChannels() throws (1: HQueueError error)
+  i32 openChannels() throws (1: HQueueError error),
+  /**
+   * Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
+   * time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+   */
+  TPublishResult publishNamed(1: Text queueName, 2: TPublishRequest request, 3: TNaming naming) throws (1: HQueueError error),
+  /** Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none. */
+  bool cancelNamed(1: Text queueName, 2: string name, 3: Text key) throws (1: HQueueError error),
+  /** The pending put or schedule with this name and key, or an empty list. */
+  list<TDelayedPut> findNamed(1: Text queueName, 2: string name, 3: Text key, 4: bool withMessage) throws (1: HQueueError error),
+  /** Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both. */
+  list<TDelayedPut> listSchedules(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -842,7 +883,9 @@ struct TQueueStatus {
   /** The number of stored dead letters, for each subscriber that has any. */
   8: optional map<string, i64> deadLetters,
   /** When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC. */
-  9: optional map<string, i64> oldestDeadLetters
+  9: optional map<string, i64> oldestDeadLetters,
+  /** How many of the delayed messages are schedules. */
+  10: optional i64 schedules
 }
 
 struct TBrokerStatus {

@@ -26,6 +26,10 @@ pub(crate) struct Confirm {
 }
 
 impl Confirm {
+    pub(crate) const fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// Says what will be done, and asks for a yes.
     pub(crate) fn ask(&self, what: &str) -> Result<(), Failure> {
         if self.yes {

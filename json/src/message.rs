@@ -1,7 +1,9 @@
 //! Stored messages, dead letters and the results of puts.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TDelayedPut, TMessage, TPublishResult};
 use hqueue_protocol::id::MessageId;
 use serde::Serialize;
@@ -84,13 +86,16 @@ pub struct Published {
     partition: i16,
     /// In the order of the messages. Empty for a delayed put.
     ids: Vec<String>,
-    /// The idempotency key was already used, and nothing was stored.
+    /// Nothing was stored, because the idempotency key was already used, or the pending put of the name was kept.
     duplicate: bool,
     /// Identifies a delayed put.
     #[serde(skip_serializing_if = "Option::is_none")]
     handle: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deliver_at: Option<String>,
+    /// For a named put: whether it has replaced a pending one, which is then never released.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced: Option<bool>,
 }
 
 impl From<TPublishResult> for Published {
@@ -101,6 +106,7 @@ impl From<TPublishResult> for Published {
             duplicate: result.duplicate.unwrap_or_default(),
             handle: result.handle,
             deliver_at: result.deliver_at_ms.map(rfc3339),
+            replaced: result.replaced,
         }
     }
 }
@@ -117,11 +123,33 @@ pub struct DelayedPut {
     /// The topic of the first message.
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
+    /// The name and the key of a named put are shown only to a caller that may produce or consume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// Takes the place of a key that is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    /// A schedule has `cron` and `time_zone`, or `every`. Its `deliver_at` is the next occurrence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cron: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    every: Option<String>,
 }
 
 impl From<TDelayedPut> for DelayedPut {
     fn from(put: TDelayedPut) -> Self {
+        let (key, key_base64) = put.key.as_deref().map(text_or_base64).unwrap_or_default();
         Self {
+            name: put.name,
+            key: key.map(str::to_owned),
+            key_base64,
+            cron: put.cron,
+            time_zone: put.time_zone,
+            every: put.every_ms.map(|ms| duration::format(Duration::from_millis(ms.unsigned_abs()))),
             handle: put.handle.unwrap_or_default(),
             partition: put.partition_i_d.unwrap_or_default(),
             deliver_at: rfc3339(put.deliver_at_ms.unwrap_or_default()),

@@ -98,6 +98,9 @@ pub struct QueueStatus {
     delayed_messages: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delayed_bytes: Option<i64>,
+    /// How many of the delayed messages are schedules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedules: Option<i64>,
 }
 
 impl From<TQueueStatus> for QueueStatus {
@@ -111,6 +114,7 @@ impl From<TQueueStatus> for QueueStatus {
             warnings: queue.warnings.unwrap_or_default(),
             delayed_messages: queue.delayed_messages.filter(|count| *count > 0),
             delayed_bytes: queue.delayed_bytes.filter(|bytes| *bytes > 0),
+            schedules: queue.schedules.filter(|count| *count > 0),
         }
     }
 }

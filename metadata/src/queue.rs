@@ -74,7 +74,8 @@ pub struct QueueRecord {
     pub former_partitions: Vec<FormerPartitions>,
 }
 
-/// An earlier partition count, and until when idempotency keys that were placed by it may be unexpired.
+/// An earlier partition count, and until when idempotency keys that were placed by it may be unexpired. It stays after that time,
+/// because named puts may have been placed by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerPartitions {
     pub count: i16,
@@ -217,7 +218,7 @@ impl QueueRecord {
         self.dedup_window_ms.unwrap_or(DEFAULT_DEDUP_WINDOW_MS)
     }
 
-    /// Raises the partition count. Keys then map to other partitions, so the former count is kept for one deduplication window.
+    /// Raises the partition count. Keys then map to other partitions, so the former count is kept.
     pub fn grow(&mut self, partitions: i16, now_ms: i64) {
         if partitions > self.partitions {
             self.keep_partition_count(now_ms);
@@ -225,10 +226,9 @@ impl QueueRecord {
         }
     }
 
-    /// Keeps the current count until the keys that were placed by it have expired.
+    /// Records the current count, with the time at which the keys that were placed by it have expired.
     pub(crate) fn keep_partition_count(&mut self, now_ms: i64) {
         let until_ms = now_ms.saturating_add(self.dedup_window_ms()).saturating_add(CHANGE_MARGIN_MS);
-        self.former_partitions.retain(|former| former.until_ms > now_ms);
         match self.former_partitions.iter_mut().find(|former| former.count == self.partitions) {
             Some(former) => former.until_ms = until_ms.max(former.until_ms),
             None => self.former_partitions.push(FormerPartitions { count: self.partitions, until_ms }),

@@ -26,6 +26,12 @@ pub fn partition_of_key(key: &[u8], partitions: u16) -> i16 {
     i16::try_from(place).unwrap_or(0)
 }
 
+/// What selects the partition of a named put: its key, or its name if the key is empty.
+#[must_use]
+pub const fn selector_of_name<'a>(name: &'a str, key: &'a [u8]) -> &'a [u8] {
+    if key.is_empty() { name.as_bytes() } else { key }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

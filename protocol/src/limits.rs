@@ -38,6 +38,12 @@ pub const MAX_PUBLISH_REQUESTS: usize = 32_768;
 /// The longest idempotency key or producer id.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
 
+/// The longest name of a delayed put.
+pub const MAX_PUT_NAME_BYTES: usize = 255;
+
+/// The longest key of a named put. Every listing and release reads the keys of up to 10,000 puts at once.
+pub const MAX_NAMED_KEY_BYTES: usize = 1024;
+
 /// How many of a producer's latest batches a partition recognizes when they are sent again.
 pub const PRODUCER_BATCHES: usize = 5;
 

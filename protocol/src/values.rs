@@ -17,6 +17,12 @@ pub fn millis(text: &str) -> Result<i64, String> {
     Ok(duration.as_millis().try_into().unwrap_or(i64::MAX))
 }
 
+/// What a named put does if its name is pending. Returns true for `keep`, and false for `replace`.
+pub fn keeps_pending(text: &str) -> Result<bool, String> {
+    let found = [("replace", false), ("keep", true)].into_iter().find(|(keyword, _)| is_keyword(text, keyword));
+    found.map(|(_, keeps)| keeps).ok_or_else(|| "expected replace or keep".to_owned())
+}
+
 /// A size limit in bytes, where 0 means none.
 pub fn size_limit(text: &str) -> Result<i64, String> {
     if is_keyword(text, "none") || is_keyword(text, "unlimited") {

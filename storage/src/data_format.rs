@@ -7,17 +7,18 @@ use std::path::Path;
 use crate::backup::has_been_used;
 use crate::disk::{Disk, read_file, write_file_atomically};
 
-/// The version of a directory that this release has closed, unless it has compressed blocks.
+/// The version of a directory that this release has closed, unless it has had compressed blocks or named puts.
 pub const VERSION: u32 = 1;
 
 /// The newest version that this release reads.
-const MAX_VERSION: u32 = 4;
+const MAX_VERSION: u32 = 8;
 
 /// Content that an older release would mishandle. The version is 1 plus the values of what the directory has.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     Journal = 1,
     CompressedBlocks = 2,
+    NamedPuts = 4,
 }
 
 /// The file whose first line is the broker's name.
@@ -137,7 +138,7 @@ mod tests {
         };
         assert_eq!(check_text("\u{feff}1\r\n"), Ok(1));
         assert_eq!(check_text("2\n"), Ok(2));
-        assert!(check_text("5\n").unwrap_err().contains("version 5"));
+        assert!(check_text("9\n").unwrap_err().contains("version 9"));
         assert_eq!(check_text("03\n"), Ok(3));
         assert!(check_text("").unwrap_err().contains("incomplete backup"));
         write_file_atomically(&disk, &data.join("lock"), b"").unwrap();
@@ -147,12 +148,17 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_and_compression_count_independently() {
+    fn each_kind_of_content_counts_independently() {
         let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
         let (journal, blocks) = (Content::Journal, Content::CompressedBlocks);
-        for (content, is_present, version) in
-            [(journal, true, 2), (journal, false, 1), (blocks, true, 3), (journal, true, 4), (journal, false, 3)]
-        {
+        for (content, is_present, version) in [
+            (journal, true, 2),
+            (journal, false, 1),
+            (blocks, true, 3),
+            (journal, true, 4),
+            (Content::NamedPuts, true, 8),
+            (journal, false, 7),
+        ] {
             set(&disk, data, content, is_present).unwrap();
             assert_eq!((check(&disk, data).unwrap(), has(&disk, data, content).unwrap()), (version, is_present));
         }

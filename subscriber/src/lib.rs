@@ -203,7 +203,9 @@ pub use self::hqueue::{ConnectOptions, HQueue};
 pub use self::listener::{BatchListener, Listeners, MessageListener};
 pub use self::message::Message;
 pub use self::pull::{Fetched, Polled, PullConsumer};
-pub use self::put::{NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, Target};
+pub use self::put::{
+    IfPending, NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, Target,
+};
 pub use self::queue::Queue;
 pub use self::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 pub use self::subscriber::{DeliveryOrder, HQueueSubscriber, SubscriberHealth, SubscriberState, Subscription};

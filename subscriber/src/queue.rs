@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
-use hqueue_protocol::rpc::{Method, Publish};
+use hqueue_protocol::rpc::{Method, Publish, PublishNamed};
 use parking_lot::Mutex;
 
+use crate::admin::{DelayedPut, Explanation};
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::put::{
@@ -144,14 +146,15 @@ impl Queue {
         read_put_result(&self.hqueue.client().call_encoded(PutArgs::METHOD, args).await?, messages.len())
     }
 
-    /// Like [`put_all`](Self::put_all), with an idempotency key or a delay. With [`Target::Any`], the idempotency key selects the
-    /// partition. The request is sent once; with an idempotency key it is safe to repeat after any error.
+    /// Like [`put_all`](Self::put_all), with an idempotency key, a delay, a name or a schedule. With [`Target::Any`], the
+    /// idempotency key or the name selects the partition. The request is sent once; with an idempotency key it is safe to repeat after any error.
     pub async fn publish(&self, target: Target, messages: &[NewMessage], options: &PublishOptions) -> Result<Published, Error> {
         let mut options = options.0.clone();
         let (partition, header) = match target {
             Target::Any => (None, None),
             Target::Partition(partition) => (Some(self.check_target(partition)?), None),
             // On the wire an empty key means none.
+            Target::Key(key) if key.is_empty() && options.naming.is_some() => (None, None),
             Target::Key(key) if key.is_empty() => (Some(self.partition_of_key(&key).await?), Some(key)),
             Target::Key(key) => {
                 options.key = Some(key.into());
@@ -160,14 +163,44 @@ impl Queue {
         };
         options.check(partition).map_err(Error::Invalid)?;
         let keys: usize = options.key.iter().chain(&options.idempotency_key).map(Vec::len).sum();
-        let args = self.encode(messages, header.as_ref(), PUBLISH_OVERHEAD + keys)?.as_publish(partition, &options);
-        match self.hqueue.client().call_encoded(Publish::NAME, args).await {
+        let naming = options.naming.as_ref().map_or(0, |naming| naming.encoded_len());
+        let args = self.encode(messages, header.as_ref(), PUBLISH_OVERHEAD + keys + naming)?.as_publish(partition, &options);
+        let (method, feature) = match options.naming {
+            Some(_) => (PublishNamed::NAME, "named puts or schedules"),
+            None => (Publish::NAME, "idempotent or delayed puts"),
+        };
+        match self.hqueue.client().call_encoded(method, args).await {
             Err(error) if error.is_unknown_method() => Err(Error::Refused {
                 code: ErrorCode::WrongState,
-                message: "the broker does not support idempotent or delayed puts; upgrade it".to_owned(),
+                message: format!("the broker does not support {feature}; upgrade it"),
             }),
             body => read_published(&body?, messages.len()),
         }
+    }
+
+    /// Cancels a delayed put by its handle, and returns whether it was still pending.
+    pub async fn cancel(&self, handle: &str) -> Result<bool, Error> {
+        let admin = self.hqueue.admin();
+        match admin.cancel_delayed(self.name(), handle).await {
+            // A missing queue has the same code, and stays an error.
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => admin.locations(self.name()).await.map(|_| false),
+            cancelled => cancelled.map(|()| true),
+        }
+    }
+
+    /// Cancels the put or the schedule that has this name and key, and returns whether one was pending.
+    pub async fn cancel_named(&self, name: &str, key: Option<&[u8]>) -> Result<bool, Error> {
+        self.hqueue.admin().cancel_named(self.name(), name, key).await
+    }
+
+    /// The pending put or schedule that has this name and key.
+    pub async fn find_named(&self, name: &str, key: Option<&[u8]>) -> Result<Option<DelayedPut>, Error> {
+        self.hqueue.admin().find_named(self.name(), name, key).await
+    }
+
+    /// Reports what has happened to a message, for each subscriber.
+    pub async fn explain(&self, partition: i16, id: MessageId) -> Result<Explanation, Error> {
+        self.hqueue.admin().explain_message(self.name(), partition, id, None).await
     }
 
     fn encode(&self, messages: &[NewMessage], key: Option<&Bytes>, extra: usize) -> Result<PutArgs, Error> {

@@ -23,6 +23,8 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     ("monitor operator consumer mailer billing owner root", "getDefinition getBriefDefinition"),
     ("owner root", "applyDefinition"),
+    ("producer owner root", "publishNamed cancelNamed"),
+    ("consumer mailer billing owner root", "findNamed"),
     ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
         "outsider monitor operator producer consumer mailer billing owner root",
@@ -30,7 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "identify describeQueue getQueueLocations getDataLocations listDelayed",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules",
     ),
     (
         "monitor operator consumer mailer billing owner root",

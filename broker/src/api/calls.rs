@@ -33,7 +33,10 @@ macro_rules! client_calls {
             DescribeQueue(a: DescribeQueueArgs) -> queues.describe => AnyGrant(&a.queue_name);
             GetQueueLocations(a: GetQueueLocationsArgs) -> status.locations => AnyGrant(&a.queue_name);
             GetDataLocations(a: GetDataLocationsArgs) -> status.data_locations => AnyGrant(&a.queue_name);
-            ListDelayed(a: ListDelayedArgs) -> delayed.list [routed] => AnyGrant(&a.queue_name);
+            ListDelayed(a: ListDelayedArgs) -> delayed.list [routed, filtered] => AnyGrant(&a.queue_name);
+            ListSchedules(a: ListSchedulesArgs) -> named_puts.list_schedules [routed, filtered] => AnyGrant(&a.queue_name);
+            FindNamed(a: FindNamedArgs) -> named_puts.find
+                => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
 
             QueueStatus(a: QueueStatusArgs) -> status.queue [filtered] => Queue(Monitor, &a.queue_name);
             SubscriberStatus(a: SubscriberStatusArgs) -> status.subscriber [filtered] => Queue(Monitor, &a.queue_name);
@@ -50,6 +53,8 @@ macro_rules! client_calls {
 
             CancelDelayed(a: CancelDelayedArgs) -> delayed.cancel [routed]
                 => Queue(Produce, &a.queue_name), audit shown(&a.handle);
+            CancelNamed(a: CancelNamedArgs) -> named_puts.cancel => Queue(Produce, &a.queue_name),
+                audit format!("name {} key {}", shown(&a.name), shown(&a.key));
 
             MessageScannerOpen(a: MessageScannerOpenArgs) -> scanners.open [routed] => Queue(Consume, &a.queue_name);
             Fetch(a: FetchArgs) => match name(&a.what.subscriber) {

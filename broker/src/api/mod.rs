@@ -26,10 +26,11 @@ use self::admin::alter::QueueAlter;
 use self::admin::attempts::Attempts;
 use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
-use self::admin::definitions::Definitions;
+use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
 use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
+use self::admin::named_puts::NamedPuts;
 use self::admin::queues::QueueAdmin;
 use self::admin::seek::Seeks;
 use self::admin::skip_key::KeySkips;
@@ -97,7 +98,8 @@ pub struct Api {
     attachments: Attachments,
     messages: Arc<MessageAdmin>,
     attempts: Attempts,
-    delayed: DelayedAdmin,
+    delayed: Arc<DelayedAdmin>,
+    named_puts: NamedPuts,
     backups: Backups,
     cluster: ClusterAdmin,
     status: Status,
@@ -128,6 +130,7 @@ impl Api {
         };
         let registrations = Registrations::start(broker(), enrollment.clone(), attached);
         let leftovers = Arc::new(Leftovers::new(broker()));
+        let delayed = Arc::new(DelayedAdmin::new(broker()));
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
@@ -139,7 +142,7 @@ impl Api {
             figures: Figures::new(broker(), &memory.plan),
             browser: Browser::new(broker(), Arc::clone(replies)),
             scanners: Scanners::new(broker(), Arc::clone(replies), retained()),
-            queues: QueueAdmin::new(broker(), Arc::clone(&leftovers)),
+            queues: QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)),
             alter: QueueAlter::new(broker(), records()),
             leftovers,
             subscriptions: SubscriptionAdmin::new(
@@ -151,7 +154,8 @@ impl Api {
             ),
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages)),
             messages,
-            delayed: DelayedAdmin::new(broker()),
+            named_puts: NamedPuts::new(broker(), Arc::clone(&delayed)),
+            delayed,
             backups: Backups::new(broker(), memory.budget(Use::Backups)),
             cluster: ClusterAdmin::new(broker()),
             greeter: Greeter::new(broker()),
@@ -206,7 +210,12 @@ impl Api {
     }
 
     pub fn definitions(&self) -> Definitions<'_> {
-        Definitions { queues: &self.queues, alter: &self.alter, subscriptions: &self.subscriptions }
+        Definitions {
+            queues: &self.queues,
+            alter: &self.alter,
+            subscriptions: &self.subscriptions,
+            schedules: Schedules { named_puts: &self.named_puts, producer: &self.producer },
+        }
     }
 
     pub fn leftovers(&self) -> &Leftovers {
@@ -247,6 +256,10 @@ impl Api {
 
     pub fn delayed(&self) -> &DelayedAdmin {
         &self.delayed
+    }
+
+    pub fn named_puts(&self) -> &NamedPuts {
+        &self.named_puts
     }
 
     pub fn backups(&self) -> &Backups {

@@ -8,6 +8,7 @@ use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueStat
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::{partition_of_key, selector_of_name};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::position::Position;
 use hqueue_storage::store::{Backlog, Count, QueueSpec, QueueStore, SizeLimit, StoreError, WhenFull};
@@ -30,6 +31,17 @@ use crate::time::Moment;
 const FUTURE_ALLOWED_MS: i64 = 60_000;
 /// Attempts to compute a running number while puts keep arriving.
 const NUMBER_ATTEMPTS: usize = 5;
+
+/// The result of [`Queue::places_of_name`].
+#[derive(Debug)]
+pub struct NamePlaces {
+    /// Where a new put goes.
+    pub home: i16,
+    /// The other partitions, in which it was placed under earlier counts.
+    pub former: Vec<i16>,
+    /// The current count.
+    pub among: i16,
+}
 
 /// A queue's store, ownership and running subscriptions.
 #[derive(Debug)]
@@ -165,6 +177,19 @@ impl Queue {
         let record = &self.record.lock().0;
         let is_current = |until_ms| until_ms > self.store.now().earliest_ms;
         record.former_partitions.iter().filter(|former| is_current(former.until_ms)).map(|former| former.count).collect()
+    }
+
+    /// The partitions in which the put of a name may be pending. An empty key means none.
+    pub fn places_of_name(&self, name: &str, key: &[u8]) -> NamePlaces {
+        let record = &self.record.lock().0;
+        let among = |count: i16| partition_of_key(selector_of_name(name, key), count.unsigned_abs());
+        let home = among(record.partitions);
+        let mut former: Vec<_> = record.former_partitions.iter().map(|former| among(former.count)).collect();
+        // A queue can be adopted with fewer partitions than it had, if the others were empty.
+        former.retain(|partition| *partition != home && *partition < record.partitions);
+        former.sort_unstable();
+        former.dedup();
+        NamePlaces { home, former, among: record.partitions }
     }
 
     /// Whether an idempotency key that was stored before this moment may be unexpired.

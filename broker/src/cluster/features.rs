@@ -82,6 +82,7 @@ impl Feature {
     pub const UNLIMITED_CALLS: Self = Self::new("unlimited calls", Release::V0_1_2);
     #[cfg(feature = "postgres")]
     pub const OUTBOX_FINGERPRINTS: Self = Self::new("relays that identify themselves", Release::V0_1_3);
+    pub const NAMED_PUTS: Self = Self::new("named puts and schedules", Release::V0_1_3);
     pub const SKIP_KEY: Self = Self::new("skip --key", Release::V0_1_3);
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
 

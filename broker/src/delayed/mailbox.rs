@@ -3,34 +3,72 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hqueue_storage::delayed::{Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, Scheduled, Totals};
+use hqueue_storage::delayed::{
+    Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, PutName, Scheduled, Totals,
+};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use crate::refusal::Refusal;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
+/// The pending put of a name, with its stored messages if they were asked for.
+pub type Found = Option<(DelayedPut, Option<Bytes>)>;
+
+/// What to do with the put that has a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NameAction {
+    Find,
+    Read,
+    Cancel,
+}
+
+/// Which pending puts a listing has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listed {
+    All,
+    Schedules,
+}
+
+/// `among` is the partition count by which the partition of a name was chosen.
 #[derive(Debug)]
 pub(super) enum Request {
-    Put(NewPut, Reply<Scheduled>),
+    Put { put: NewPut, among: Option<i16>, reply: Reply<Scheduled> },
+    Name { name: PutName, action: NameAction, among: i16, reply: Reply<Found> },
     Cancel(Handle, Reply<Cancellation>),
     Lookup(PutKey, Reply<Option<Scheduled>>),
-    List(Option<Handle>, usize, Reply<Vec<DelayedPut>>),
+    List(Listed, Option<Handle>, usize, Reply<Vec<DelayedPut>>),
     Read(Handle, Reply<Option<Bytes>>),
 }
 
 impl Request {
     pub(super) fn byte_len(&self) -> usize {
-        size_of::<Self>() + if let Self::Put(put, _) = self { put.byte_len() } else { 0 }
+        size_of::<Self>()
+            + match self {
+                Self::Put { put, .. } => put.byte_len(),
+                Self::Name { name, .. } => name.name().len() + name.key().len(),
+                _ => 0,
+            }
+    }
+
+    pub(super) const fn among(&self) -> Option<i16> {
+        match self {
+            Self::Put { among, .. } => *among,
+            Self::Name { among, .. } => Some(*among),
+            _ => None,
+        }
     }
 
     pub(super) fn fail(self, refusal: Refusal) {
         match self {
-            Self::Put(_, reply) => drop(reply.send(Err(refusal))),
+            Self::Put { reply, .. } => drop(reply.send(Err(refusal))),
+            Self::Name { reply, .. } => drop(reply.send(Err(refusal))),
             Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
             Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
-            Self::List(_, _, reply) => drop(reply.send(Err(refusal))),
+            Self::List(.., reply) => drop(reply.send(Err(refusal))),
             Self::Read(_, reply) => drop(reply.send(Err(refusal))),
         }
     }

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use hqueue_protocol::names::QueueName;
-use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, Schedule, Scheduled};
+use hqueue_storage::delayed::{
+    Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Recurrence, Schedule, Scheduled,
+};
 use hqueue_storage::store::{QueueSpec, QueueStore, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -14,7 +16,7 @@ use tokio_util::sync::DropGuard;
 
 use super::context::Context;
 use super::listing;
-use super::mailbox::{Mailbox, Reply, Request};
+use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request};
 use super::worker::Worker;
 use crate::cluster::Ownership;
 use crate::memory::ReleaseBudget;
@@ -34,6 +36,7 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Summary {
     pub messages: u64,
     pub bytes: u64,
+    pub schedules: u64,
     pub next_due_ms: Option<i64>,
     pub released: u64,
     pub cancelled: u64,
@@ -101,11 +104,18 @@ impl Scheduler {
     }
 
     /// Schedules a put. Its order is fixed when this returns, and the future resolves once it is durable. The caller holds the
-    /// partition's ownership guard.
-    pub fn put(&self, partition: i16, put: NewPut) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
+    /// partition's ownership guard. `among` is the partition count by which the partition of a named put was chosen.
+    pub fn put(
+        &self,
+        partition: i16,
+        put: NewPut,
+        among: Option<i16>,
+    ) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
         let due_ms = put.due_ms();
-        let is_allowed = due_ms.saturating_sub(self.context.store.now().latest_ms) <= MAX_DELAY_DAYS * 86_400_000;
-        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put(put, reply)));
+        // An expression can match less often than once a year.
+        let is_allowed = matches!(put.recurrence(), Some(Recurrence::Cron { .. }))
+            || due_ms.saturating_sub(self.context.store.now().latest_ms) <= MAX_DELAY_DAYS * 86_400_000;
+        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put { put, among, reply }));
         let too_late =
             move || format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {}", Moment(due_ms));
         async move { answer(stored.ok_or_else(|| Refusal::invalid(too_late()))?).await }
@@ -120,6 +130,11 @@ impl Scheduler {
         answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
     }
 
+    /// Acts on the put that has this name in a partition, which was chosen `among` so many.
+    pub async fn visit(&self, partition: i16, name: PutName, action: NameAction, among: i16) -> Result<Found, Refusal> {
+        answer(self.request(partition, |reply| Request::Name { name, action, among, reply })).await
+    }
+
     /// The stored messages of a pending put.
     pub async fn read(&self, handle: Handle) -> Result<Option<bytes::Bytes>, Refusal> {
         answer(self.request(handle.partition(), |reply| Request::Read(handle, reply))).await
@@ -132,8 +147,14 @@ impl Scheduler {
     }
 
     /// The first `limit` puts after `after` in owned partitions. Every partition is loaded, even if one fails.
-    pub async fn list(&self, partitions: Vec<i16>, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, Refusal> {
-        let read = |partition, after, count| answer(self.request(partition, |reply| Request::List(after, count, reply)));
+    pub async fn list(
+        &self,
+        listed: Listed,
+        partitions: Vec<i16>,
+        after: Option<Handle>,
+        limit: usize,
+    ) -> Result<Vec<DelayedPut>, Refusal> {
+        let read = |partition, after, count| answer(self.request(partition, |reply| Request::List(listed, after, count, reply)));
         listing::page(partitions, after, limit, read).await
     }
 
@@ -202,6 +223,7 @@ impl Scheduler {
         for (_, slot) in self.slots.lock().iter().filter(|(partition, _)| self.is_claimed(**partition)) {
             let report = slot.mailbox.report();
             summary.messages += report.totals.messages;
+            summary.schedules += report.totals.schedules;
             summary.bytes += report.totals.bytes;
             summary.next_due_ms = summary.next_due_ms.into_iter().chain(report.next_due_ms).min();
             summary.error = summary.error.or(report.error);
@@ -222,7 +244,7 @@ impl Scheduler {
         }
         let mut partitions = self.partitions().await?;
         partitions.retain(|partition| self.is_claimed(*partition));
-        self.list(partitions, None, 0).await.map(drop)
+        self.list(Listed::All, partitions, None, 0).await.map(drop)
     }
 
     fn is_claimed(&self, partition: i16) -> bool {

@@ -14,7 +14,7 @@ use hqueue_storage::live_spec::FormerTtl;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
 use hqueue_storage::store::{IdRuns, MessageStore, QueueSpec, StoreError};
 
-use super::Scheduler;
+use super::{Listed, Scheduler};
 use crate::cluster::{Lease, Ownership};
 use crate::memory::ReleaseBudget;
 use crate::tasks::TaskScope;
@@ -66,8 +66,8 @@ fn start_scheduler(dir: &Path, queue: &Queue) -> (Scheduler, EmbeddedCoordinator
 
 /// The number of pending puts after the worker has released what is due. It answers each request before it releases.
 async fn pending(scheduler: &Scheduler) -> usize {
-    scheduler.list(vec![0], None, 10).await.unwrap();
-    scheduler.list(vec![0], None, 10).await.unwrap().len()
+    scheduler.list(Listed::All, vec![0], None, 10).await.unwrap();
+    scheduler.list(Listed::All, vec![0], None, 10).await.unwrap().len()
 }
 
 #[tokio::test]
@@ -82,7 +82,7 @@ async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the
         let queue = Queue::open(&store, spec.clone()).await.unwrap();
         let (scheduler, _session) = start_scheduler(dir.path(), &queue);
         if start_ms == START_MS {
-            let put = scheduler.put(0, NewPut::new(START_MS + HOUR_MS, batch("t", &["a"]), Some(key))).await.unwrap();
+            let put = scheduler.put(0, NewPut::new(START_MS + HOUR_MS, batch("t", &["a"]), Some(key)), None).await.unwrap();
             assert_eq!(put.duplicate, left == 0);
         }
         clock.set_wall(START_MS + 2 * HOUR_MS);
@@ -113,7 +113,7 @@ async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
     let (scheduler, _session) = start_scheduler(dir.path(), &queue);
     scheduler.configure(&raised, Some(former.until_ms - former.ttl_ms), 0, 1);
     // The worker answers after its recovery and before its next release.
-    assert!(scheduler.list(vec![0], None, 1).await.unwrap().is_empty());
+    assert!(scheduler.list(Listed::All, vec![0], None, 1).await.unwrap().is_empty());
     scheduler.close().await;
     assert_eq!(queue.committed(0).next_number, 1);
 }

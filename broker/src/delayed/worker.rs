@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
-use hqueue_protocol::generated::TErrorCode;
-use hqueue_storage::delayed::{Cancellation, Handle, NewPut, Rejection, Schedule, Scheduled};
+use hqueue_protocol::generated::{TErrorCode, TErrorReason};
+use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutName, Rejection, Schedule, Scheduled};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
-use super::mailbox::{Mailbox, Reply, Report, Request};
+use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Report, Request};
 use crate::refusal::Refusal;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -132,14 +132,22 @@ impl Worker {
         {
             return requests.into_iter().for_each(|request| request.fail(refusal.clone()));
         }
-        let (mut puts, mut cancellations) = (Vec::new(), Vec::new());
+        let mut puts = Vec::new();
+        let mut cancellations = Vec::new();
+        let mut named_cancellations = Vec::new();
         for request in requests {
+            if request.among().is_some_and(|count| count < self.context.ownership.partitions()) {
+                let queue = &self.context.queue;
+                let message = format!("nothing was changed, because partitions were added to queue {queue} meanwhile; retry");
+                request.fail(Refusal::busy(message).because(TErrorReason::EARLIER_FAILED));
+                continue;
+            }
             match request {
-                Request::Put(put, reply) => puts.push((put, reply)),
+                Request::Put { put, reply, .. } => puts.push((put, reply)),
                 Request::Cancel(handle, reply) => cancellations.push((handle, reply)),
-                Request::List(after, limit, reply) => {
-                    drop(reply.send(self.schedule.list(after, limit).await.map_err(Refusal::from)))
-                }
+                Request::Name { name, action: NameAction::Cancel, reply, .. } => named_cancellations.push((name, reply)),
+                Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
+                Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
                 Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
                 Request::Lookup(key, reply) => {
                     let found = self.schedule.lookup(key, self.now_ms()).await.map_err(Refusal::from);
@@ -157,6 +165,24 @@ impl Worker {
             let results = self.cancel(handles).await;
             self.reply(replies, results);
         }
+        if !named_cancellations.is_empty() {
+            let (names, replies) = named_cancellations.into_iter().unzip();
+            let results = self.cancel_named(names).await;
+            self.reply(replies, results);
+        }
+    }
+
+    async fn find(&self, name: &PutName, action: NameAction) -> Result<Found, Refusal> {
+        let Some(put) = self.schedule.find(name).await? else { return Ok(None) };
+        let messages = if action == NameAction::Read { self.schedule.read(put.handle).await? } else { None };
+        Ok(Some((put, messages)))
+    }
+
+    async fn list(&self, listed: Listed, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, Refusal> {
+        Ok(match listed {
+            Listed::All => self.schedule.list(after, limit).await?,
+            Listed::Schedules => self.schedule.list_recurring(after, limit).await?,
+        })
     }
 
     /// Reports first, so that a client sees its change in the status.
@@ -177,6 +203,7 @@ impl Worker {
             reserved.map(|_| *counted += bytes).is_ok()
         };
         let results = self.schedule.put(puts, now_ms, admit).await?;
+        self.context.cancelled.fetch_add(results.iter().flatten().map(|put| u64::from(put.replaced)).sum(), Relaxed);
         let refusal = |rejection| match rejection {
             Rejection::Full(_) => {
                 let usage =
@@ -184,6 +211,7 @@ impl Worker {
                 Refusal::new(TErrorCode::NO_SPACE, format!("queue {queue} is full: {rejection}; {usage}"))
             }
             Rejection::TooLarge(_) => Refusal::new(TErrorCode::TOO_LARGE, rejection),
+            Rejection::NotPending => Refusal::not_found(rejection),
             _ => Refusal::invalid(rejection),
         };
         Ok(results.into_iter().map(|result| result.map_err(refusal)).collect())
@@ -195,6 +223,13 @@ impl Worker {
         let results = self.schedule.cancel(&handles).await?;
         self.context.cancelled.fetch_add(before - self.schedule.totals().messages, Relaxed);
         Ok(results.into_iter().map(Ok).collect())
+    }
+
+    async fn cancel_named(&mut self, names: Vec<PutName>) -> Result<Vec<Result<Found, Refusal>>, Refusal> {
+        self.prepare().await?;
+        let puts = self.schedule.cancel_named(&names).await?;
+        self.context.cancelled.fetch_add(puts.iter().flatten().map(|put| u64::from(put.messages)).sum(), Relaxed);
+        Ok(puts.into_iter().map(|put| Ok(put.map(|put| (put, None)))).collect())
     }
 
     async fn release(&mut self) -> Result<(), Refusal> {
@@ -238,7 +273,7 @@ impl Worker {
         let totals = self.schedule.totals();
         let change = totals.bytes.wrapping_sub(std::mem::replace(&mut self.counted_bytes, totals.bytes));
         self.context.pending_bytes.fetch_add(change, Relaxed);
-        let error = self.failure.as_ref().map(|failure| failure.message.clone());
+        let error = self.failure.as_ref().map(|failure| failure.message.clone()).or_else(|| self.schedule.renewal_error());
         self.mailbox.set_report(Report { totals, next_due_ms: self.schedule.next_due_ms(), error });
     }
 }

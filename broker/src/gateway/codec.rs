@@ -9,13 +9,14 @@ use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutR
 use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
-    PublishOptions, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put, read_publish_many_with_keys,
-    read_publish_with_key, read_put,
+    Naming, PublishOptions, PublishPart, PutError, PutShape, publish_many_result, put_result, queue_of_put,
+    read_publish_many_with_keys, read_publish_with_key, read_put,
 };
 use hqueue_protocol::wire::{Protocol, WireError};
 
 use crate::api::{Caller, EncodedPut, Messages, Producer};
 use crate::memory::limit::Limit;
+use crate::peer::Origin;
 use crate::refusal::Refusal;
 
 /// The result of a successful void method in either protocol: an empty struct.
@@ -109,7 +110,7 @@ pub(super) fn put(
     Box::pin(producer.publish(context, request.queue, part, encoded).map(move |result| match result {
         Ok(receipt) if wants_ids => {
             let TPutResult { partition_i_d, ids } = receipt.into();
-            put_success(protocol, &TPublishResult::new(partition_i_d, ids, None, None, None, None, None))
+            put_success(protocol, &TPublishResult::new(partition_i_d, ids, None, None, None, None, None, None))
         }
         Ok(_) => Reply::Result(vec![VOID_RESULT]),
         Err(refusal) => failure(protocol, refusal),
@@ -133,6 +134,27 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
         Ok(receipt) => put_success(protocol, &receipt.into()),
         // The producer falls back to plain puts, as it would if it had called that owner itself.
         Err(refusal) if is_sequenced && refusal.reason == Some(TErrorReason::OWNER_TOO_OLD) => Reply::UnknownMethod,
+        Err(refusal) => failure(protocol, refusal),
+    }))
+}
+
+pub(super) fn publish_named(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
+    let protocol = call.protocol;
+    let (request, mut options) = match read_publish_with_key(protocol, &call.args, max_message_bytes) {
+        Ok(request) => request,
+        Err(error) => return reject_put(producer, caller, call, &error),
+    };
+    let read = |context| Ok((context, Naming::read(protocol, &call.args).map_err(Refusal::invalid)?));
+    let (context, mut naming) = match caller.authorize_put(request.queue).and_then(read) {
+        Ok(read) => read,
+        Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
+    };
+    // With a count, a client could choose the partition and so have a name pending twice.
+    naming.partitions.take_if(|_| context.origin == Origin::Client);
+    options.naming = Some(Box::new(naming));
+    let part = PublishPart::new(request.partition, options, Ok(request.batch));
+    Box::pin(producer.publish(context, request.queue, part, None).map(move |result| match result {
+        Ok(receipt) => put_success(protocol, &receipt.into()),
         Err(refusal) => failure(protocol, refusal),
     }))
 }

@@ -71,6 +71,7 @@ impl ThriftGateway {
         match PutShape::of_method(method) {
             Some(shape) => codec::put(producer, caller, method, call, shape, self.max_message_bytes),
             None if is::<rpc::Publish>(method) => codec::publish(producer, caller, call, self.max_message_bytes),
+            None if is::<rpc::PublishNamed>(method) => codec::publish_named(producer, caller, call, self.max_message_bytes),
             None => codec::publish_many(producer, caller, call, self.max_message_bytes),
         }
     }
@@ -105,7 +106,10 @@ fn split_origin(method: &[u8]) -> (Origin, &[u8]) {
 }
 
 fn is_put(method: &[u8]) -> bool {
-    PutShape::of_method(method).is_some() || is::<rpc::Publish>(method) || is::<rpc::PublishMany>(method)
+    PutShape::of_method(method).is_some()
+        || is::<rpc::Publish>(method)
+        || is::<rpc::PublishMany>(method)
+        || is::<rpc::PublishNamed>(method)
 }
 
 fn is<M: Method>(method: &[u8]) -> bool {

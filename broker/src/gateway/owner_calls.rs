@@ -38,6 +38,10 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         let handler = move |JsonArgs(args)| async move { api.browser().search_local(context, args).await };
         return codec::handle::<calls::SearchMessages, _>(call, handler);
     }
+    if is::<calls::VisitName>(method) {
+        let handler = move |JsonArgs(visit)| async move { api.named_puts().visit(context, visit).await };
+        return codec::handle::<calls::VisitName, _>(call, handler);
+    }
     answer! {
         calls::AwaitMessages => poller.await_local,
         calls::FindPassed => registrations.find_passed,

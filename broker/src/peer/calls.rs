@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_metadata::{FormerTopics, PassedMessages};
+use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, Method};
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use uuid::Uuid;
 
 use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
+use crate::delayed::NameAction;
 use crate::subscription::{Attempt, AttemptFilter, Evidence};
 
 macro_rules! questions {
@@ -63,6 +65,8 @@ methods! {
     ForwardedUnsubscribe = "unsubscribe" (RegistrationArgs) -> ();
     /// The result is the messages in stored form, followed by a summary as JSON.
     SearchMessages = "searchMessages" (JsonArgs<Search>) -> Vec<Vec<u8>>;
+    /// The result is the pending put, or empty.
+    VisitName = "visitName" (JsonArgs<NameVisit>) -> Vec<TDelayedPut>;
 }
 
 /// Waits until some of these partitions have a message that the subscriber has not consumed, and returns those.
@@ -114,6 +118,18 @@ pub struct ReadDelayed {
     pub queue: String,
     pub handle: String,
     pub limit: usize,
+}
+
+/// Acts on the put that has a name in one partition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NameVisit {
+    pub queue: String,
+    pub partition: i16,
+    /// The partition count by which the partition was chosen.
+    pub among: i16,
+    pub name: String,
+    pub key: Vec<u8>,
+    pub action: NameAction,
 }
 
 /// The first messages of a delayed put.

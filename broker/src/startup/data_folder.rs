@@ -193,11 +193,11 @@ mod tests {
         // How the first release reads the name. It exits on any error but NotFound.
         let first_release = || fs::read_to_string(dir.path().join("broker-name")).map_err(|error| error.kind());
         assert_eq!(first_release(), Ok(name.clone()));
-        data_format::upgrade(&RealDisk, dir.path(), 5).unwrap();
+        data_format::upgrade(&RealDisk, dir.path(), 9).unwrap();
         assert_eq!(first_release(), Err(io::ErrorKind::InvalidData));
         assert_eq!(folder.broker_name().unwrap(), name);
         drop(folder);
-        assert!(DataFolder::open(dir.path()).unwrap_err().to_string().contains("format version 5"));
+        assert!(DataFolder::open(dir.path()).unwrap_err().to_string().contains("format version 9"));
     }
 
     #[test]

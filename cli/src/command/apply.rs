@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue::Admin;
-use hqueue_json::definition::{Applied, Change, Definition, Difference, Kept, Settings};
+use hqueue::{Admin, ErrorCode};
+use hqueue_json::definition::{Applied, Change, Definition, Difference, Kept, ScheduleName, Settings, text};
 use hqueue_protocol::rpc;
+use hqueue_protocol::values::boolean;
 use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
-use crate::definitions::{self, QueueEntry, inline};
+use crate::definitions::{self, QueueEntry, inline, list_schedules};
 use crate::failure::Failure;
 use crate::output::print_json;
 use crate::progress;
@@ -26,12 +27,12 @@ use crate::text_file::TextFile;
 const MAX_FILE_MIB: u64 = 256;
 /// A broker runs the commands of one connection in order, so each queue in progress needs its own.
 const CONCURRENT_QUEUES: usize = 8;
-/// A queue's subscribers are sent in parts of about this size, because a broker limits the size of a command.
+/// A queue's subscribers and schedules are sent in parts of about this size, because a broker limits the size of a command.
 const PART_BYTES: usize = 32 << 10;
 /// One call can create thousands of partitions. The broker has a shorter timeout for each of its steps.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Create and change queues and subscribers to match a definitions file.
+/// Make queues, subscribers and schedules match a definitions file.
 ///
 /// It validates the whole file, prints the differences, and then makes them. What the file leaves out stays as it is, and no position
 /// moves, so the command can be repeated. If messages can be lost, skipped, rejected or reordered, it asks for confirmation.
@@ -58,7 +59,8 @@ impl Apply {
         let admin = self.connection.open().await?.admin();
         let existing = admin.list_queues().await?;
         warn_about_case(existing.iter().map(|queue| &queue.name), queues.keys());
-        let applier = Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]) };
+        let applier =
+            Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]), is_dry_run: self.dry_run };
 
         let plans = stream::iter(&queues).map(|(name, queue)| applier.call(name, queue, None));
         let plans: Vec<Applied> = plans.buffered(CONCURRENT_QUEUES).try_collect().await?;
@@ -78,7 +80,7 @@ impl Apply {
             let risky: Vec<_> = changes.iter().filter(|change| !change.consequences.is_empty()).collect();
             if let Some((first, rest)) = risky.split_first() {
                 let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-                let first = subject(&first.queue, first.subscriber.as_deref());
+                let first = subject(&first.queue, first.subscriber.as_deref(), first.schedule.as_ref());
                 self.confirm.ask(&format!("can lose, skip, reject or reorder messages of {first}{more}"))?;
             }
             applier.execute(&queues, &plans).await?;
@@ -96,6 +98,7 @@ struct Applier<'a> {
     file: &'a TextFile,
     connection: &'a Connection,
     idle: Mutex<Vec<Admin>>,
+    is_dry_run: bool,
 }
 
 impl Applier<'_> {
@@ -125,10 +128,17 @@ impl Applier<'_> {
             Some(admin) => admin,
             None => self.connection.make().await?.admin(),
         };
-        let confirmed = accepted.is_some_and(|plan| plan.changes.iter().any(|change| !change.consequences.is_empty()));
+        let changes = accepted.map_or(&[][..], |plan| &plan.changes);
+        let mut confirmed = changes.iter().any(|change| !change.consequences.is_empty());
         let mut all = Applied::default();
-        for (index, subscribers) in parts(&queue.definition).into_iter().enumerate() {
-            let definition = serde_json::to_string(&Definition { settings: queue.definition.settings.clone(), subscribers })?;
+        let mut earlier_schedules = 0;
+        let mut parts = parts(&queue.definition);
+        if changes.iter().any(|change| change.schedule.is_some()) && disable_last(&mut parts) {
+            // Disabling a queue that an earlier part has just created needs no confirmation.
+            confirmed |= changes.iter().any(|change| change.new && change.subscriber.is_none() && change.schedule.is_none());
+        }
+        for (index, part) in parts.into_iter().enumerate() {
+            let definition = serde_json::to_string(&part)?;
             let args = rpc::ApplyDefinitionArgs { queue_name: name.into(), definition, dry_run: accepted.is_none(), confirmed };
             let json = match accepted {
                 Some(_) => admin.call_within::<rpc::ApplyDefinition>(&args, CALL_TIMEOUT).await,
@@ -136,11 +146,15 @@ impl Applier<'_> {
             };
             let json = json.map_err(|error| Failure::failed(format!("queue {name}: {}", Failure::from(error))))?;
             let Applied { changes, kept, mut notices, invalid } = serde_json::from_str(&json)?;
-            if let Some(invalid) = invalid {
+            if let Some(mut invalid) = invalid {
+                invalid.schedule = invalid.schedule.map(|index| index + earlier_schedules);
                 return Err(Failure::Usage(self.file.at(queue.offset_of(&invalid), &invalid.reason)));
             }
+            earlier_schedules += part.schedules.len();
             // Every part repeats the queue's own settings.
-            all.changes.extend(changes.into_iter().filter(|change| index == 0 || change.subscriber.is_some()));
+            all.changes.extend(
+                changes.into_iter().filter(|change| index == 0 || change.subscriber.is_some() || change.schedule.is_some()),
+            );
             let is_news = |kept: &Kept| match &kept.subscriber {
                 // A part leaves out the subscribers of the other parts.
                 Some(subscriber) if queue.definition.subscribers.contains_key(subscriber) => !kept.settings.is_empty(),
@@ -150,24 +164,53 @@ impl Applier<'_> {
             notices.retain(|notice| !all.notices.contains(notice));
             all.notices.extend(notices);
         }
+        if self.is_dry_run {
+            match list_schedules(&admin, name).await {
+                Ok(stored) => {
+                    let kept = |schedule| Kept { queue: name.to_owned(), subscriber: None, schedule, settings: Settings::new() };
+                    all.kept.extend(stored.into_keys().filter(|found| !queue.schedule_names.contains(found)).map(Some).map(kept));
+                }
+                Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
+                Err(error) => all.notices.push(format!("the schedules that are kept cannot be listed: {error}")),
+            }
+        }
         self.idle.lock().push(admin);
         Ok(all)
     }
 }
 
-/// Splits the subscribers into at least one part.
-fn parts(definition: &Definition) -> Vec<BTreeMap<String, Settings>> {
-    let (mut parts, mut part, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
-    for (name, settings) in &definition.subscribers {
+/// Splits the subscribers and then the schedules into at least one part.
+fn parts(definition: &Definition) -> Vec<Definition> {
+    let empty = || Definition { settings: definition.settings.clone(), ..Definition::default() };
+    let subscribers = definition.subscribers.iter().map(|(name, settings)| (Some(name), settings));
+    let mut parts = Vec::new();
+    let mut part = empty();
+    let mut bytes = 0;
+    for (subscriber, settings) in subscribers.chain(definition.schedules.iter().map(|settings| (None, settings))) {
         if bytes >= PART_BYTES {
-            parts.push(std::mem::take(&mut part));
+            parts.push(std::mem::replace(&mut part, empty()));
             bytes = 0;
         }
         bytes += json!(settings).to_string().len().max(PART_BYTES / 100);
-        part.insert(name.clone(), settings.clone());
+        match subscriber {
+            Some(name) => part.subscribers.extend([(name.clone(), settings.clone())]),
+            None => part.schedules.push(settings.clone()),
+        }
     }
     parts.push(part);
     parts
+}
+
+/// A disabled queue takes no schedules, so only the last part may disable it. Returns whether that has changed a part.
+fn disable_last(parts: &mut [Definition]) -> bool {
+    let mut is_changed = false;
+    for part in parts.iter_mut().rev().skip(1) {
+        if part.settings.get("disabled").is_some_and(|value| text(value).and_then(|text| boolean(&text)) == Ok(true)) {
+            part.settings.remove("disabled");
+            is_changed = true;
+        }
+    }
+    is_changed
 }
 
 /// Settings ignore letter case, but names do not.
@@ -183,11 +226,15 @@ fn warn_about_case<'a>(existing: impl Iterator<Item = &'a String>, defined: impl
 /// A dead-letter queue belongs to its queue.
 fn undefined_queues(existing: impl Iterator<Item = String>, defined: &BTreeMap<String, QueueEntry>) -> Vec<Kept> {
     let undefined = existing.filter(|name| !defined.contains_key(name) && !name.ends_with(".dlq"));
-    undefined.map(|queue| Kept { queue, subscriber: None, settings: Settings::new() }).collect()
+    undefined.map(|queue| Kept { queue, subscriber: None, schedule: None, settings: Settings::new() }).collect()
 }
 
-fn subject(queue: &str, subscriber: Option<&str>) -> String {
-    subscriber.map_or_else(|| format!("queue {queue}"), |name| format!("subscriber {queue}/{name}"))
+fn subject(queue: &str, subscriber: Option<&str>, schedule: Option<&ScheduleName>) -> String {
+    match (subscriber, schedule) {
+        (Some(name), _) => format!("subscriber {queue}/{name}"),
+        (_, Some(name)) => format!("schedule {queue}/{name}"),
+        _ => format!("queue {queue}"),
+    }
 }
 
 fn print_changes(changes: &[&Change]) -> io::Result<()> {
@@ -197,11 +244,13 @@ fn print_changes(changes: &[&Change]) -> io::Result<()> {
             out,
             "{} {}",
             if change.new { "create" } else { "change" },
-            subject(&change.queue, change.subscriber.as_deref())
+            subject(&change.queue, change.subscriber.as_deref(), change.schedule.as_ref())
         )?;
         for (name, Difference { old, new }) in &change.settings {
             if change.new || old.is_null() {
                 writeln!(out, "  {name} = {}", inline(new))?;
+            } else if new.is_null() {
+                writeln!(out, "  {name}: {} is removed", inline(old))?;
             } else if old == new {
                 writeln!(out, "  {name}: the secret changes")?;
             } else {
@@ -215,9 +264,9 @@ fn print_changes(changes: &[&Change]) -> io::Result<()> {
 
 fn print_kept(kept: &[&Kept]) -> io::Result<()> {
     let mut out = stdout();
-    for Kept { queue, subscriber, settings } in kept {
+    for Kept { queue, subscriber, schedule, settings } in kept {
         let what = if settings.is_empty() { "" } else { "settings of " };
-        writeln!(out, "keep {what}{}, which the file leaves out", subject(queue, subscriber.as_deref()))?;
+        writeln!(out, "keep {what}{}, which the file leaves out", subject(queue, subscriber.as_deref(), schedule.as_ref()))?;
         settings.iter().try_for_each(|(name, value)| writeln!(out, "  {name} = {}", inline(value)))?;
     }
     Ok(())

@@ -9,14 +9,14 @@ use hqueue_json::definition::Definition;
 use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
-use crate::definitions::write_queue;
+use crate::definitions::{read_schedules, write_queue};
 use crate::failure::Failure;
 use crate::output::print_json;
 use crate::stderr::warn;
 use crate::stdout::stdout;
 use crate::values;
 
-/// Print queues and subscribers, with their settings, as TOML for apply.
+/// Print queues, subscribers and schedules as TOML for apply.
 ///
 /// The order is stable, so the output can be kept in version control. Secrets are printed as references to files.
 #[derive(Args, Debug)]
@@ -56,12 +56,29 @@ impl Definitions {
                 json => queues.extend([(name, serde_json::from_str::<Definition>(&json?)?)]),
             }
         }
+        // The rest of a definition needs neither the partitions' owners nor the right to read messages, so it is printed anyway.
+        let mut incomplete = BTreeSet::new();
+        for (name, definition) in &mut queues {
+            match read_schedules(&admin, name).await {
+                Ok(schedules) => definition.schedules = schedules,
+                Err(error) => {
+                    warn(format_args!("the schedules of queue {name} are left out: {error}"));
+                    incomplete.insert(name.clone());
+                }
+            }
+        }
         if self.connection.is_json() {
             return print_json(&BTreeMap::from([("queues", queues)]));
         }
         if queues.is_empty() {
             writeln!(stdout(), "[queues]")?;
         }
-        Ok(queues.into_iter().try_for_each(|(name, definition)| write_queue(&mut stdout(), &name, definition))?)
+        for (name, definition) in queues {
+            if incomplete.contains(&name) {
+                writeln!(stdout(), "# The schedules of this queue could not be read.")?;
+            }
+            write_queue(&mut stdout(), &name, definition)?;
+        }
+        Ok(())
     }
 }

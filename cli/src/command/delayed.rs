@@ -1,12 +1,14 @@
 //! `hqueue delayed`
 
+use std::ffi::OsString;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
 use hqueue::{DelayedPut, ErrorCode};
 use hqueue_json::{escaped, rfc3339};
+use hqueue_protocol::duration;
 use hqueue_protocol::generated::TDelayedPut;
-use hqueue_protocol::rpc::{ListDelayed, ListDelayedArgs};
+use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListDelayed, ListDelayedArgs, ListSchedules, ListSchedulesArgs};
 
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
@@ -15,10 +17,11 @@ use crate::{progress, values};
 
 const PAGE: u16 = 2000;
 
-/// List or cancel delayed messages.
+/// List or cancel delayed messages and schedules.
 ///
-/// `list` prints HANDLE, DUE TIME, PARTITION, MESSAGES, BYTES and TOPIC of each pending put, earliest first. `cancel` fails for a put
-/// that was already released or cancelled. To delay a message, use `put --delay` or `put --deliver-at`.
+/// `list` prints HANDLE, DUE TIME, PARTITION, MESSAGES, BYTES and TOPIC of each pending put, earliest first. A named put also has its
+/// NAME, KEY and SCHEDULE. `cancel` fails for a put that was already released or cancelled. To delay a message, use `put --delay` or
+/// `put --deliver-at`.
 #[derive(Args, Debug)]
 pub(crate) struct Delayed {
     #[arg(value_enum)]
@@ -31,6 +34,19 @@ pub(crate) struct Delayed {
     /// With list, print at most this many puts instead of all.
     #[arg(long, value_name = "N", conflicts_with = "handles", value_parser = values::number::<usize>(0, values::UNLIMITED, ""))]
     limit: Option<usize>,
+    /// List or cancel the put that has this name.
+    ///
+    /// Cancel a schedule this way, because its handle changes with every occurrence.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["handles", "schedules"])]
+    name: Option<String>,
+    /// Look for the name among the puts with this key.
+    ///
+    /// By default, it is the name of a put without a key.
+    #[arg(long, value_name = "K", requires = "name")]
+    key: Option<OsString>,
+    /// With list, print only schedules.
+    #[arg(long, conflicts_with = "handles")]
+    schedules: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -45,12 +61,38 @@ enum Action {
 
 impl Delayed {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if let Some(name) = &self.name {
+            return self.run_named(name).await;
+        }
         match (self.action, self.handles.is_empty()) {
             (Action::List, true) => self.list().await,
             (Action::Cancel, false) => self.cancel().await,
             (Action::List, false) => Err(Failure::Usage("list takes no handles".to_owned())),
-            (Action::Cancel, true) => Err(Failure::Usage("cancel needs the handle of a delayed put".to_owned())),
+            (Action::Cancel, true) => Err(Failure::Usage("cancel needs the handle of a delayed put, or --name".to_owned())),
         }
+    }
+
+    async fn run_named(&self, name: &str) -> Result<(), Failure> {
+        let hqueue = self.connection.open().await?;
+        let key = self.key.as_ref().map(|key| key.as_encoded_bytes());
+        if self.action == Action::List {
+            let args = FindNamedArgs {
+                queue_name: self.queue.clone().into(),
+                name: name.to_owned(),
+                key: key.unwrap_or_default().into(),
+                with_message: false,
+            };
+            let mut found = hqueue.admin().call_named::<FindNamed>(&args).await?;
+            found.truncate(self.limit.unwrap_or(1));
+            return print_page(self.connection.format, found);
+        }
+        if !hqueue.queue(&self.queue)?.cancel_named(name, key).await? {
+            let owner = key.map_or_else(|| "without a key".to_owned(), |key| format!("with the key {}", escaped(key)));
+            let name = escaped(name.as_bytes());
+            return Err(Failure::failed(format!("queue {} has no pending put named {name} {owner}", self.queue)));
+        }
+        say("1 cancelled");
+        Ok(())
     }
 
     async fn list(self) -> Result<(), Failure> {
@@ -58,7 +100,13 @@ impl Delayed {
         let mut args = ListDelayedArgs { queue_name: self.queue.into(), after_handle: String::new(), limit: PAGE.into() };
         let mut remaining = self.limit.unwrap_or(usize::MAX);
         loop {
-            let mut page = hqueue.admin().call::<ListDelayed>(&args).await?;
+            let mut page = if self.schedules {
+                let ListDelayedArgs { queue_name, after_handle, limit } = args.clone();
+                let args = ListSchedulesArgs { queue_name, after_handle, limit };
+                hqueue.admin().call_named::<ListSchedules>(&args).await?
+            } else {
+                hqueue.admin().call::<ListDelayed>(&args).await?
+            };
             page.truncate(remaining);
             remaining -= page.len();
             let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
@@ -103,9 +151,24 @@ fn print_page(format: Format, page: Vec<TDelayedPut>) -> Result<(), Failure> {
         if format == Format::Json {
             writeln!(out, "{}", serde_json::to_string(&hqueue_json::DelayedPut::from(put))?)?;
         } else {
-            let DelayedPut { handle, deliver_at_ms, partition, messages, bytes, topic, .. } = put.into();
-            writeln!(out, "{handle}\t{}\t{partition}\t{messages}\t{bytes}\t{}", rfc3339(deliver_at_ms), escaped(&topic))?;
+            let put = DelayedPut::from(put);
+            let DelayedPut { handle, deliver_at_ms, partition, messages, bytes, topic, .. } = &put;
+            let due = rfc3339(*deliver_at_ms);
+            writeln!(out, "{handle}\t{due}\t{partition}\t{messages}\t{bytes}\t{}{}", escaped(topic), named_columns(&put))?;
         }
     }
     Ok(out.flush()?)
+}
+
+/// Empty for a put that has neither a name nor a schedule.
+fn named_columns(put: &DelayedPut) -> String {
+    let schedule = match (&put.cron, &put.time_zone, put.every) {
+        (Some(cron), Some(zone), _) => format!("{cron} {zone}"),
+        (.., Some(interval)) => format!("every {}", duration::format(interval)),
+        _ if put.name.is_none() => return String::new(),
+        _ => String::new(),
+    };
+    let columns =
+        [put.name.as_deref().unwrap_or_default().as_bytes(), put.key.as_deref().unwrap_or_default(), schedule.as_bytes()];
+    columns.into_iter().map(|column| format!("\t{}", escaped(column))).collect()
 }

@@ -2,7 +2,9 @@
 
 mod read;
 mod references;
+mod schedules;
 mod write;
 
 pub(crate) use self::read::{QueueEntry, read};
+pub(crate) use self::schedules::{list_schedules, read_schedules};
 pub(crate) use self::write::{inline, write_queue};

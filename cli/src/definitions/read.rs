@@ -1,10 +1,10 @@
 //! Reads a definitions file, and remembers where each setting is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
 
-use hqueue_json::definition::{Definition, InvalidSetting, setting_name};
+use hqueue_json::definition::{Definition, InvalidSetting, ScheduleName, Settings, bytes, setting_name, text};
 use hqueue_protocol::text::{is_keyword, nearest};
 use hqueue_protocol::values::is_odd_topic;
 use serde_json::Value;
@@ -25,11 +25,17 @@ pub(crate) struct QueueEntry {
     pub(crate) definition: Definition,
     /// The byte offset of each table and setting, by subscriber and setting.
     offsets: BTreeMap<(Option<String>, Option<String>), usize>,
+    /// The same for each schedule, by setting.
+    schedule_offsets: Vec<BTreeMap<Option<String>, usize>>,
+    pub(crate) schedule_names: BTreeSet<ScheduleName>,
 }
 
 impl QueueEntry {
     /// Where the setting is written, or else its table.
-    pub(crate) fn offset_of(&self, InvalidSetting { subscriber, setting, .. }: &InvalidSetting) -> usize {
+    pub(crate) fn offset_of(&self, InvalidSetting { subscriber, schedule, setting, .. }: &InvalidSetting) -> usize {
+        if let Some(offsets) = schedule.and_then(|index| self.schedule_offsets.get(index)) {
+            return offsets.get(setting).or(offsets.get(&None)).copied().unwrap_or(0);
+        }
         [setting.clone(), None]
             .into_iter()
             .find_map(|setting| self.offsets.get(&(subscriber.clone(), setting)))
@@ -68,6 +74,10 @@ impl Reader<'_> {
     fn queue(&self, queue: &mut QueueEntry, table: &DeTable<'_>) -> Result<(), Failure> {
         const FORM: &str = "queues.QUEUE.subscribers.NAME";
         for (key, value) in table {
+            if is_keyword(key.get_ref(), "schedules") {
+                self.schedules(queue, key, value.get_ref())?;
+                continue;
+            }
             if !is_keyword(key.get_ref(), "subscribers") {
                 if value.get_ref().is_table() && nearest(key.get_ref(), ["configuration", "subscribers"]) == Some("subscribers") {
                     return Err(self.error(key, format_args!("expected [{FORM}]; a name that contains a dot needs quotes")));
@@ -87,6 +97,33 @@ impl Reader<'_> {
         Ok(())
     }
 
+    fn schedules(&self, queue: &mut QueueEntry, key: &Key<'_>, value: &DeValue<'_>) -> Result<(), Failure> {
+        let expected = || self.error(key, "expected tables written as [[queues.QUEUE.schedules]], each with a name");
+        for table in value.as_array().ok_or_else(expected)?.iter() {
+            let start = table.span().start;
+            let mut offsets = BTreeMap::from([(None, start)]);
+            let mut settings = Settings::new();
+            for (key, value) in table.get_ref().as_table().ok_or_else(expected)? {
+                let name = setting_name(key.get_ref());
+                offsets.insert(Some(name.clone()), key.span().start);
+                if settings.insert(name, to_json(value.get_ref())).is_some() {
+                    return Err(self.error(key, "it is set twice"));
+                }
+            }
+            // The broker reports a name or a key that is missing or invalid.
+            let name = settings.get("name").and_then(|name| text(name).ok());
+            let owner = settings.get("key").map_or(Some(Vec::new()), |key| bytes(key).ok());
+            if let Some(name) = name.zip(owner).map(|(name, key)| ScheduleName::new(name, &key))
+                && !queue.schedule_names.insert(name.clone())
+            {
+                return Err(Failure::Usage(self.file.at(start, format!("the schedule {name} is defined twice"))));
+            }
+            queue.schedule_offsets.push(offsets);
+            queue.definition.schedules.push(settings);
+        }
+        Ok(())
+    }
+
     fn setting(
         &self,
         queue: &mut QueueEntry,
@@ -102,7 +139,7 @@ impl Reader<'_> {
         if matches!(&*name, "topics" | "topic-prefixes" | "match") {
             self.check_literal(key, &value);
         }
-        let Definition { settings, subscribers } = &mut queue.definition;
+        let Definition { settings, subscribers, .. } = &mut queue.definition;
         subscriber.map_or(settings, |subscriber| subscribers.entry(subscriber).or_default()).insert(name, value);
         Ok(())
     }

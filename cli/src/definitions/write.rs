@@ -15,6 +15,10 @@ pub(crate) fn write_queue(out: &mut impl Write, name: &str, definition: Definiti
         references::insert(name, &subscriber, &mut settings);
         write_table(out, &format!("{path}.subscribers.{}", key(&subscriber)), &settings)?;
     }
+    for settings in &definition.schedules {
+        // The second pair of brackets makes it an element of an array.
+        write_table(out, &format!("[{path}.schedules]"), settings)?;
+    }
     Ok(())
 }
 

@@ -130,7 +130,12 @@ pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) 
         1 => format!(", 1 delayed message ({} bytes)", queue.delayed_bytes),
         count => format!(", {count} delayed messages ({} bytes)", queue.delayed_bytes),
     };
-    writeln!(out, "queue {}, {}{delayed}\n", queue.name, queue.state)?;
+    let schedules = match queue.schedules {
+        0 => String::new(),
+        1 => ", including 1 schedule".to_owned(),
+        count => format!(", including {count} schedules"),
+    };
+    writeln!(out, "queue {}, {}{delayed}{schedules}\n", queue.name, queue.state)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
     let id = |id: Option<MessageId>| id.map_or_else(|| "-".to_owned(), |id| id.to_string());
     for p in queue.partitions.iter().map(|report| &report.status) {

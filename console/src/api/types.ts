@@ -173,7 +173,8 @@ export interface paths {
         get: operations["list_delayed"];
         put?: never;
         post?: never;
-        delete?: never;
+        /** Cancel a named put or a schedule */
+        delete: operations["cancel_named"];
         options?: never;
         head?: never;
         patch?: never;
@@ -825,13 +826,14 @@ export interface components {
             result: string;
             time: string;
         };
-        /** @description How one queue or subscriber differs from its definition. */
+        /** @description How one queue, subscriber or schedule differs from its definition. */
         Change: {
             /** @description How messages can be lost, skipped, rejected or reordered. A change that has any needs confirmation. */
             consequences: string[];
             /** @description It does not exist yet, so its settings are compared with the defaults. */
             new: boolean;
             queue: string;
+            schedule?: null | components["schemas"]["ScheduleName"];
             settings: {
                 [key: string]: components["schemas"]["Difference"];
             };
@@ -899,8 +901,12 @@ export interface components {
                 [key: string]: number[];
             };
         };
-        /** @description A queue's settings, named like the flags of `hqueue create`, and its subscribers. */
+        /** @description A queue's settings, named like the flags of `hqueue create`, and its subscribers and schedules. */
         Definition: {
+            /** @default [] */
+            schedules: {
+                [key: string]: unknown;
+            }[];
             /** @default {} */
             settings: {
                 [key: string]: unknown;
@@ -927,12 +933,21 @@ export interface components {
         DelayedPut: {
             /** Format: int64 */
             bytes: number;
+            /** @description A schedule has `cron` and `time_zone`, or `every`. Its `deliver_at` is the next occurrence. */
+            cron?: string | null;
             deliver_at: string;
+            every?: string | null;
             handle: string;
+            key?: string | null;
+            /** @description Takes the place of a key that is not UTF-8. */
+            key_base64?: string | null;
             /** Format: int32 */
             messages: number;
+            /** @description The name and the key of a named put are shown only to a caller that may produce or consume. */
+            name?: string | null;
             /** Format: int32 */
             partition: number;
+            time_zone?: string | null;
             /** @description The topic of the first message. */
             topic?: string | null;
         };
@@ -1008,13 +1023,16 @@ export interface components {
         };
         InvalidSetting: {
             reason: string;
+            /** @description The position in `schedules`, from 0. */
+            schedule?: number | null;
             /** @description Absent if the fault is in a combination of settings. */
             setting?: string | null;
             subscriber?: string | null;
         };
-        /** @description A queue or a subscriber that a definition leaves out, or the settings that it leaves out of one. */
+        /** @description A queue, a subscriber or a schedule that a definition leaves out, or the settings that it leaves out of one. */
         Kept: {
             queue: string;
+            schedule?: null | components["schemas"]["ScheduleName"];
             /** @description The omitted settings that do not have their default. Absent if the whole queue or subscriber is left out. */
             settings?: {
                 [key: string]: unknown;
@@ -1299,24 +1317,34 @@ export interface components {
             requests: components["schemas"]["PublishRequest"][];
         };
         PublishRequest: {
+            /** @description Repeat the named put at the times of this expression of five fields, such as `0 9 * * MON`. */
+            cron?: string | null;
             /** @description Hold the messages for this long, such as `30m`. */
             delay?: string | null;
             /** @description Hold the messages until this RFC 3339 time, or these milliseconds since 1970. */
             deliver_at?: string | null;
+            /** @description Repeat the named put at this interval, such as `10m`. */
+            every?: string | null;
             /** @description Deduplicates retries, like the `Idempotency-Key` header. */
             idempotency_key?: string | null;
+            /** @description What happens if the name is pending: `replace`, the default, or `keep`. */
+            if_pending?: string | null;
             /** @description Selects the partition, and is stored in each message's `hq-key` header. A number is taken as its text. */
             key?: string | null;
             messages: components["schemas"]["NewMessage"][];
+            /** @description At most one delayed put per key and name is pending. Needs `delay`, `deliver_at`, `cron` or `every`. */
+            name?: string | null;
             /**
              * Format: int32
              * @description The default is chosen by `key`, then by the idempotency key, and otherwise at random.
              */
             partition?: number | null;
+            /** @description The IANA time zone of `cron`. The default is UTC. */
+            time_zone?: string | null;
         };
         Published: {
             deliver_at?: string | null;
-            /** @description The idempotency key was already used, and nothing was stored. */
+            /** @description Nothing was stored, because the idempotency key was already used, or the pending put of the name was kept. */
             duplicate: boolean;
             /** @description Identifies a delayed put. */
             handle?: string | null;
@@ -1324,6 +1352,8 @@ export interface components {
             ids: string[];
             /** Format: int32 */
             partition: number;
+            /** @description For a named put: whether it has replaced a pending one, which is then never released. */
+            replaced?: boolean | null;
         };
         Queue: {
             name: string;
@@ -1414,6 +1444,11 @@ export interface components {
             delayed_messages?: number | null;
             name: string;
             partitions: components["schemas"]["Partition"][];
+            /**
+             * Format: int64
+             * @description How many of the delayed messages are schedules.
+             */
+            schedules?: number | null;
             state: string;
             subscriptions: components["schemas"]["Subscription"][];
             warnings?: string[];
@@ -1481,6 +1516,11 @@ export interface components {
              * @description The end of the interval.
              */
             time_ms: number;
+        };
+        /** @description Identifies a schedule within its queue. Bytes of the key that are not printable are escaped. */
+        ScheduleName: {
+            key?: string | null;
+            name: string;
         };
         Seek: {
             /** @description The default is all. */
@@ -1706,6 +1746,7 @@ export type Redriven = components['schemas']['Redriven'];
 export type Resend = components['schemas']['Resend'];
 export type Resent = components['schemas']['Resent'];
 export type Sample = components['schemas']['Sample'];
+export type ScheduleName = components['schemas']['ScheduleName'];
 export type Seek = components['schemas']['Seek'];
 export type SeekPreview = components['schemas']['SeekPreview'];
 export type Selection = components['schemas']['Selection'];
@@ -2094,6 +2135,8 @@ export interface operations {
             query?: {
                 /** @description Leave out the settings that have their default. */
                 brief?: boolean;
+                /** @description Include the schedules with their messages, which needs the `consume` grant. */
+                schedules?: boolean;
             };
             header?: never;
             path: {
@@ -2166,6 +2209,14 @@ export interface operations {
             query?: {
                 limit?: number;
                 cursor?: string;
+                /** @description List only schedules. */
+                schedules?: boolean;
+                /** @description Return only the put with this name, or 404 if none is pending. */
+                name?: string;
+                /** @description The key to which `name` belongs. */
+                key?: string;
+                /** @description Takes the place of a key that is not UTF-8. */
+                key_base64?: string;
             };
             header?: never;
             path: {
@@ -2182,6 +2233,40 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["DelayedPage"];
                 };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    cancel_named: {
+        parameters: {
+            query: {
+                name: string;
+                /** @description The key to which the name belongs. */
+                key?: string;
+                /** @description Takes the place of a key that is not UTF-8. */
+                key_base64?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description An error */
             default: {
@@ -2606,6 +2691,16 @@ export interface operations {
                 delay?: string;
                 /** @description Hold the message until this RFC 3339 time. */
                 deliver_at?: string;
+                /** @description At most one delayed put per key and name is pending. Needs `delay`, `deliver_at`, `cron` or `every`. */
+                name?: string;
+                /** @description What happens if the name is pending: `replace`, the default, or `keep`. */
+                if_pending?: string;
+                /** @description Repeat the named put at the times of this expression of five fields. */
+                cron?: string;
+                /** @description The IANA time zone of `cron`. The default is UTC. */
+                time_zone?: string;
+                /** @description Repeat the named put at this interval, such as `10m`. */
+                every?: string;
             };
             header?: {
                 /** @description Percent-encoded */

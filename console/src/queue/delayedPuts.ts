@@ -5,12 +5,12 @@ import { queryString, queuePath } from "../lib/paths";
 
 export const delayedPath = (queue: string): string => `${queuePath(queue)}/delayed`;
 const handlePath = (queue: string, { handle }: DelayedPut): string => `${delayedPath(queue)}/${encodeURIComponent(handle)}`;
-const namePath = (queue: string, { name, key }: DelayedPut): string => delayedPath(queue) + queryString({ name, key });
+const namePath = (queue: string, { name, key, key_base64 }: DelayedPut): string =>
+  delayedPath(queue) + queryString({ name, key, key_base64 });
 
 export const isSchedule = ({ cron, every }: DelayedPut): boolean => !!(cron || every);
 
-/** A query cannot hold a key that is not UTF-8. */
-const goesByName = (put: DelayedPut): boolean => isSchedule(put) && !!put.name && !put.key_base64;
+const goesByName = (put: DelayedPut): boolean => isSchedule(put) && !!put.name;
 
 /** The same for all occurrences of a schedule, unless the token may not see its name. */
 export const identityOf = (put: DelayedPut): string =>
@@ -27,12 +27,5 @@ export async function readPut(queue: string, put: DelayedPut, limit: number): Pr
   return readCurrent().catch((error: unknown) => (hasStatus(error, 404) ? readCurrent() : Promise.reject(error)));
 }
 
-export async function cancelPut(queue: string, put: DelayedPut): Promise<void> {
-  if (goesByName(put)) return send("DELETE", namePath(queue, put));
-  try {
-    await send("DELETE", handlePath(queue, put));
-  } catch (error) {
-    if (!isSchedule(put) || !hasStatus(error, 404)) throw error;
-    throw new Error("The schedule has run or changed since it was listed. If it is still in the list, cancel it again.");
-  }
-}
+export const cancelPut = (queue: string, put: DelayedPut): Promise<void> =>
+  send("DELETE", goesByName(put) ? namePath(queue, put) : handlePath(queue, put));

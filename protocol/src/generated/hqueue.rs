@@ -124,7 +124,8 @@ impl TErrorReason {
   pub const NOT_OWNER: TErrorReason = TErrorReason(1);
   /// OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done.
   pub const NO_SESSION: TErrorReason = TErrorReason(2);
-  /// BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order.
+  /// BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. A request
+  /// for a name also gets it if partitions were added meanwhile. It has then changed nothing.
   pub const EARLIER_FAILED: TErrorReason = TErrorReason(3);
   /// WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored.
   pub const OWNER_TOO_OLD: TErrorReason = TErrorReason(4);
@@ -1132,10 +1133,12 @@ pub struct TPublishResult {
   pub partitions: Option<i32>,
   /// Another broker owns the partition. Sending there saves a hop: see getQueueLocations.
   pub forwarded: Option<bool>,
+  /// Set by publishNamed. True: a pending put had the name, and is never released.
+  pub replaced: Option<bool>,
 }
 
 impl TPublishResult {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(partition_i_d: F1, ids: F2, duplicate: F3, handle: F4, deliver_at_ms: F5, partitions: F6, forwarded: F7) -> TPublishResult where F1: Into<Option<i16>>, F2: Into<Option<Vec<TMessageID>>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(partition_i_d: F1, ids: F2, duplicate: F3, handle: F4, deliver_at_ms: F5, partitions: F6, forwarded: F7, replaced: F8) -> TPublishResult where F1: Into<Option<i16>>, F2: Into<Option<Vec<TMessageID>>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<bool>>, F8: Into<Option<bool>> {
     TPublishResult {
       partition_i_d: partition_i_d.into(),
       ids: ids.into(),
@@ -1144,6 +1147,7 @@ impl TPublishResult {
       deliver_at_ms: deliver_at_ms.into(),
       partitions: partitions.into(),
       forwarded: forwarded.into(),
+      replaced: replaced.into(),
     }
   }
 }
@@ -1158,6 +1162,7 @@ impl TSerializable for TPublishResult {
     let mut f_5: Option<i64> = None;
     let mut f_6: Option<i32> = None;
     let mut f_7: Option<bool> = None;
+    let mut f_8: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1199,6 +1204,10 @@ impl TSerializable for TPublishResult {
           let val = i_prot.read_bool()?;
           f_7 = Some(val);
         },
+        8 => {
+          let val = i_prot.read_bool()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1214,6 +1223,7 @@ impl TSerializable for TPublishResult {
       deliver_at_ms: f_5,
       partitions: f_6,
       forwarded: f_7,
+      replaced: f_8,
     };
     Ok(ret)
   }
@@ -1259,6 +1269,11 @@ impl TSerializable for TPublishResult {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.replaced {
+      o_prot.write_field_begin(&TFieldIdentifier::new("replaced", TType::Bool, 8))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1274,6 +1289,149 @@ impl Default for TPublishResult {
       deliver_at_ms: Some(0),
       partitions: Some(0),
       forwarded: Some(false),
+      replaced: Some(false),
+    }
+  }
+}
+
+//
+// TNaming
+//
+
+/// What publishNamed adds to a TPublishRequest. Empty and zero values count as absent.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TNaming {
+  /// 1 to 255 bytes of UTF-8. It belongs to the request's key, and selects the partition if there is no key.
+  pub name: Option<String>,
+  /// If a put with this key and name is pending, store nothing and return its handle as a duplicate. The default is to replace it.
+  pub keep_pending: Option<bool>,
+  /// Repeat the put at the times of this expression of five fields.
+  pub cron: Option<String>,
+  /// The IANA time zone of cron. The default is UTC.
+  pub time_zone: Option<String>,
+  /// Repeat the put at this interval, from 1 second to 366 days. Excludes cron.
+  pub every_ms: Option<i64>,
+  /// Used only between brokers: the partition count by which the request's partition was chosen.
+  pub partitions: Option<i16>,
+}
+
+impl TNaming {
+  pub fn new<F1, F2, F3, F4, F5, F6>(name: F1, keep_pending: F2, cron: F3, time_zone: F4, every_ms: F5, partitions: F6) -> TNaming where F1: Into<Option<String>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i16>> {
+    TNaming {
+      name: name.into(),
+      keep_pending: keep_pending.into(),
+      cron: cron.into(),
+      time_zone: time_zone.into(),
+      every_ms: every_ms.into(),
+      partitions: partitions.into(),
+    }
+  }
+}
+
+impl TSerializable for TNaming {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TNaming> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<bool> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i16> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i16()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TNaming {
+      name: f_1,
+      keep_pending: f_2,
+      cron: f_3,
+      time_zone: f_4,
+      every_ms: f_5,
+      partitions: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TNaming");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.keep_pending {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keepPending", TType::Bool, 2))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cron {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cron", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.time_zone {
+      o_prot.write_field_begin(&TFieldIdentifier::new("timeZone", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.every_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("everyMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::I16, 6))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TNaming {
+  fn default() -> Self {
+    TNaming{
+      name: Some("".to_owned()),
+      keep_pending: Some(false),
+      cron: Some("".to_owned()),
+      time_zone: Some("".to_owned()),
+      every_ms: Some(0),
+      partitions: Some(0),
     }
   }
 }
@@ -1388,10 +1546,19 @@ pub struct TDelayedPut {
   pub bytes: Option<i64>,
   /// The topic of the first message.
   pub topic: Option<Vec<u8>>,
+  /// The name and the key of a named put. They are left out for a caller that may neither produce nor consume.
+  pub name: Option<String>,
+  pub key: Option<Vec<u8>>,
+  /// A schedule has cron and timeZone, or everyMs. Its deliverAtMs is the next occurrence.
+  pub cron: Option<String>,
+  pub time_zone: Option<String>,
+  pub every_ms: Option<i64>,
+  /// The put's first message, if findNamed was asked for it.
+  pub message: Option<TMessage>,
 }
 
 impl TDelayedPut {
-  pub fn new<F1, F2, F3, F4, F5, F6>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6, name: F7, key: F8, cron: F9, time_zone: F10, every_ms: F11, message: F12) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<String>>, F8: Into<Option<Vec<u8>>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<TMessage>> {
     TDelayedPut {
       handle: handle.into(),
       partition_i_d: partition_i_d.into(),
@@ -1399,6 +1566,12 @@ impl TDelayedPut {
       messages: messages.into(),
       bytes: bytes.into(),
       topic: topic.into(),
+      name: name.into(),
+      key: key.into(),
+      cron: cron.into(),
+      time_zone: time_zone.into(),
+      every_ms: every_ms.into(),
+      message: message.into(),
     }
   }
 }
@@ -1412,6 +1585,12 @@ impl TSerializable for TDelayedPut {
     let mut f_4: Option<i32> = Some(0);
     let mut f_5: Option<i64> = Some(0);
     let mut f_6: Option<Vec<u8>> = None;
+    let mut f_7: Option<String> = None;
+    let mut f_8: Option<Vec<u8>> = None;
+    let mut f_9: Option<String> = None;
+    let mut f_10: Option<String> = None;
+    let mut f_11: Option<i64> = None;
+    let mut f_12: Option<TMessage> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1443,6 +1622,30 @@ impl TSerializable for TDelayedPut {
           let val = i_prot.read_bytes()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_bytes()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_string()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_string()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_i64()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = TMessage::read_from_in_protocol(i_prot)?;
+          f_12 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1457,6 +1660,12 @@ impl TSerializable for TDelayedPut {
       messages: f_4,
       bytes: f_5,
       topic: f_6,
+      name: f_7,
+      key: f_8,
+      cron: f_9,
+      time_zone: f_10,
+      every_ms: f_11,
+      message: f_12,
     };
     Ok(ret)
   }
@@ -1493,6 +1702,36 @@ impl TSerializable for TDelayedPut {
       o_prot.write_bytes(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 8))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cron {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cron", TType::String, 9))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.time_zone {
+      o_prot.write_field_begin(&TFieldIdentifier::new("timeZone", TType::String, 10))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.every_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("everyMs", TType::I64, 11))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.message {
+      o_prot.write_field_begin(&TFieldIdentifier::new("message", TType::Struct, 12))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1507,6 +1746,12 @@ impl Default for TDelayedPut {
       messages: Some(0),
       bytes: Some(0),
       topic: Some(Vec::new()),
+      name: Some("".to_owned()),
+      key: Some(Vec::new()),
+      cron: Some("".to_owned()),
+      time_zone: Some("".to_owned()),
+      every_ms: Some(0),
+      message: None,
     }
   }
 }
@@ -6790,10 +7035,12 @@ pub struct TQueueStatus {
   pub dead_letters: Option<BTreeMap<String, i64>>,
   /// When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC.
   pub oldest_dead_letters: Option<BTreeMap<String, i64>>,
+  /// How many of the delayed messages are schedules.
+  pub schedules: Option<i64>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8, oldest_dead_letters: F9) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>>, F9: Into<Option<BTreeMap<String, i64>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8, oldest_dead_letters: F9, schedules: F10) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<i64>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
@@ -6804,6 +7051,7 @@ impl TQueueStatus {
       delayed_bytes: delayed_bytes.into(),
       dead_letters: dead_letters.into(),
       oldest_dead_letters: oldest_dead_letters.into(),
+      schedules: schedules.into(),
     }
   }
 }
@@ -6820,6 +7068,7 @@ impl TSerializable for TQueueStatus {
     let mut f_7: Option<i64> = None;
     let mut f_8: Option<BTreeMap<String, i64>> = None;
     let mut f_9: Option<BTreeMap<String, i64>> = None;
+    let mut f_10: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6895,6 +7144,10 @@ impl TSerializable for TQueueStatus {
           i_prot.read_map_end()?;
           f_9 = Some(val);
         },
+        10 => {
+          let val = i_prot.read_i64()?;
+          f_10 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6912,6 +7165,7 @@ impl TSerializable for TQueueStatus {
       delayed_bytes: f_7,
       dead_letters: f_8,
       oldest_dead_letters: f_9,
+      schedules: f_10,
     };
     Ok(ret)
   }
@@ -6985,6 +7239,11 @@ impl TSerializable for TQueueStatus {
       o_prot.write_map_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.schedules {
+      o_prot.write_field_begin(&TFieldIdentifier::new("schedules", TType::I64, 10))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7002,6 +7261,7 @@ impl Default for TQueueStatus {
       delayed_bytes: Some(0),
       dead_letters: Some(BTreeMap::new()),
       oldest_dead_letters: Some(BTreeMap::new()),
+      schedules: Some(0),
     }
   }
 }
@@ -9403,6 +9663,15 @@ pub trait THQueueServiceSyncClient {
   fn reorder_replies(&mut self) -> thrift::Result<i32>;
   /// Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open.
   fn open_channels(&mut self) -> thrift::Result<i32>;
+  /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
+  /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+  fn publish_named(&mut self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
+  /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
+  fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
+  /// The pending put or schedule with this name and key, or an empty list.
+  fn find_named(&mut self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
+  fn list_schedules(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -10212,6 +10481,114 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn publish_named(&mut self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePublishNamedArgs { queue_name, request, naming };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("publishNamed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePublishNamedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn cancel_named(&mut self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCancelNamedArgs { queue_name, name, key };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("cancelNamed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCancelNamedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn find_named(&mut self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceFindNamedArgs { queue_name, name, key, with_message };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("findNamed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceFindNamedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn list_schedules(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceListSchedulesArgs { queue_name, after_handle, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listSchedules", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceListSchedulesResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -10288,6 +10665,15 @@ pub trait HQueueServiceSyncHandler {
   fn handle_reorder_replies(&self) -> thrift::Result<i32>;
   /// Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open.
   fn handle_open_channels(&self) -> thrift::Result<i32>;
+  /// Like publish, for a delayed put with a name, or a schedule. At most one put per key and name is pending. The request needs a delay, a
+  /// time or a schedule, and excludes partitionID, idempotencyKey and producerID. Its key has at most 1,024 bytes. A schedule has one message.
+  fn handle_publish_named(&self, queue_name: Text, request: TPublishRequest, naming: TNaming) -> thrift::Result<TPublishResult>;
+  /// Cancels the pending put or schedule with this name and key, and returns whether there was one. An empty key means none.
+  fn handle_cancel_named(&self, queue_name: Text, name: String, key: Text) -> thrift::Result<bool>;
+  /// The pending put or schedule with this name and key, or an empty list.
+  fn handle_find_named(&self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
+  fn handle_list_schedules(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -10386,6 +10772,18 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_open_channels(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_open_channels(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_publish_named(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_publish_named(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_cancel_named(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_cancel_named(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_find_named(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_find_named(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_schedules(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_list_schedules(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -12132,6 +12530,246 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_publish_named<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServicePublishNamedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_publish_named(args.queue_name, args.request, args.naming) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePublishNamedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePublishNamedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("publishNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_cancel_named<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCancelNamedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_cancel_named(args.queue_name, args.name, args.key) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCancelNamedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCancelNamedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("cancelNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_find_named<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceFindNamedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_find_named(args.queue_name, args.name, args.key, args.with_message) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceFindNamedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceFindNamedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("findNamed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_list_schedules<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceListSchedulesArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_schedules(args.queue_name, args.after_handle, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceListSchedulesResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceListSchedulesResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listSchedules", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -12224,6 +12862,18 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "openChannels" => {
         self.process_open_channels(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "publishNamed" => {
+        self.process_publish_named(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "cancelNamed" => {
+        self.process_cancel_named(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "findNamed" => {
+        self.process_find_named(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "listSchedules" => {
+        self.process_list_schedules(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -15995,6 +16645,625 @@ impl HQueueServiceOpenChannelsResult {
     if let Some(fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::I32, 0))?;
       o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishNamedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishNamedArgs {
+  queue_name: Text,
+  request: TPublishRequest,
+  naming: TNaming,
+}
+
+impl HQueueServicePublishNamedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishNamedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TPublishRequest> = None;
+    let mut f_3: Option<TNaming> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TPublishRequest::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TNaming::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServicePublishNamedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServicePublishNamedArgs.request", &f_2)?;
+    verify_required_field_exists("HQueueServicePublishNamedArgs.naming", &f_3)?;
+    let ret = HQueueServicePublishNamedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      request: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      naming: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("publishNamed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("request", TType::Struct, 2))?;
+    self.request.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("naming", TType::Struct, 3))?;
+    self.naming.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishNamedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishNamedResult {
+  result_value: Option<TPublishResult>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePublishNamedResult {
+  fn ok_or(self) -> thrift::Result<TPublishResult> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServicePublishNamed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishNamedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TPublishResult> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TPublishResult::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePublishNamedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePublishNamedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCancelNamedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelNamedArgs {
+  queue_name: Text,
+  name: String,
+  key: Text,
+}
+
+impl HQueueServiceCancelNamedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelNamedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCancelNamedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCancelNamedArgs.name", &f_2)?;
+    verify_required_field_exists("HQueueServiceCancelNamedArgs.key", &f_3)?;
+    let ret = HQueueServiceCancelNamedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      name: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      key: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("cancelNamed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 2))?;
+    o_prot.write_string(&self.name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+    o_prot.write_bytes(&self.key)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCancelNamedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelNamedResult {
+  result_value: Option<bool>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCancelNamedResult {
+  fn ok_or(self) -> thrift::Result<bool> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceCancelNamed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelNamedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<bool> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = i_prot.read_bool()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCancelNamedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCancelNamedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Bool, 0))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceFindNamedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceFindNamedArgs {
+  queue_name: Text,
+  name: String,
+  key: Text,
+  with_message: bool,
+}
+
+impl HQueueServiceFindNamedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFindNamedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceFindNamedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceFindNamedArgs.name", &f_2)?;
+    verify_required_field_exists("HQueueServiceFindNamedArgs.key", &f_3)?;
+    verify_required_field_exists("HQueueServiceFindNamedArgs.with_message", &f_4)?;
+    let ret = HQueueServiceFindNamedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      name: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      key: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      with_message: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("findNamed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 2))?;
+    o_prot.write_string(&self.name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+    o_prot.write_bytes(&self.key)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("withMessage", TType::Bool, 4))?;
+    o_prot.write_bool(self.with_message)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceFindNamedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceFindNamedResult {
+  result_value: Option<Vec<TDelayedPut>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceFindNamedResult {
+  fn ok_or(self) -> thrift::Result<Vec<TDelayedPut>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceFindNamed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFindNamedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TDelayedPut>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_99 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceFindNamedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceFindNamedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceListSchedulesArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceListSchedulesArgs {
+  queue_name: Text,
+  after_handle: String,
+  limit: i32,
+}
+
+impl HQueueServiceListSchedulesArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListSchedulesArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceListSchedulesArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceListSchedulesArgs.after_handle", &f_2)?;
+    verify_required_field_exists("HQueueServiceListSchedulesArgs.limit", &f_3)?;
+    let ret = HQueueServiceListSchedulesArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      after_handle: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listSchedules_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("afterHandle", TType::String, 2))?;
+    o_prot.write_string(&self.after_handle)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 3))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceListSchedulesResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceListSchedulesResult {
+  result_value: Option<Vec<TDelayedPut>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceListSchedulesResult {
+  fn ok_or(self) -> thrift::Result<Vec<TDelayedPut>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceListSchedules"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListSchedulesResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TDelayedPut>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_100 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceListSchedulesResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceListSchedulesResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
     if let Some(ref fld_var) = self.error {
@@ -20055,8 +21324,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = i_prot.read_string()?;
-            val.push(list_elem_99);
+            let list_elem_101 = i_prot.read_string()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20178,8 +21447,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_102 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21030,9 +22299,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_101 = i_prot.read_string()?;
-            let map_val_102 = i_prot.read_string()?;
-            val.insert(map_key_101, map_val_102);
+            let map_key_103 = i_prot.read_string()?;
+            let map_val_104 = i_prot.read_string()?;
+            val.insert(map_key_103, map_val_104);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -21404,8 +22673,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = i_prot.read_i16()?;
-            val.push(list_elem_103);
+            let list_elem_105 = i_prot.read_i16()?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21545,8 +22814,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21702,8 +22971,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -22071,8 +23340,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_108 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22934,8 +24203,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_109 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23295,8 +24564,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_110 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23556,8 +24825,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = i_prot.read_string()?;
-            val.push(list_elem_109);
+            let list_elem_111 = i_prot.read_string()?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24177,8 +25446,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = i_prot.read_i16()?;
-            val.push(list_elem_110);
+            let list_elem_112 = i_prot.read_i16()?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -24646,8 +25915,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_113 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24981,8 +26250,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -25067,8 +26336,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_115 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27691,8 +28960,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_116 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27929,8 +29198,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_117 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28016,8 +29285,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = i_prot.read_i16()?;
-            val.push(list_elem_116);
+            let list_elem_118 = i_prot.read_i16()?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -28107,8 +29376,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = i_prot.read_i16()?;
-            val.push(list_elem_117);
+            let list_elem_119 = i_prot.read_i16()?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28192,8 +29461,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_120 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

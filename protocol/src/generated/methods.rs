@@ -32,6 +32,10 @@ methods! {
     PrepareSubscriber = "prepareSubscriber" PrepareSubscriberArgs(1: queue_name: Vec<u8>, 2: registration: TRegistration) -> TPrepared, filter in registration;
     ReorderReplies = "reorderReplies" ReorderRepliesArgs() -> i32;
     OpenChannels = "openChannels" OpenChannelsArgs() -> i32;
+    PublishNamed = "publishNamed" PublishNamedArgs(1: queue_name: Vec<u8>, 2: request: TPublishRequest, 3: naming: TNaming) -> TPublishResult;
+    CancelNamed = "cancelNamed" CancelNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>) -> bool;
+    FindNamed = "findNamed" FindNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: with_message: bool) -> Vec<TDelayedPut>;
+    ListSchedules = "listSchedules" ListSchedulesArgs(1: queue_name: Vec<u8>, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     ListQueues = "listQueues" ListQueuesArgs() -> Vec<TQueueDescription>;
     DescribeQueue = "describeQueue" DescribeQueueArgs(1: queue_name: Vec<u8>) -> TQueueDescription;

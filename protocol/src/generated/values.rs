@@ -8,6 +8,7 @@ structs! {
     TPutResult,
     TPublishRequest,
     TPublishResult,
+    TNaming,
     TPublishOutcome,
     TDelayedPut,
     TRegistration,

@@ -41,6 +41,7 @@ samples! {
     TScanReport = TScanReport::new(7, 1 << 40);
     TPutResult = TPutResult::new(5, vec![TMessageID::sample()]);
     TPublishRequest = TPublishRequest { messages: Some(Vec::sample()), delay_ms: Some(5), ..Default::default() };
+    TNaming = TNaming { name: Some("é".to_owned()), every_ms: Some(1000), ..Default::default() };
     TPublishResult = TPublishResult { duplicate: Some(true), ..Default::default() };
     Vec<TDelayedPut> = vec![TDelayedPut { handle: Some("h".to_owned()), ..Default::default() }];
     TQueueChanges = TQueueChanges { partitions: Some(4), ..Default::default() };
@@ -181,6 +182,13 @@ same_bytes! {
     ListDelayed list_delayed handle_list_delayed
         ListDelayedArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
     CancelDelayed cancel_delayed handle_cancel_delayed CancelDelayedArgs(queue_name: Text, handle: String) -> ();
+    PublishNamed publish_named handle_publish_named
+        PublishNamedArgs(queue_name: Text, request: TPublishRequest, naming: TNaming) -> TPublishResult;
+    CancelNamed cancel_named handle_cancel_named CancelNamedArgs(queue_name: Text, name: String, key: Text) -> bool;
+    FindNamed find_named handle_find_named
+        FindNamedArgs(queue_name: Text, name: String, key: Text, with_message: bool) -> Vec<TDelayedPut>;
+    ListSchedules list_schedules handle_list_schedules
+        ListSchedulesArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
     CommitFetched commit_fetched handle_commit_fetched
         CommitFetchedArgs(queue_name: Text, subscriber: Text, partition: i16, next_id: TMessageID, committed_id: TMessageID) -> bool;
     PublishMany publish_many handle_publish_many

@@ -18,6 +18,7 @@ mod call;
 mod compact;
 mod key_header;
 mod message;
+mod naming;
 mod publish;
 mod publish_many;
 mod put;
@@ -33,6 +34,7 @@ pub use call::{
 };
 pub use compact::to_compact;
 pub use message::{Headers, PREFIX_LEN, StoredMessage};
+pub use naming::{BadNaming, DUE_HEADER, NAME_HEADER, Naming};
 pub use publish::{PublishOptions, with_key_header};
 #[doc(hidden)]
 pub use publish_many::read_publish_many_with_keys;

@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 use super::key_header::key_header_bytes;
 use super::message::FIELD_DEPTH;
-use super::{PREFIX_LEN, PutBatch, PutError, StoredMessage};
+use super::{Naming, PREFIX_LEN, PutBatch, PutError, StoredMessage};
 use crate::key::KEY_HEADER;
 use crate::limits::{MAX_IDEMPOTENCY_KEY_BYTES, MAX_STORED_MESSAGE_BYTES, MAX_STORED_PUT_BYTES};
 use crate::wire::binary::Binary;
@@ -21,13 +21,16 @@ pub struct PublishOptions {
     pub producer_id: Option<Vec<u8>>,
     pub sequence: i64,
     pub pipelined: bool,
+    /// With a naming, which only brokers may combine it with, the put is stored only if its name is pending in the partition.
     pub lookup_only: bool,
+    /// Makes the request one of `publishNamed`. `publishMany` cannot carry it.
+    pub naming: Option<Box<Naming>>,
 }
 
 impl PublishOptions {
     #[must_use]
     pub const fn is_delayed(&self) -> bool {
-        self.deliver_at_ms.is_some() || self.delay_ms.is_some()
+        self.deliver_at_ms.is_some() || self.delay_ms.is_some() || self.naming.is_some()
     }
 
     /// Checks the limits, and that the options can be combined.
@@ -38,7 +41,16 @@ impl PublishOptions {
             }
         }
         let (has_key, has_producer) = (self.idempotency_key.is_some(), self.producer_id.is_some());
+        let naming = self.naming.as_deref();
+        if let Some(naming) = naming {
+            naming.check(self.key.as_deref().unwrap_or_default())?;
+        }
+        let has_time = self.deliver_at_ms.is_some() || self.delay_ms.is_some();
+        let is_placed = naming.is_some_and(|naming| naming.partitions.is_some());
         let faults = [
+            (naming.is_some_and(|naming| !has_time && !naming.is_schedule()), "a name needs a delay, a time or a schedule"),
+            (naming.is_some() && (has_key || has_producer), "a name excludes an idempotency key and a producer id"),
+            (naming.is_some() && !is_placed && partition.is_some(), "a name excludes a partition; use a key instead"),
             (self.deliver_at_ms.is_some() && self.delay_ms.is_some(), "a delay and a delivery time cannot be combined"),
             (self.delay_ms.is_some_and(i64::is_negative), "the delay is negative"),
             (has_producer && (has_key || self.is_delayed()), "a producer id excludes an idempotency key and a delay"),
@@ -47,7 +59,7 @@ impl PublishOptions {
                 "a producer id requires a partition and a sequence from 1",
             ),
             (!has_producer && (self.sequence != 0 || self.pipelined), "a sequence requires a producer id"),
-            (self.lookup_only && !has_key, "a lookup requires an idempotency key"),
+            (self.lookup_only && !has_key && !is_placed, "a lookup requires an idempotency key"),
         ];
         faults.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, fault)| Err(fault.to_owned()))
     }
@@ -80,10 +92,13 @@ impl PublishOptions {
         })
     }
 
-    /// Writes the binary arguments of `publish` up to the first message. The messages and two zero bytes complete them.
+    /// Writes the binary arguments of `publish` or `publishNamed` up to the first message. The messages and two zero bytes complete them.
     pub fn write_head(&self, out: &mut Vec<u8>, queue: &[u8], partition: Option<i16>, messages: u32) {
         Binary::write_field(out, Kind::String, 1, 0);
         Binary::write_string(out, queue);
+        if let Some(naming) = &self.naming {
+            naming.write(out);
+        }
         Binary::write_field(out, Kind::Struct, 2, 0);
         self.write_request_head(out, partition, messages);
     }
@@ -230,6 +245,7 @@ mod tests {
             sequence: 8,
             pipelined: true,
             lookup_only: true,
+            naming: None,
         };
         let mut bytes = Vec::new();
         options.write_head(&mut bytes, b"q", Some(3), 1);

@@ -74,7 +74,7 @@ fn write_error<E: Encode>(out: &mut Vec<u8>, error: &HQueueError) {
 }
 
 fn write_result<E: Encode>(out: &mut Vec<u8>, result: &TPublishResult) {
-    let TPublishResult { partition_i_d, ids, duplicate, handle, deliver_at_ms, partitions, forwarded } = result;
+    let TPublishResult { partition_i_d, ids, duplicate, handle, deliver_at_ms, partitions, forwarded, replaced } = result;
     let mut last = 0;
     let mut previous = |field: i16| std::mem::replace(&mut last, field);
     if let Some(partition) = *partition_i_d {
@@ -106,6 +106,9 @@ fn write_result<E: Encode>(out: &mut Vec<u8>, result: &TPublishResult) {
     if let Some(forwarded) = *forwarded {
         E::write_bool_field(out, forwarded, 7, previous(7));
     }
+    if let Some(replaced) = *replaced {
+        E::write_bool_field(out, replaced, 8, previous(8));
+    }
     E::write_end(out);
 }
 
@@ -125,7 +128,7 @@ mod tests {
         for (protocol, count) in
             [Protocol::Binary, Protocol::Compact].into_iter().flat_map(|p| [0, 1, 14, 15, 300].map(|n| (p, n)))
         {
-            for fields in 0..1 << 7 {
+            for fields in 0..1 << 8 {
                 let has = |field: u8| fields >> (field - 1) & 1 == 1;
                 let result = TPublishResult {
                     partition_i_d: has(1).then_some(300),
@@ -135,10 +138,11 @@ mod tests {
                     deliver_at_ms: has(5).then_some(1_800_000_000_000),
                     partitions: has(6).then_some(32_767),
                     forwarded: has(7).then_some(count % 2 == 1),
+                    replaced: has(8).then_some(count % 2 == 0),
                 };
                 assert_eq!(put_result(protocol, &result), Publish::encode_result(protocol, &Ok(result.clone())), "{result:?}");
             }
-            let plain = TPublishResult::new(3, ids(count), None, None, None, None, None);
+            let plain = TPublishResult::new(3, ids(count), None, None, None, None, None, None);
             assert_eq!(
                 put_result(protocol, &plain),
                 PutMessagesForIds::encode_result(protocol, &Ok(TPutResult::new(3, ids(count))))

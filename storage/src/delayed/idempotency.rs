@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 
 use bytes::{Buf, Bytes};
-use futures_util::{StreamExt, stream};
 
 use super::handle::Handle;
 use super::rows::{NEVER, Rows, Update, get_position, put_position};
 use super::table::Change;
 use crate::store::StoreError;
 
-const CONCURRENT_LOOKUPS: usize = 8;
 const EXPIRED_PER_WRITE: usize = 1024;
 const VALUE_BYTES: usize = 32;
 
@@ -35,11 +33,10 @@ pub(super) struct KnownKeys(HashMap<u128, (PutKey, Handle)>);
 
 impl KnownKeys {
     pub(super) async fn read(rows: &Rows, keys: Vec<PutKey>) -> Result<Self, StoreError> {
-        let lookup = |key: PutKey| async move { (key.hash, rows.get(by_hash(key.hash)).await) };
-        let mut lookups = stream::iter(keys).map(lookup).buffer_unordered(CONCURRENT_LOOKUPS);
+        let values = rows.get_many(keys.iter().map(|key| by_hash(key.hash)).collect()).await?;
         let mut known = HashMap::new();
-        while let Some((hash, value)) = lookups.next().await {
-            if let Some(value) = value? {
+        for (PutKey { hash, .. }, value) in keys.into_iter().zip(values) {
+            if let Some(value) = value {
                 known.insert(hash, decode(rows.partition(), hash, &value).ok_or_else(|| rows.damaged())?);
             }
         }

@@ -2,24 +2,34 @@
 //!
 //! Each store provides a [`DelayTable`], an ordered map with atomic writes. A [`Schedule`] keeps one partition's puts in that table
 //! and releases each of them once. It has no task or clock of its own, and its memory does not depend on the number of puts.
+//!
+//! A put can have a [`PutName`], which at most one pending put has. With a [`Recurrence`] it is what users call a schedule.
 
+mod entry;
 mod fronts;
 mod handle;
 mod idempotency;
+mod intake;
+mod name;
 mod origins;
 mod put;
+mod recurrence;
 mod release_order;
+mod renewal;
 mod rows;
 mod schedule;
 mod stamp;
 mod table;
 mod waiting;
 
+pub use entry::DelayedPut;
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
+pub use name::PutName;
 pub use put::{Cancellation, MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
-pub use rows::{DelayedPut, Totals};
-pub(crate) use rows::{KEY_ROWS, STATE_KEY, State};
+pub use recurrence::{BadRecurrence, Recurrence, Start};
+pub use rows::Totals;
+pub(crate) use rows::{HASHED_ROWS, KEY_ROWS, STATE_KEY, State};
 pub use schedule::{GROUP_BYTES, GROUP_PUTS, Schedule};
 pub use stamp::HEADER;
 pub use table::{Change, DelayTable, Row, Value};

@@ -2,12 +2,18 @@
 
 use hqueue_protocol::stored::PutBatch;
 
+use super::entry::{Label, Timing};
 use super::handle::Handle;
 use super::idempotency::PutKey;
+use super::name::PutName;
+use super::recurrence::{BadRecurrence, Recurrence, Start};
 use crate::expiry::GuardedTime;
 
 /// The largest delayed put in stored form. It has to fit into one journal block and one HBase cell.
 pub const MAX_PUT_BYTES: usize = 6 << 20;
+
+/// What the headers of a named put add to a message at most, apart from the name.
+pub(super) const NAMED_HEADER_BYTES: usize = 128;
 
 /// A put to be scheduled.
 #[derive(Debug)]
@@ -17,19 +23,55 @@ pub struct NewPut {
     pub(super) key: Option<PutKey>,
     /// The period of the clock from which the due time was computed, unless the producer named the time.
     pub(super) period: Option<i64>,
+    pub(super) label: Option<Box<Label>>,
+    pub(super) keeps_pending: bool,
+    pub(super) needs_pending: bool,
 }
 
 impl NewPut {
     /// A time in the past means now.
     #[must_use]
     pub const fn new(due_ms: i64, batch: PutBatch, key: Option<PutKey>) -> Self {
-        Self { due_ms, batch, key, period: None }
+        Self { due_ms, batch, key, period: None, label: None, keeps_pending: false, needs_pending: false }
     }
 
     /// A put that is due after a delay. It waits for that long even if the clock jumps.
     #[must_use]
     pub const fn after(delay_ms: i64, now: &GuardedTime, batch: PutBatch, key: Option<PutKey>) -> Self {
-        Self { due_ms: now.latest_ms.saturating_add(delay_ms), batch, key, period: Some(now.period) }
+        let mut put = Self::new(now.latest_ms.saturating_add(delay_ms), batch, key);
+        put.period = Some(now.period);
+        put
+    }
+
+    /// A schedule, which renews itself whenever it is released. `batch` must have one message.
+    pub fn recurring(
+        name: PutName,
+        recurrence: Recurrence,
+        start: Start,
+        now: &GuardedTime,
+        batch: PutBatch,
+    ) -> Result<Self, BadRecurrence> {
+        let due_ms = recurrence.first(start, now.earliest_ms)?;
+        let label = Label { name, timing: Some(Timing { recurrence, start }) };
+        Ok(Self { label: Some(Box::new(label)), ..Self::new(due_ms, batch, None) })
+    }
+
+    /// Gives the put a name. It then replaces the pending put of that name.
+    #[must_use]
+    pub fn named(self, name: PutName) -> Self {
+        Self { label: Some(Box::new(Label { name, timing: None })), ..self }
+    }
+
+    /// Whether a pending put of the same name stays, and is returned as a duplicate.
+    #[must_use]
+    pub fn keep_pending(self, keeps_pending: bool) -> Self {
+        Self { keeps_pending, ..self }
+    }
+
+    /// Whether the put is rejected with [`Rejection::NotPending`] unless its name is pending.
+    #[must_use]
+    pub fn need_pending(self, needs_pending: bool) -> Self {
+        Self { needs_pending, ..self }
     }
 
     #[must_use]
@@ -38,8 +80,15 @@ impl NewPut {
     }
 
     #[must_use]
+    pub fn recurrence(&self) -> Option<&Recurrence> {
+        Some(&self.label.as_ref()?.timing.as_ref()?.recurrence)
+    }
+
+    /// The size that counts against [`GROUP_BYTES`](super::GROUP_BYTES). A name is stored in each message, and in up to three entries.
+    #[must_use]
     pub fn byte_len(&self) -> usize {
-        self.batch.byte_len()
+        let named = |label: &Label| self.batch.count() * (NAMED_HEADER_BYTES + label.name.name().len()) + 3 * label.byte_len();
+        self.batch.byte_len() + self.label.as_deref().map_or(0, named)
     }
 }
 
@@ -48,8 +97,10 @@ impl NewPut {
 #[non_exhaustive]
 pub struct Scheduled {
     pub handle: Handle,
-    /// The handle is that of an earlier put with the same idempotency key.
+    /// The handle is that of an earlier put with the same idempotency key, or of the pending put that was kept.
     pub duplicate: bool,
+    /// The number of messages in the pending put that this one has replaced, or 0.
+    pub replaced: u32,
 }
 
 /// Why one put of a group was not stored.
@@ -64,6 +115,10 @@ pub enum Rejection {
     KeyReused,
     #[error("no room for a delayed put of {0} bytes")]
     Full(u64),
+    #[error("a schedule has exactly one message")]
+    NotOneMessage,
+    #[error("no put with this name is pending")]
+    NotPending,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use super::entry::{DelayedPut, Kind};
 use super::handle::Handle;
 use super::origins::Shift;
-use super::rows::{DelayedPut, NEVER, Rows};
+use super::rows::{NEVER, Rows};
 use crate::store::StoreError;
 
 #[derive(Debug, Default)]
@@ -73,7 +74,8 @@ impl ReleaseOrder {
     }
 
     fn shift_of(&self, put: &DelayedPut) -> i64 {
-        let shift = self.shifts.iter().find(|(sequences, _)| put.is_relative && sequences.contains(&put.handle.sequence));
+        let shift =
+            self.shifts.iter().find(|(sequences, _)| put.kind == Kind::Relative && sequences.contains(&put.handle.sequence));
         shift.map_or(0, |(_, shift_ms)| *shift_ms)
     }
 }

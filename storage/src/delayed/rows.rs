@@ -3,17 +3,20 @@
 //! ```text
 //! key                   value
 //! 00                    version (1), next sequence number (8), messages (8), bytes (8), head position (16), next key expiry (8),
+//!                       in version 2: named puts (8), schedules (8),
 //!                       and during a release: puts (4), last id (10), next running number (8), time (8),
 //!                       and if it does not start at the head: its first position (16)
 //! b position            the messages in stored form
 //! c                     for each period of a clock: the period (8), its first sequence number (8), that of the next one (8)
-//! d position            messages (4), bytes (4), kind (1), topic of the first message
+//! d position            the put's entry, which the `entry` module describes
+//! e position            the same, for schedules only
+//! h name hash (16)      position, entry
 //! k key hash (16)       content hash (8), expiry (8), position
 //! x expiry, key hash    empty
 //! ```
 //!
-//! The kind is 1 for a put that is partly released, 2 for one whose due time was computed from a delay, and otherwise 0. Brokers before
-//! 0.1.2 read kind 2 as 0, and ignore the `c` row and the first position of a release.
+//! The version is 2 exactly while a named put is pending, which keeps brokers before 0.1.3 away from the partition's rows. Brokers before
+//! 0.1.2 ignore the `c` row and the first position of a release.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,18 +24,23 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use hqueue_protocol::id::MessageId;
 
+use super::entry::DelayedPut;
 use super::handle::Handle;
-use super::table::{Change, DelayTable, Row};
+use super::name::{NAME_ROW, PutName};
+use super::table::{Change, DelayTable, Row, Value};
 use crate::store::StoreError;
 
 pub(crate) const STATE_KEY: &[u8] = &[0];
 /// The `k` and `x` rows.
 pub(crate) const KEY_ROWS: Range<&[u8]> = b"k"..b"y";
+/// The first bytes of the rows that are looked up by a hash, and never scanned.
+pub(crate) const HASHED_ROWS: [u8; 2] = [NAME_ROW, b'k'];
 const BODY: u8 = b'b';
 const DUE: u8 = b'd';
-const VERSION: u8 = 1;
-const PARTIAL: u8 = 1;
-const RELATIVE: u8 = 2;
+const SCHEDULE: u8 = b'e';
+const WITHOUT_NAMES: u8 = 1;
+const WITH_NAMES: u8 = 2;
+const POSITION_BYTES: usize = 16;
 
 /// The time of an event that is not scheduled.
 pub(super) const NEVER: i64 = i64::MAX;
@@ -44,45 +52,9 @@ pub struct Totals {
     pub messages: u64,
     /// In stored form.
     pub bytes: u64,
-}
-
-/// A pending put, without its messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DelayedPut {
-    pub handle: Handle,
-    pub messages: u32,
-    pub bytes: u32,
-    /// The topic of the first message.
-    pub topic: Vec<u8>,
-    /// Some of its messages have entered the partition, and the counts exclude them.
-    pub(super) is_partial: bool,
-    /// Its due time was computed from a delay, and so depends on the broker's clock.
-    pub(super) is_relative: bool,
-}
-
-impl DelayedPut {
-    fn decode(partition: i16, (key, mut value): Row) -> Option<Self> {
-        let (messages, bytes, kind) = (value.try_get_u32().ok()?, value.try_get_u32().ok()?, value.try_get_u8().ok()?);
-        Some(Self {
-            handle: get_position(partition, &mut key.get(1..)?)?,
-            messages,
-            bytes,
-            is_partial: kind == PARTIAL,
-            is_relative: kind == RELATIVE,
-            topic: value.to_vec(),
-        })
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let kind = if self.is_partial {
-            PARTIAL
-        } else if self.is_relative {
-            RELATIVE
-        } else {
-            0
-        };
-        [&self.messages.to_be_bytes()[..], &self.bytes.to_be_bytes(), &[kind], &self.topic].concat()
-    }
+    /// The puts that have a name, including schedules.
+    pub named: u64,
+    pub schedules: u64,
 }
 
 /// Says that `puts` consecutive puts may have been appended after a position in the partition.
@@ -114,15 +86,24 @@ impl State {
         Self { next_sequence: 0, totals: Totals::default(), head, key_expiry_ms: NEVER, intent: None }
     }
 
+    /// Whether this change stores a state in which a named put is pending.
+    pub(crate) fn has_names(change: &Change) -> bool {
+        change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if state.first() == Some(&WITH_NAMES))
+    }
+
     pub(crate) fn decode(partition: i16, mut bytes: &[u8]) -> Option<Self> {
-        bytes.try_get_u8().ok().filter(|version| *version == VERSION)?;
+        let version = bytes.try_get_u8().ok().filter(|version| [WITHOUT_NAMES, WITH_NAMES].contains(version))?;
         let mut state = Self {
             next_sequence: bytes.try_get_u64().ok()?,
-            totals: Totals { messages: bytes.try_get_u64().ok()?, bytes: bytes.try_get_u64().ok()? },
+            totals: Totals { messages: bytes.try_get_u64().ok()?, bytes: bytes.try_get_u64().ok()?, ..Totals::default() },
             head: get_position(partition, &mut bytes)?,
             key_expiry_ms: bytes.try_get_i64().ok()?,
             intent: None,
         };
+        if version == WITH_NAMES {
+            state.totals.named = bytes.try_get_u64().ok()?;
+            state.totals.schedules = bytes.try_get_u64().ok()?;
+        }
         if !bytes.is_empty() {
             state.intent = Some(Intent {
                 puts: bytes.try_get_u32().ok()?,
@@ -136,10 +117,15 @@ impl State {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let version = if self.totals.named > 0 { WITH_NAMES } else { WITHOUT_NAMES };
+        let mut out = vec![version];
         [self.next_sequence, self.totals.messages, self.totals.bytes].into_iter().for_each(|number| out.put_u64(number));
         put_position(&mut out, self.head);
         out.put_i64(self.key_expiry_ms);
+        if version == WITH_NAMES {
+            out.put_u64(self.totals.named);
+            out.put_u64(self.totals.schedules);
+        }
         if let Some(intent) = self.intent {
             out.put_u32(intent.puts);
             out.put_i64(intent.after.timestamp);
@@ -154,7 +140,7 @@ impl State {
     }
 }
 
-/// One atomic write: changed rows, and the state that accounts for them.
+/// One atomic write: changed rows, and the state that accounts for them. The last change of a row wins.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) state: State,
@@ -166,28 +152,48 @@ impl Update {
         Self { state, changes: Vec::new() }
     }
 
-    pub(super) fn insert(&mut self, put: &DelayedPut, body: Vec<u8>) {
-        self.state.totals.messages += u64::from(put.messages);
-        self.state.totals.bytes += u64::from(put.bytes);
-        self.state.head = self.state.head.min(put.handle);
-        self.changes.extend([Change::put(key(DUE, put.handle), put.encode()), Change::put(key(BODY, put.handle), body)]);
+    /// The handle that the next inserted put gets. Following the clock keeps handles unique after a truncation or a restore.
+    pub(super) fn next_handle(&self, due_ms: i64, now_ms: i64) -> Handle {
+        Handle { due_ms, sequence: self.state.next_sequence.max(now_ms.unsigned_abs() << 16), ..self.state.head }
     }
 
-    pub(super) fn replace(&mut self, old: &DelayedPut, new: &DelayedPut, body: Vec<u8>) {
-        self.subtract(old);
-        self.insert(new, body);
+    pub(super) fn insert(&mut self, put: &DelayedPut, body: Vec<u8>) {
+        let state = &mut self.state;
+        state.next_sequence = state.next_sequence.max(put.handle.sequence + 1);
+        state.head = state.head.min(put.handle);
+        state.totals.messages += u64::from(put.messages);
+        state.totals.bytes += u64::from(put.bytes);
+        let entry = Bytes::from(put.encode());
+        if let Some(name) = put.name() {
+            state.totals.named += 1;
+            let mut value = Vec::with_capacity(POSITION_BYTES + entry.len());
+            put_position(&mut value, put.handle);
+            value.put_slice(&entry);
+            self.changes.push(Change::put(name.row_key(), value));
+        }
+        if put.recurrence().is_some() {
+            state.totals.schedules += 1;
+            self.changes.push(Change::put(key(SCHEDULE, put.handle), entry.clone()));
+        }
+        self.changes.push(Change::put(key(DUE, put.handle), entry));
+        self.changes.push(Change::put(key(BODY, put.handle), body));
     }
 
     pub(super) fn remove(&mut self, put: &DelayedPut) {
-        self.subtract(put);
-        self.changes.push(Change::delete(key(DUE, put.handle), put.encode().len()));
-        self.changes.push(Change::delete(key(BODY, put.handle), put.bytes as usize));
-    }
-
-    fn subtract(&mut self, put: &DelayedPut) {
         let totals = &mut self.state.totals;
         totals.messages = totals.messages.saturating_sub(put.messages.into());
         totals.bytes = totals.bytes.saturating_sub(put.bytes.into());
+        let entry_bytes = put.encode().len();
+        if let Some(name) = put.name() {
+            totals.named = totals.named.saturating_sub(1);
+            self.changes.push(Change::delete(name.row_key(), POSITION_BYTES + entry_bytes));
+        }
+        if put.recurrence().is_some() {
+            totals.schedules = totals.schedules.saturating_sub(1);
+            self.changes.push(Change::delete(key(SCHEDULE, put.handle), entry_bytes));
+        }
+        self.changes.push(Change::delete(key(DUE, put.handle), entry_bytes));
+        self.changes.push(Change::delete(key(BODY, put.handle), put.bytes as usize));
         if totals.messages == 0 {
             self.state.head.due_ms = NEVER;
         }
@@ -223,6 +229,10 @@ impl Rows {
     }
 
     pub(super) async fn write(&self, Update { state, mut changes }: Update) -> Result<State, StoreError> {
+        // The sort is stable, so the last change of each row comes first and is kept.
+        changes.reverse();
+        changes.sort_by(|a, b| a.key.cmp(&b.key));
+        changes.dedup_by(|a, b| a.key == b.key);
         changes.push(Change::put(Bytes::from_static(STATE_KEY), state.encode()));
         self.table.write(self.partition, changes).await.map(|()| state)
     }
@@ -236,10 +246,39 @@ impl Rows {
         Ok(self.scan(key..end, 1).await?.pop().map(|(_, value)| value))
     }
 
+    pub(super) async fn get_many(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, StoreError> {
+        if keys.is_empty() { Ok(Vec::new()) } else { self.table.get_many(self.partition, keys).await }
+    }
+
     /// The first `limit` puts at or after `from` that are due before `before_ms`.
     pub(super) async fn puts(&self, from: Handle, before_ms: i64, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
-        let rows = self.scan(key(DUE, from)..key(DUE, Handle { due_ms: before_ms, sequence: 0, ..from }), limit).await?;
-        rows.into_iter().map(|row| DelayedPut::decode(self.partition, row).ok_or_else(|| self.damaged())).collect()
+        self.entries(DUE, from, before_ms, limit).await
+    }
+
+    /// The first `limit` schedules at or after `from`.
+    pub(super) async fn schedules(&self, from: Handle, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
+        self.entries(SCHEDULE, from, NEVER, limit).await
+    }
+
+    async fn entries(&self, kind: u8, from: Handle, before_ms: i64, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
+        let rows = self.scan(key(kind, from)..key(kind, Handle { due_ms: before_ms, sequence: 0, ..from }), limit).await?;
+        let decode = |(key, entry): Row| DelayedPut::decode(get_position(self.partition, &mut key.get(1..)?)?, &entry);
+        rows.into_iter().map(|row| decode(row).ok_or_else(|| self.damaged())).collect()
+    }
+
+    pub(super) async fn put_at(&self, handle: Handle) -> Result<Option<DelayedPut>, StoreError> {
+        let first = self.puts(handle, handle.due_ms.saturating_add(1), 1).await?.pop();
+        Ok(first.filter(|put| put.handle == handle))
+    }
+
+    /// The pending put of each name.
+    pub(super) async fn named(&self, names: &[&PutName]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
+        let values = self.get_many(names.iter().map(|name| name.row_key()).collect()).await?;
+        let decode = |mut value: &[u8]| {
+            let handle = get_position(self.partition, &mut value)?;
+            DelayedPut::decode(handle, value)
+        };
+        values.into_iter().map(|value| value.map(|value| decode(&value).ok_or_else(|| self.damaged())).transpose()).collect()
     }
 
     /// The messages of consecutive puts.

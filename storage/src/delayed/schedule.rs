@@ -1,21 +1,27 @@
 //! The delayed puts of one partition.
 //!
 //! A release has three durable steps: record an intent, append the messages, delete the puts together with the intent. If an intent
-//! is found, the partition is read from the position that it names, and only the messages that are not there stay pending.
+//! is found, the partition is read from the position that it names, and only the messages that are not there stay pending. The write
+//! that deletes a recurring put also stores its next occurrence, so each occurrence is released once too.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredMessage, StoredSlice};
 
+use super::entry::{DelayedPut, Kind, to_u32};
 use super::handle::Handle;
 use super::idempotency::{self, KnownKeys, PutKey};
+use super::intake::{Intake, repeat_of};
+use super::name::PutName;
 use super::origins::Origins;
-use super::put::{Cancellation, MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
+use super::put::{Cancellation, NewPut, Rejection, Scheduled};
 use super::release_order::ReleaseOrder;
-use super::rows::{DelayedPut, Intent, NEVER, Rows, State, Totals, Update};
-use super::stamp::{Appended, HEADER, stamp};
+use super::renewal::Renewals;
+use super::rows::{Intent, NEVER, Rows, State, Totals, Update};
+use super::stamp::{Appended, HEADER};
 use super::table::DelayTable;
 use crate::store::{IdRuns, QueueStore, StoreError};
 
@@ -43,6 +49,7 @@ pub struct Schedule {
     key_window_ms: i64,
     origins: Origins,
     order: ReleaseOrder,
+    renewals: Renewals,
 }
 
 impl Schedule {
@@ -59,6 +66,7 @@ impl Schedule {
             key_window_ms: 0,
             origins: Origins::default(),
             order: ReleaseOrder::default(),
+            renewals: Renewals::default(),
         }
     }
 
@@ -81,6 +89,12 @@ impl Schedule {
     #[must_use]
     pub fn next_due_ms(&self) -> Option<i64> {
         (self.state.totals.messages > 0).then(|| self.order.next_due_ms(self.state.head))
+    }
+
+    /// Says why a recurring put is not renewed, if there is such a put.
+    #[must_use]
+    pub fn renewal_error(&self) -> Option<String> {
+        (self.state.totals.schedules > 0).then(|| self.renewals.error(self.store.now().earliest_ms)).flatten()
     }
 
     /// Forgets everything, after the table was cleared or the partition had another owner.
@@ -125,7 +139,7 @@ impl Schedule {
         let mut update = Update::of(State { intent: None, ..self.state });
         for (put, body) in puts.iter().zip(self.rows.bodies(&puts).await?) {
             let (mut rest, mut messages) = (Vec::new(), 0);
-            self.for_each_message(body, |message| {
+            self.for_each_message(body.clone(), |message| {
                 if !is_expired && !message.header(HEADER).is_some_and(|stamp| appended.stamps.contains(stamp)) {
                     rest.extend_from_slice(message.raw);
                     messages += 1;
@@ -133,9 +147,15 @@ impl Schedule {
             })?;
             if messages == 0 {
                 update.remove(put);
+                if put.recurrence().is_some() {
+                    self.renew(&mut update, put, body, intent.at_ms)?;
+                }
             } else if messages < put.messages {
+                // The release has begun, so the name is free.
+                let bytes = to_u32(rest.len());
+                update.remove(put);
+                update.insert(&DelayedPut { messages, bytes, kind: Kind::Partial, label: None, ..put.clone() }, rest);
                 self.order.rewind(put.handle);
-                update.replace(put, &DelayedPut { messages, bytes: to_u32(rest.len()), is_partial: true, ..put.clone() }, rest);
             }
         }
         self.commit(update).await
@@ -148,34 +168,20 @@ impl Schedule {
         now_ms: i64,
         mut admit: impl FnMut(u64) -> bool + Send,
     ) -> Result<Vec<Result<Scheduled, Rejection>>, StoreError> {
-        let keys = puts.iter().filter_map(|put| put.key).collect();
-        let mut known = KnownKeys::read(&self.rows, keys).await?;
-        let mut update = Update::of(self.state);
-        // Following the clock keeps handles unique after a truncation or a restore.
-        update.state.next_sequence = self.state.next_sequence.max(now_ms.unsigned_abs() << 16);
-        let (now, key_time_ms, mut has_new_origin) = (self.store.now(), self.key_time_ms(now_ms), false);
-        let schedule = |NewPut { due_ms, batch, key, period }| {
-            if let Some(earlier) = key.and_then(|key| known.find(key, key_time_ms)) {
-                return repeat_of(earlier);
+        let mut intake = Intake::read(&self.rows, self.state, &puts, now_ms, self.key_time_ms(now_ms)).await?;
+        let now = self.store.now();
+        let mut has_new_origin = false;
+        let mut results = Vec::with_capacity(puts.len());
+        for put in puts {
+            let period = put.period;
+            let result = intake.add(put, &mut admit);
+            if let Ok(Scheduled { handle, duplicate: false, .. }) = result {
+                has_new_origin |= period.is_some_and(|period| self.origins.record(period, handle.sequence, &now));
+                self.order.rewind(handle);
             }
-            let handle = Handle { due_ms: due_ms.max(now_ms), sequence: update.state.next_sequence, ..self.state.head };
-            let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
-            let body = stamp(&batch, handle).map_err(|_| Rejection::Invalid)?;
-            match body.len() {
-                bytes if bytes > MAX_PUT_BYTES => return Err(Rejection::TooLarge(bytes)),
-                bytes if !admit(bytes as u64) => return Err(Rejection::Full(bytes as u64)),
-                _ => update.state.next_sequence += 1,
-            }
-            let (messages, bytes) = (to_u32(batch.count()), to_u32(body.len()));
-            update.insert(&DelayedPut { handle, messages, bytes, topic, is_partial: false, is_relative: period.is_some() }, body);
-            has_new_origin |= period.is_some_and(|period| self.origins.record(period, handle.sequence, &now));
-            self.order.rewind(handle);
-            if let Some(key) = key {
-                known.insert(key, handle, now_ms, &mut update);
-            }
-            Ok(Scheduled { handle, duplicate: false })
-        };
-        let results = puts.into_iter().map(schedule).collect();
+            results.push(result);
+        }
+        let mut update = intake.update;
         update.changes.extend(has_new_origin.then(|| self.origins.row()));
         if !update.changes.is_empty() {
             self.commit(update).await?;
@@ -190,34 +196,39 @@ impl Schedule {
 
     /// Cancels a group of puts in one write.
     pub async fn cancel(&mut self, handles: &[Handle]) -> Result<Vec<Cancellation>, StoreError> {
-        let (mut update, mut results) = (Update::of(self.state), Vec::new());
-        for (index, handle) in handles.iter().enumerate() {
-            let is_repeat = handles.iter().take(index).any(|earlier| earlier == handle);
-            results.push(match self.rows.puts(*handle, handle.due_ms + 1, 1).await?.pop() {
-                Some(put) if put.handle == *handle && !put.is_partial && !is_repeat => {
-                    update.remove(&put);
-                    Cancellation::Cancelled(put.messages)
-                }
-                _ => Cancellation::NotPending,
-            });
+        let mut found = Vec::with_capacity(handles.len());
+        for handle in handles {
+            found.push(self.rows.put_at(*handle).await?);
         }
-        if !update.changes.is_empty() {
-            self.commit(update).await?;
-        }
-        Ok(results)
+        let result = |put: Option<DelayedPut>| put.map_or(Cancellation::NotPending, |put| Cancellation::Cancelled(put.messages));
+        Ok(self.remove(found).await?.into_iter().map(result).collect())
+    }
+
+    /// Cancels the puts that have these names in one write, and returns them.
+    pub async fn cancel_named(&mut self, names: &[PutName]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
+        let found = self.rows.named(&names.iter().collect::<Vec<_>>()).await?;
+        self.remove(found).await
+    }
+
+    /// The pending put that has this name.
+    pub async fn find(&self, name: &PutName) -> Result<Option<DelayedPut>, StoreError> {
+        Ok(self.rows.named(&[name]).await?.pop().flatten())
     }
 
     /// The first `limit` puts that sort after `after`, which may belong to any partition.
     pub async fn list(&self, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
-        let head = self.state.head;
-        self.rows.puts(after.map_or(head, |after| after.next_in(head.partition).max(head)), NEVER, limit).await
+        self.rows.puts(self.start_after(after), NEVER, limit).await
+    }
+
+    /// Like [`list`](Self::list), for recurring puts only.
+    pub async fn list_recurring(&self, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
+        self.rows.schedules(self.start_after(after), if self.state.totals.schedules > 0 { limit } else { 0 }).await
     }
 
     /// The messages of a pending put, in stored form and without ids.
     pub async fn read(&self, handle: Handle) -> Result<Option<Bytes>, StoreError> {
-        let mut puts = self.rows.puts(handle, handle.due_ms.saturating_add(1), 1).await?;
-        puts.retain(|put| put.handle == handle);
-        Ok(self.rows.bodies(&puts).await?.pop())
+        let put = self.rows.put_at(handle).await?;
+        Ok(self.rows.bodies(put.as_slice()).await?.pop())
     }
 
     /// Appends the first due put, and further ones up to `max_bytes`, as one batch. Returns the number of messages.
@@ -226,7 +237,7 @@ impl Schedule {
     }
 
     /// Like [`release`](Self::release). Awaits `reserve` with the size of the messages before it reads them, and keeps the result
-    /// until they are appended.
+    /// for as long as they are in memory.
     pub async fn release_with<F: Future>(
         &mut self,
         now_ms: i64,
@@ -249,21 +260,56 @@ impl Schedule {
         };
         let fitting = puts.iter().take_while(fits).count();
         puts.truncate(fitting.max(1));
-        let messages = if puts.is_empty() {
-            0
-        } else {
-            let _memory = reserve(puts.iter().map(|put| put.bytes as usize).sum()).await;
-            self.append(&puts, now_ms).await?
-        };
+        // An unplanned schedule is only renewed, so it cannot be part of an intent.
+        let is_unplanned = puts.first().is_some_and(DelayedPut::is_unplanned);
+        puts.truncate(puts.iter().take_while(|put| put.is_unplanned() == is_unplanned).count());
+        let copies = |put: &DelayedPut| 1 + usize::from(put.recurrence().is_some());
+        let needed = puts.iter().map(|put| put.bytes as usize * copies(put)).sum();
+        let memory = if puts.is_empty() { None } else { Some(reserve(needed).await) };
+        let bodies = self.rows.bodies(&puts).await?;
+        let mut recurring = Vec::new();
+        for (put, body) in puts.iter().zip(&bodies) {
+            recurring.extend(put.recurrence().map(|_| (put, body.clone())));
+        }
+        let messages = if puts.is_empty() || is_unplanned { 0 } else { self.append(&puts, bodies, now_ms).await? };
+        let _memory = memory.filter(|_| !recurring.is_empty());
         let mut update = Update::of(State { intent: None, ..self.state });
         puts.iter().for_each(|put| update.remove(put));
         if update.state.totals.messages > 0 {
             update.state.head = self.head_without(&puts).await?;
         }
+        for (put, body) in recurring {
+            self.renew(&mut update, put, body, now_ms)?;
+        }
         if self.next_key_sweep_ms() < now_ms {
             idempotency::expire(&self.rows, self.key_time_ms(now_ms), &mut update).await?;
         }
         self.commit(update).await.map(|()| messages)
+    }
+
+    fn renew(&mut self, update: &mut Update, put: &DelayedPut, body: Bytes, now_ms: i64) -> Result<(), StoreError> {
+        let handle = self.renewals.renew(update, put, body, now_ms).ok_or_else(|| self.rows.damaged())?;
+        self.order.rewind(handle);
+        Ok(())
+    }
+
+    /// Deletes the puts in one write and returns them, except for repeats and those whose release has begun.
+    async fn remove(&mut self, mut puts: Vec<Option<DelayedPut>>) -> Result<Vec<Option<DelayedPut>>, StoreError> {
+        let mut update = Update::of(self.state);
+        let mut seen = HashSet::new();
+        for put in &mut puts {
+            put.take_if(|put| put.kind == Kind::Partial || !seen.insert(put.handle));
+            put.iter().for_each(|put| update.remove(put));
+        }
+        if !update.changes.is_empty() {
+            self.commit(update).await?;
+        }
+        Ok(puts)
+    }
+
+    fn start_after(&self, after: Option<Handle>) -> Handle {
+        let head = self.state.head;
+        after.map_or(head, |after| after.next_in(head.partition).max(head))
     }
 
     /// Updates the shifts, and returns the time to which they apply.
@@ -298,9 +344,9 @@ impl Schedule {
     }
 
     /// Records the intent, and appends the messages durably.
-    async fn append(&mut self, puts: &[DelayedPut], now_ms: i64) -> Result<usize, StoreError> {
+    async fn append(&mut self, puts: &[DelayedPut], bodies: Vec<Bytes>, now_ms: i64) -> Result<usize, StoreError> {
         let mut batch = PutBatch::with_capacity(puts.len(), puts.iter().map(|put| put.bytes as usize).sum());
-        for body in self.rows.bodies(puts).await? {
+        for body in bodies {
             self.for_each_message(body, |message| {
                 batch.push_fields(message.topic, message.raw.get(PREFIX_LEN..).unwrap_or_default())
             })?;
@@ -333,13 +379,4 @@ impl Schedule {
         let slice = StoredSlice::from_stored(body).ok().flatten().ok_or_else(|| self.rows.damaged())?;
         slice.messages().try_for_each(|message| message.map(&mut visit)).map_err(|_| self.rows.damaged())
     }
-}
-
-const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {
-    if has_same_content { Ok(Scheduled { handle, duplicate: true }) } else { Err(Rejection::KeyReused) }
-}
-
-/// For sizes and counts that [`MAX_PUT_BYTES`] bounds.
-fn to_u32(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }

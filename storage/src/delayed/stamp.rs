@@ -1,12 +1,14 @@
-//! The header that identifies a delayed message in its partition. It shows how far an interrupted release got.
+//! The headers of a delayed message. One identifies it in its partition, and shows how far an interrupted release got.
 
 use std::collections::HashSet;
 
-use hqueue_protocol::stored::{PREFIX_LEN, PutBatch};
+use hqueue_protocol::stored::{DUE_HEADER, NAME_HEADER, PREFIX_LEN, StoredMessage};
 use hqueue_protocol::wire::binary::{Binary, read_bytes};
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
 
+use super::entry::Label;
 use super::handle::Handle;
+use super::put::{MAX_PUT_BYTES, NAMED_HEADER_BYTES};
 use super::rows::Intent;
 use crate::store::{Cursor, QueueStore, StoreError};
 
@@ -16,16 +18,42 @@ pub const HEADER: &str = "hq-delayed";
 const HEADERS_FIELD: i16 = 5;
 const READ_BYTES: usize = 1 << 20;
 
-/// The messages of a put in stored form, each with the header.
-pub(super) fn stamp(batch: &PutBatch, handle: Handle) -> Result<Vec<u8>, WireError> {
-    let mut out = Vec::with_capacity(batch.byte_len() + 64 * batch.count());
-    for (index, message) in batch.messages().enumerate() {
-        write_with_header(&mut out, message?.raw, format!("{handle}.{index}").as_bytes())?;
+/// The name of a header, and its new value or `None` to remove it.
+type Edit<'a> = (&'static str, Option<&'a [u8]>);
+
+/// The messages of a put in stored form, with their headers. Those of an earlier release are replaced, because a consumer may delay
+/// a message again.
+pub(super) fn stamp<'a>(
+    messages: impl Iterator<Item = Result<StoredMessage<'a>, WireError>>,
+    handle: Handle,
+    label: Option<&Label>,
+) -> Result<Vec<u8>, WireError> {
+    let is_schedule = label.is_some_and(|label| label.timing.is_some());
+    let due = is_schedule.then(|| format!("{:.3}", jiff::Timestamp::from_millisecond(handle.due_ms).unwrap_or_default()));
+    let mut edits: Vec<Edit<'_>> = Vec::new();
+    if let Some(label) = label {
+        edits.push((NAME_HEADER, Some(label.name.name().as_bytes())));
+        edits.push((DUE_HEADER, due.as_ref().map(String::as_bytes)));
+    }
+    if is_schedule {
+        // All occurrences would otherwise join the trace of the request that declared the schedule.
+        edits.extend([("traceparent", None), ("tracestate", None)]);
+    }
+    let growth = 64 + label.map_or(0, |label| NAMED_HEADER_BYTES + label.name.name().len());
+    let mut out = Vec::new();
+    for (index, message) in messages.enumerate() {
+        let raw = message?.raw;
+        out.reserve(raw.len() + growth);
+        write_with_headers(&mut out, raw, format!("{handle}.{index}").as_bytes(), &edits)?;
+        // The caller rejects such a put, and a long name would let it grow to many times the size of its request.
+        if out.len() > MAX_PUT_BYTES && label.is_some() {
+            break;
+        }
     }
     Ok(out)
 }
 
-fn write_with_header(out: &mut Vec<u8>, message: &[u8], value: &[u8]) -> Result<(), WireError> {
+fn write_with_headers(out: &mut Vec<u8>, message: &[u8], stamp: &[u8], edits: &[Edit<'_>]) -> Result<(), WireError> {
     out.extend_from_slice(message.get(..PREFIX_LEN).ok_or(WireError::Truncated)?);
     let (mut start, mut at, mut headers) = (PREFIX_LEN, PREFIX_LEN, Vec::new());
     while let Some(field) = Binary::field(message, &mut at, 0)? {
@@ -39,9 +67,10 @@ fn write_with_header(out: &mut Vec<u8>, message: &[u8], value: &[u8]) -> Result<
         }
         start = at;
     }
-    // A consumer may delay a message again.
-    headers.retain(|(name, _)| *name != HEADER.as_bytes());
-    headers.push((HEADER.as_bytes(), value));
+    for (edited, value) in edits.iter().copied().chain([(HEADER, Some(stamp))]) {
+        headers.retain(|(name, _)| *name != edited.as_bytes());
+        headers.extend(value.map(|value| (edited.as_bytes(), value)));
+    }
     Binary::write_field(out, Kind::Map, HEADERS_FIELD, 0);
     Binary::write_map(out, Kind::String, Kind::String, u32::try_from(headers.len()).unwrap_or(u32::MAX));
     headers.into_iter().flat_map(|(name, value)| [name, value]).for_each(|text| Binary::write_string(out, text));

@@ -5,9 +5,13 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::model::append::IdRuns;
 use crate::model::error::StoreError;
+
+/// Hides the round trips to a remote store, without taking all of its connections.
+const CONCURRENT_LOOKUPS: usize = 8;
 
 /// A key and its value.
 pub type Row = (Bytes, Bytes);
@@ -22,6 +26,15 @@ pub trait DelayTable: Debug + Send + Sync + 'static {
 
     /// The first `limit` rows in `keys`.
     fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>>;
+
+    /// The value of each of these rows.
+    fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, StoreError>> {
+        let get = move |key: Bytes| async move {
+            let end = [&key[..], &[0]].concat().into();
+            Ok(self.scan(partition, key..end, 1).await?.pop().map(|(_, value)| value))
+        };
+        Box::pin(stream::iter(keys).map(get).buffered(CONCURRENT_LOOKUPS).try_collect())
+    }
 
     /// Applies up to 7 MiB of changes to distinct keys, atomically and durably. After an error, all or none of them are applied.
     fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>>;

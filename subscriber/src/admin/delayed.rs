@@ -1,7 +1,13 @@
 //! Delayed puts that have not entered their partitions yet.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use hqueue_protocol::generated::TDelayedPut;
+use hqueue_protocol::rpc;
+
+use super::Admin;
+use crate::error::{Error, ErrorCode};
 
 /// A pending delayed put, from [`Admin::list_delayed`](crate::Admin::list_delayed).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +21,13 @@ pub struct DelayedPut {
     pub bytes: i64,
     /// The topic of the first message.
     pub topic: Bytes,
+    /// The name and the key of a named put. They are `None` for a caller that may neither produce nor consume.
+    pub name: Option<String>,
+    pub key: Option<Bytes>,
+    /// A schedule has `cron` and `time_zone`, or `every`. Its `deliver_at_ms` is the next occurrence.
+    pub cron: Option<String>,
+    pub time_zone: Option<String>,
+    pub every: Option<Duration>,
 }
 
 impl From<TDelayedPut> for DelayedPut {
@@ -26,6 +39,47 @@ impl From<TDelayedPut> for DelayedPut {
             messages: put.messages.unwrap_or_default(),
             bytes: put.bytes.unwrap_or_default(),
             topic: put.topic.unwrap_or_default().into(),
+            name: put.name,
+            key: put.key.map(Bytes::from),
+            cron: put.cron,
+            time_zone: put.time_zone,
+            every: put.every_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
+        }
+    }
+}
+
+impl Admin {
+    /// Like [`list_delayed`](Self::list_delayed), for schedules only.
+    pub async fn list_schedules(&self, queue: &str, after: Option<&str>, limit: u16) -> Result<Vec<DelayedPut>, Error> {
+        let after_handle = after.unwrap_or_default().to_owned();
+        let args = rpc::ListSchedulesArgs { queue_name: queue.into(), after_handle, limit: limit.into() };
+        Ok(self.call_named::<rpc::ListSchedules>(&args).await?.into_iter().map(DelayedPut::from).collect())
+    }
+
+    pub(crate) async fn find_named(&self, queue: &str, name: &str, key: Option<&[u8]>) -> Result<Option<DelayedPut>, Error> {
+        let args = rpc::FindNamedArgs {
+            queue_name: queue.into(),
+            name: name.to_owned(),
+            key: key.unwrap_or_default().into(),
+            with_message: false,
+        };
+        Ok(self.call_named::<rpc::FindNamed>(&args).await?.pop().map(DelayedPut::from))
+    }
+
+    pub(crate) async fn cancel_named(&self, queue: &str, name: &str, key: Option<&[u8]>) -> Result<bool, Error> {
+        let args = rpc::CancelNamedArgs { queue_name: queue.into(), name: name.to_owned(), key: key.unwrap_or_default().into() };
+        self.call_named::<rpc::CancelNamed>(&args).await
+    }
+
+    /// Like [`call`](Self::call), for a method of named puts. A broker that lacks it gives the code `WrongState`.
+    #[doc(hidden)]
+    pub async fn call_named<M: rpc::Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
+        match self.client.call::<M>(args).await {
+            Err(error) if error.is_unknown_method() => Err(Error::Refused {
+                code: ErrorCode::WrongState,
+                message: "the broker does not support named puts or schedules; upgrade it".to_owned(),
+            }),
+            result => Ok(result?),
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct QueueReport {
     /// Delayed messages that have not entered their partitions yet.
     pub delayed_messages: i64,
     pub delayed_bytes: i64,
+    /// How many of the delayed messages are schedules.
+    pub schedules: i64,
     /// The number of stored dead letters, for each subscriber that has any.
     pub dead_letters: BTreeMap<String, i64>,
     /// When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC.
@@ -127,6 +129,7 @@ impl QueueReport {
             subscriptions: subscriptions.collect::<Result<_, _>>()?,
             delayed_messages: queue.delayed_messages.unwrap_or_default(),
             delayed_bytes: queue.delayed_bytes.unwrap_or_default(),
+            schedules: queue.schedules.unwrap_or_default(),
             dead_letters: queue.dead_letters.unwrap_or_default(),
             oldest_dead_letters: queue.oldest_dead_letters.unwrap_or_default(),
             warnings: queue.warnings.unwrap_or_default(),

@@ -19,5 +19,5 @@ pub(crate) use self::args::{ANY_PARTITION, PUBLISH_OVERHEAD, PutArgs};
 pub use self::message::{NewMessage, Placed, PlacedBatch, Target};
 pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};
-pub use self::publish::{PublishOptions, Published};
+pub use self::publish::{IfPending, PublishOptions, Published};
 pub(crate) use self::result::{read_published, read_put_result};

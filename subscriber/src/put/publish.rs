@@ -5,7 +5,18 @@ use std::time::{Duration, SystemTime};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored;
 
-/// Makes a put idempotent, delayed, or both.
+/// What a named put does if a put with its key and name is pending.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IfPending {
+    /// Takes its place, with the new content and due time.
+    #[default]
+    Replace,
+    /// Stores nothing, and returns the pending put as a duplicate.
+    Keep,
+}
+
+/// Makes a put idempotent, delayed, named or recurring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishOptions(pub(crate) stored::PublishOptions);
 
@@ -35,6 +46,42 @@ impl PublishOptions {
         self.0.deliver_at_ms = Some(millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()));
         self
     }
+
+    /// Gives a delayed put a name of 1 to 255 bytes. At most one put per key and name is pending, and
+    /// [`Queue::cancel_named`](crate::Queue::cancel_named) cancels it. A name excludes a partition and an idempotency key.
+    #[must_use]
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.0.naming.get_or_insert_default().name = name.into();
+        self
+    }
+
+    #[must_use]
+    pub fn if_pending(mut self, if_pending: IfPending) -> Self {
+        self.0.naming.get_or_insert_default().keep_pending = if_pending == IfPending::Keep;
+        self
+    }
+
+    /// Repeats a named put of one message at the times of a cron expression with five fields. Declaring the same schedule again
+    /// keeps its next time.
+    #[must_use]
+    pub fn cron(mut self, expression: impl Into<String>) -> Self {
+        self.0.naming.get_or_insert_default().cron = Some(expression.into());
+        self
+    }
+
+    /// The IANA time zone of [`cron`](Self::cron), such as `Europe/Berlin`. The default is UTC.
+    #[must_use]
+    pub fn time_zone(mut self, zone: impl Into<String>) -> Self {
+        self.0.naming.get_or_insert_default().time_zone = Some(zone.into());
+        self
+    }
+
+    /// Like [`cron`](Self::cron), at an interval from 1 second to 366 days. The first occurrence is one interval after the put.
+    #[must_use]
+    pub fn every(mut self, interval: Duration) -> Self {
+        self.0.naming.get_or_insert_default().every_ms = Some(millis(interval));
+        self
+    }
 }
 
 /// Rounds up, so that a message is never early. Zero would mean "not delayed" on the wire.
@@ -53,6 +100,8 @@ pub struct Published {
     pub duplicate: bool,
     /// Identifies a delayed put, for cancelling it.
     pub handle: Option<String>,
+    /// A named put has replaced a pending one, which is never released.
+    pub replaced: bool,
     /// When a delayed put is due, in milliseconds since 1970 UTC.
     pub deliver_at_ms: Option<i64>,
     /// The queue's partition count, or 0 if the broker did not report it.

@@ -109,6 +109,7 @@ fn read_placed(bytes: &[u8], at: &mut usize, count: usize) -> Result<Published, 
             (5, Kind::I64) => placed.deliver_at_ms = Some(Binary::number(bytes, at, Kind::I64)?),
             (6, Kind::I32) => placed.partitions = Binary::number(bytes, at, Kind::I32)?.try_into().unwrap_or(0),
             (7, Kind::Bool) => placed.forwarded = Binary::bool(bytes, at)?,
+            (8, Kind::Bool) => placed.replaced = Binary::bool(bytes, at)?,
             (_, kind) => skip::<Binary>(bytes, at, kind, 2)?,
         }
     }
@@ -140,7 +141,7 @@ mod tests {
     #[test]
     fn outcomes_are_read_with_and_without_failures() {
         use hqueue_protocol::generated::{TPublishOutcome, TPublishResult};
-        let result = TPublishResult::new(3, vec![TMessageID::new(5, 6)], false, None, None, 8, true);
+        let result = TPublishResult::new(3, vec![TMessageID::new(5, 6)], false, None, None, 8, true, None);
         let (stored, error) = (TPublishOutcome::new(result, None, None), HQueueError::new(8, "later".to_owned(), 3));
         let read = |outcomes, counts: &[usize]| {
             read_outcomes(&PublishMany::encode_result(Protocol::Binary, &Ok(outcomes)).into(), counts)

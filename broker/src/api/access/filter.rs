@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use hqueue_protocol::generated::{TAttempts, TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
+use hqueue_protocol::generated::{
+    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus,
+};
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
@@ -92,6 +94,27 @@ impl Filter<TExplanation> for rpc::ExplainMessageArgs {
                 results.chain([&mut status.text, &mut status.last_error]).flatten().for_each(hide_excerpt);
                 status.text.iter_mut().for_each(hide_key);
             }
+        }
+    }
+}
+
+impl Filter<Vec<TDelayedPut>> for rpc::ListDelayedArgs {
+    fn filter(&self, principal: &Principal, puts: &mut Vec<TDelayedPut>) {
+        hide_names(principal, &self.queue_name, puts);
+    }
+}
+
+impl Filter<Vec<TDelayedPut>> for rpc::ListSchedulesArgs {
+    fn filter(&self, principal: &Principal, puts: &mut Vec<TDelayedPut>) {
+        hide_names(principal, &self.queue_name, puts);
+    }
+}
+
+fn hide_names(principal: &Principal, queue: &[u8], puts: &mut [TDelayedPut]) {
+    if !principal.may(Action::Produce, queue, None) && !principal.may(Action::Consume, queue, None) {
+        for put in puts {
+            put.name = None;
+            put.key = None;
         }
     }
 }

@@ -6,7 +6,7 @@ use hqueue_protocol::rpc::{self, Method};
 use hqueue_security::Action::{self, Admin, Consume, Monitor, Produce};
 use hqueue_security::Principal;
 
-use self::Rule::{AnyGrant, Authenticated, Cluster, Queue, Subscriber};
+use self::Rule::{AnyGrant, Authenticated, Cluster, ProduceOrConsume, Queue, Subscriber};
 use super::details::{self, hosts, shown};
 use super::filter::Filter;
 use crate::api::client_calls;
@@ -15,6 +15,8 @@ use crate::api::client_calls;
 pub enum Rule<'a> {
     Authenticated,
     AnyGrant(&'a [u8]),
+    /// For the names and keys of delayed puts, which both sides of an application know.
+    ProduceOrConsume(&'a [u8]),
     Queue(Action, &'a [u8]),
     /// The action on a queue, as one of its subscribers.
     Subscriber(Action, &'a [u8], &'a [u8]),
@@ -28,6 +30,7 @@ impl Rule<'_> {
         match self {
             Authenticated => true,
             AnyGrant(queue) => principal.has_grant_on(queue),
+            ProduceOrConsume(queue) => principal.may(Produce, queue, None) || principal.may(Consume, queue, None),
             Queue(action, queue) => principal.may(action, queue, None),
             Subscriber(action, queue, subscriber) => principal.may(action, queue, Some(subscriber)),
             Cluster(action) => principal.may_everywhere(action),
@@ -38,7 +41,7 @@ impl Rule<'_> {
     /// `QUEUE`, `QUEUE/SUBSCRIBER`, or `*` for the cluster.
     pub(super) fn resource(self) -> String {
         match self {
-            AnyGrant(queue) | Queue(_, queue) => shown(queue),
+            AnyGrant(queue) | ProduceOrConsume(queue) | Queue(_, queue) => shown(queue),
             Subscriber(_, queue, subscriber) => format!("{}/{}", shown(queue), shown(subscriber)),
             Authenticated | Cluster(_) | Self::Broker => "*".to_owned(),
         }
@@ -46,7 +49,9 @@ impl Rule<'_> {
 
     pub(super) fn is_administered_by(self, principal: &Principal) -> bool {
         match self {
-            AnyGrant(queue) | Queue(_, queue) | Subscriber(_, queue, _) => principal.may(Admin, queue, None),
+            AnyGrant(queue) | ProduceOrConsume(queue) | Queue(_, queue) | Subscriber(_, queue, _) => {
+                principal.may(Admin, queue, None)
+            }
             Authenticated | Cluster(_) | Self::Broker => principal.may_everywhere(Admin),
         }
     }
@@ -57,6 +62,7 @@ impl fmt::Display for Rule<'_> {
         match *self {
             Authenticated => f.write_str("to authenticate"),
             AnyGrant(queue) => write!(f, "a grant on queue {}", shown(queue)),
+            ProduceOrConsume(queue) => write!(f, "the grant produce:{0} or consume:{0}", shown(queue)),
             Subscriber(Consume, queue, name) => write!(f, "the grant consume:{}:{}", shown(queue), shown(name)),
             Queue(action, queue) | Subscriber(action, queue, _) => write!(f, "the grant {}:{}", action.name(), shown(queue)),
             Cluster(action) => write!(f, "the grant {}:*", action.name()),

@@ -7,13 +7,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hqueue_protocol::generated::{TDelayedPut, TErrorCode};
-use hqueue_protocol::rpc;
+use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::stored::StoredSlice;
-use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle};
+use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, Recurrence};
 use tokio::sync::Semaphore;
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
+use crate::delayed::Listed;
 use crate::peer::ask;
 use crate::peer::calls::{DelayedMessages, ReadDelayed};
 use crate::peer::{Access, Origin, not_owner};
@@ -44,7 +45,7 @@ impl DelayedMessages {
     }
 }
 
-fn slice(stored: Bytes) -> Result<StoredSlice, Refusal> {
+pub(super) fn slice(stored: Bytes) -> Result<StoredSlice, Refusal> {
     StoredSlice::from_stored(stored).map_err(Refusal::failed)?.ok_or_else(|| Refusal::failed("the delayed put is empty"))
 }
 
@@ -61,6 +62,17 @@ impl DelayedAdmin {
 
     /// One page in handle order. Another broker gets only the puts of this broker's partitions.
     pub async fn list(&self, context: RequestContext, args: rpc::ListDelayedArgs) -> Result<Vec<TDelayedPut>, Refusal> {
+        self.page::<rpc::ListDelayed>(context, Listed::All, &args, &args).await
+    }
+
+    /// `forwarded` asks another broker for its part of the same page.
+    pub(super) async fn page<M: Method<Success = Vec<TDelayedPut>>>(
+        &self,
+        context: RequestContext,
+        listed: Listed,
+        args: &rpc::ListDelayedArgs,
+        forwarded: &M::Args,
+    ) -> Result<Vec<TDelayedPut>, Refusal> {
         let Ok(limit @ 1..=MAX_PAGE) = usize::try_from(args.limit) else {
             return Err(Refusal::invalid(format!("invalid limit {}: expected 1 to {MAX_PAGE}", args.limit)));
         };
@@ -72,10 +84,10 @@ impl DelayedAdmin {
                 local.push(partition);
             }
         }
-        let mut puts: Vec<_> = queue.delayed.list(local, after, limit).await?.into_iter().map(wire_put).collect();
+        let mut puts: Vec<_> = queue.delayed.list(listed, local, after, limit).await?.into_iter().map(wire_put).collect();
         if context.origin == Origin::Client {
             self.broker.router.check_online(&queue, &queue.partitions_or_all(&[]), "the list would be incomplete")?;
-            for (_, page) in self.broker.router.broadcast::<rpc::ListDelayed>(&args, PEER_TIMEOUT).await {
+            for (_, page) in self.broker.router.broadcast::<M>(forwarded, PEER_TIMEOUT).await {
                 puts.extend(page?);
             }
             puts.sort_by(|a, b| a.handle.cmp(&b.handle));
@@ -122,13 +134,24 @@ fn not_pending(queue: &str, handle: Handle) -> Refusal {
     Refusal::not_found(format!("queue {queue} has no pending delayed put {handle}: it may have been released or cancelled"))
 }
 
-fn wire_put(put: DelayedPut) -> TDelayedPut {
+pub(super) fn wire_put(put: DelayedPut) -> TDelayedPut {
+    let (cron, time_zone, every_ms) = match put.recurrence() {
+        Some(Recurrence::Cron { expression, zone, .. }) => (Some(expression.clone()), Some(zone.clone()), None),
+        Some(Recurrence::Every { ms, .. }) => (None, None, Some(*ms)),
+        _ => (None, None, None),
+    };
     TDelayedPut {
         handle: Some(put.handle.to_string()),
         partition_i_d: Some(put.handle.partition()),
         deliver_at_ms: Some(put.handle.due_ms()),
         messages: put.messages.try_into().ok(),
         bytes: Some(put.bytes.into()),
+        name: put.name().map(|name| name.name().to_owned()),
+        key: put.name().map(|name| name.key().to_vec()).filter(|key| !key.is_empty()),
+        cron,
+        time_zone,
+        every_ms,
+        message: None,
         topic: Some(put.topic),
     }
 }

@@ -11,8 +11,9 @@ use hqueue_protocol::rpc;
 use hqueue_storage::admin::StoreAdmin;
 use uuid::Uuid;
 
-use super::compression;
+use super::delayed::DelayedAdmin;
 use super::leftovers::Leftovers;
+use super::{compression, former_counts};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
@@ -39,11 +40,12 @@ pub fn check_size_limit(store: &dyn StoreAdmin, record: &QueueRecord) -> Result<
 pub struct QueueAdmin {
     broker: Arc<Context>,
     leftovers: Arc<Leftovers>,
+    delayed: Arc<DelayedAdmin>,
 }
 
 impl QueueAdmin {
-    pub const fn new(broker: Arc<Context>, leftovers: Arc<Leftovers>) -> Self {
-        Self { leftovers, broker }
+    pub const fn new(broker: Arc<Context>, leftovers: Arc<Leftovers>, delayed: Arc<DelayedAdmin>) -> Self {
+        Self { broker, leftovers, delayed }
     }
 
     /// Validates a new queue's settings. Returns its name, its record, and notices about its configuration.
@@ -60,12 +62,17 @@ impl QueueAdmin {
     }
 
     /// Creates a queue and returns notices about its configuration.
-    pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
+    pub async fn create(&self, context: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
         let (name, record, mut notices) = self.check(&args.spec).await?;
         let name = name.as_str();
         if args.spec.adopt == Some(true) {
             self.broker.router.placement().require(&[Feature::ADOPT]).await?;
             notices.extend(self.adopt(name, record).await?);
+            if let Err(refusal) = former_counts::recover(&self.broker, &self.delayed, context, name).await {
+                notices.push(format!(
+                    "named puts that were stored under another partition count may not be found by name: {refusal}"
+                ));
+            }
             return Ok(notices);
         }
         if self.broker.metadata.queue(name).await?.is_some() {

@@ -9,10 +9,11 @@ use futures_util::{FutureExt, TryFutureExt};
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
-use hqueue_storage::delayed::{NewPut, PutKey};
+use hqueue_storage::delayed::PutKey;
 use hqueue_storage::store::{Appended, IdRuns, StoreError};
 
 use super::abandoned::AbandonedPuts;
+use super::delay::new_put;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
@@ -35,7 +36,7 @@ impl From<PutReceipt> for TPublishResult {
         match receipt {
             PutReceipt::Appended { partition, partitions, ids, duplicate } => {
                 let ids: Vec<_> = ids.iter().map(wire_id).collect();
-                Self::new(partition, ids, duplicate, None, None, i32::from(partitions), None)
+                Self::new(partition, ids, duplicate, None, None, i32::from(partitions), None, None)
             }
             PutReceipt::Complete(result) => result,
         }
@@ -129,13 +130,23 @@ fn schedule(
         }
         _ => (None, None),
     };
-    let put = match options.deliver_at_ms {
-        Some(due_ms) => NewPut::new(due_ms, batch, key),
-        None => NewPut::after(options.delay_ms.unwrap_or(0), &now, batch, key),
+    let put = match new_put(batch, options, key, &now) {
+        Ok(put) => put,
+        Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed(),
     };
+    let is_named = options.naming.is_some();
+    let is_lookup = options.lookup_only;
+    let among = options.naming.as_ref().and_then(|naming| naming.partitions);
     let stored = match key {
-        Some(key) if options.lookup_only => queue.delayed.lookup(partition, key).left_future(),
-        _ => queue.delayed.put(partition, put).map_ok(Some).right_future(),
+        Some(key) if is_lookup => queue.delayed.lookup(partition, key).left_future(),
+        _ => queue
+            .delayed
+            .put(partition, put, among)
+            .map(move |stored| match stored {
+                Err(refusal) if is_lookup && refusal.is_not_found() => Ok(None),
+                stored => stored.map(Some),
+            })
+            .right_future(),
     };
     let stored = abandoned.follow(queue.uid, bytes as usize, stored.boxed());
     Box::pin(async move {
@@ -154,8 +165,9 @@ fn schedule(
         }
         queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
         let (handle, deliver_at_ms) = scheduled.map(|put| (put.handle.to_string(), put.handle.due_ms())).unzip();
+        let replaced = is_named.then_some(scheduled.is_some_and(|put| put.replaced > 0));
         let without_ids = PutReceipt::Appended { partition, partitions: queue.partitions(), ids: IdRuns::default(), duplicate };
-        Ok(PutReceipt::Complete(TPublishResult { handle, deliver_at_ms, ..without_ids.into() }))
+        Ok(PutReceipt::Complete(TPublishResult { handle, deliver_at_ms, replaced, ..without_ids.into() }))
     })
 }
 

@@ -4,7 +4,7 @@ use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
 use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
-use super::select::Selection;
+use super::select::{Selection, common_key};
 use crate::cluster::Feature;
 use crate::memory::limit::check_headers;
 use crate::peer::Router;
@@ -26,11 +26,19 @@ pub(super) struct CheckedPut {
 pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection) -> Result<CheckedPut, Refusal> {
     let PublishPart { partition, mut options, batch, .. } = part;
     let mut batch = batch?;
+    if options.naming.is_some() && options.key.is_none() {
+        options.key = common_key(&batch).map(<[u8]>::to_vec);
+    }
     options.check(partition).map_err(Refusal::invalid)?;
     check_supported(router, &options)?;
-    // The partition is selected, so the owner needs only the header.
-    if let Some(key) = options.key.take() {
-        batch.set_key(&key)?;
+    if let Some(key) = &options.key {
+        batch.set_key(key)?;
+    }
+    match &mut options.naming {
+        Some(_) if batch.count() == 0 => return Err(Refusal::invalid("a named put needs at least one message")),
+        Some(naming) => naming.partitions = naming.partitions.or(selection.among),
+        // The partition is selected, so the owner needs only the header.
+        None => options.key = None,
     }
     check_headers(batch.most_headers())?;
     Ok(CheckedPut { selection, batch, options })
@@ -38,7 +46,11 @@ pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection
 
 /// A producer's sequence numbers are not checked here: it falls back to plain puts for each owner that lacks them.
 fn check_supported(router: &Router, options: &PublishOptions) -> Result<(), Refusal> {
-    let uses = [(Feature::DELAYED_PUTS, options.is_delayed()), (Feature::IDEMPOTENCY_KEYS, options.idempotency_key.is_some())];
+    let uses = [
+        (Feature::NAMED_PUTS, options.naming.is_some()),
+        (Feature::DELAYED_PUTS, options.is_delayed()),
+        (Feature::IDEMPOTENCY_KEYS, options.idempotency_key.is_some()),
+    ];
     let mut features = uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature));
     features.try_for_each(|feature| router.placement().require_of_running(feature))
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
-use hqueue_protocol::rpc::{Method, Publish, PutMessage, PutMessagesForIds};
+use hqueue_protocol::rpc::{Method, Publish, PublishNamed, PutMessage, PutMessagesForIds};
 use hqueue_protocol::stored::{PREFIX_LEN, PublishOptions, PutBatch};
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encode, Kind, Protocol};
@@ -32,7 +32,7 @@ impl EncodedPut {
         let (mut args, count) = (Vec::with_capacity(batch.byte_len() + 512), u32::try_from(batch.count()).unwrap_or(u32::MAX));
         let (owner_method, end): (_, &[u8]) = if needs_publish(options) {
             options.write_head(&mut args, queue, partition, count);
-            (Publish::AT_OWNER, &[0, 0])
+            (if options.naming.is_some() { PublishNamed::AT_OWNER } else { Publish::AT_OWNER }, &[0, 0])
         } else {
             Binary::write_field(&mut args, Kind::String, 1, 0);
             Binary::write_string(&mut args, queue);
@@ -55,8 +55,8 @@ impl EncodedPut {
             return Err(Refusal::new(TErrorCode::TOO_LARGE, message).into());
         }
         let reply = peer.call_encoded_if_supported(owner_method, args).await?.ok_or_else(owner_too_old)?;
-        let widen = |put: TPutResult| TPublishResult::new(put.partition_i_d, put.ids, false, None, None, None, None);
-        let result = if owner_method == Publish::AT_OWNER {
+        let widen = |put: TPutResult| TPublishResult::new(put.partition_i_d, put.ids, false, None, None, None, None, None);
+        let result = if [Publish::AT_OWNER, PublishNamed::AT_OWNER].contains(&owner_method) {
             Publish::decode_result(Protocol::Binary, &reply)
         } else if owner_method == PutMessagesForIds::AT_OWNER {
             PutMessagesForIds::decode_result(Protocol::Binary, &reply).map(|result| result.map(widen))
@@ -82,7 +82,7 @@ pub const fn needs_publish(options: &PublishOptions) -> bool {
 fn owner_too_old() -> Refusal {
     Refusal::new(
         TErrorCode::WRONG_STATE,
-        "the partition's owner does not support idempotent or delayed puts; upgrade that broker",
+        "the partition's owner does not support idempotent or delayed puts of this kind; upgrade that broker",
     )
     .because(TErrorReason::OWNER_TOO_OLD)
 }

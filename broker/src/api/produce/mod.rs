@@ -9,6 +9,7 @@
 mod abandoned;
 mod append;
 mod checks;
+mod delay;
 pub mod forward;
 mod lanes;
 mod many;

@@ -32,7 +32,7 @@ const RETURN_AFTER: Duration = Duration::from_millis(200);
 pub(super) struct DeferredPut {
     pub(super) context: RequestContext,
     pub(super) requested: Option<i16>,
-    /// The other partitions that may have an earlier attempt.
+    /// The other partitions that may have an earlier attempt, or the pending put of its name.
     pub(super) former: Vec<i16>,
     pub(super) batch: PutBatch,
     pub(super) options: PublishOptions,
@@ -55,7 +55,12 @@ impl DeferredPut {
         Self { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None }
     }
 
-    /// A request that only asks whether `partition` has this put.
+    /// The last partition that this broker must know of. For a named put, that is the last of those that it was placed among.
+    fn last_partition(&self) -> Option<i16> {
+        self.requested.max(self.options.naming.as_ref().and_then(|naming| Some(naming.partitions? - 1)))
+    }
+
+    /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
         options.lookup_only = true;
@@ -120,7 +125,8 @@ impl Placer {
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
         let (name, stage) = (queue.name.as_str().as_bytes(), Stage::Partition(put.requested));
-        if put.former.is_empty() && self.is_next(context, &queue, put.requested) {
+        let is_known = put.last_partition() < Some(queue.partitions());
+        if put.former.is_empty() && is_known && self.is_next(context, &queue, put.requested) {
             let partition = match self.pick(context.origin, &queue, put.requested, &[]) {
                 Ok(partition) => partition,
                 Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
@@ -190,9 +196,13 @@ impl Placer {
 
     /// Stores the put, unless a former partition has it. `picked` is the partition to try first.
     pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>) -> PutResult {
+        if put.options.naming.is_some() {
+            // Its lookups change what they find, so they must not overtake an earlier put of the name.
+            put.turn(None).await;
+        }
         for partition in std::mem::take(&mut put.former) {
             let found = TPublishResult::from(self.complete(Arc::clone(&queue), put.lookup(partition), None).await?);
-            if found.duplicate == Some(true) {
+            if found.duplicate == Some(true) || found.replaced == Some(true) {
                 return Ok(PutReceipt::Complete(found));
             }
         }
@@ -216,7 +226,7 @@ impl Placer {
 
     /// Follows the partition's route until the put can be appended here or another broker has acknowledged it.
     async fn place(&self, queue: &Queue, put: &mut DeferredPut, mut picked: Option<i16>) -> Result<Placed, Refusal> {
-        if let Some(partition) = put.requested {
+        if let Some(partition) = put.last_partition() {
             self.broker.registry.find_partition(queue, partition).await?;
         }
         let (arrived, mut unreachable) = (Instant::now(), Vec::new());
@@ -287,6 +297,8 @@ impl Placer {
         let peer = self.broker.router.peer_for(queue, address)?;
         let encoded = match &put.transport {
             Transport::Alone(encoded) => encoded.clone(),
+            // `publishMany` would drop the name.
+            Transport::Together(_) if put.options.naming.is_some() => None,
             Transport::Together(outbox) => {
                 let outbox = Arc::clone(outbox);
                 put.turn(None).await;

@@ -12,16 +12,23 @@ use crate::peer::{Origin, Router};
 pub(super) struct Selection {
     /// `None` if any partition will do.
     pub(super) partition: Option<i16>,
-    /// For an idempotent put, the other partitions that may have an earlier attempt.
+    /// The other partitions that may have an earlier attempt of an idempotent put, or the pending put of a name.
     pub(super) former: Vec<i16>,
+    /// For a named put, the partition count by which they were chosen.
+    pub(super) among: Option<i16>,
 }
 
 pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &PublishPart) -> Selection {
-    let only = |partition| Selection { partition: Some(partition), former: Vec::new() };
+    let only = |partition| Selection { partition: Some(partition), ..Selection::default() };
     if let Some(requested) = part.partition {
         return only(requested);
     }
     let options = &part.options;
+    if let Some(naming) = &options.naming {
+        let key = options.key.as_deref().or_else(|| common_key(part.batch.as_ref().ok()?));
+        let places = queue.places_of_name(&naming.name, key.unwrap_or_default());
+        return Selection { partition: Some(places.home), former: places.former, among: Some(places.among) };
+    }
     // A put that another broker has forwarded without a partition must stay here.
     let in_headers = || part.batch.as_ref().ok().filter(|_| origin == Origin::Client).and_then(|batch| header_key(queue, batch));
     let Some(key) = options.key.as_deref().or_else(in_headers).or(options.idempotency_key.as_deref()) else {
@@ -34,17 +41,21 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
     let may_be_unrouted = options.key.is_none() && queue.may_have_keys_from_before(router.upgraded_at());
     let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, queue.partitions().unsigned_abs()));
     let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
-    Selection { partition: Some(partition), former: former.collect() }
+    Selection { partition: Some(partition), former: former.collect(), among: None }
 }
 
 /// The key in the messages' headers, unless they have different ones.
-fn header_key<'a>(queue: &Queue, batch: &'a PutBatch) -> Option<&'a [u8]> {
+pub(super) fn common_key(batch: &PutBatch) -> Option<&[u8]> {
     let mut keys = batch.keys();
-    let first = keys.next()?;
-    if keys.all(|key| key == first) {
-        return Some(first);
+    keys.next().filter(|first| keys.all(|key| key == *first))
+}
+
+/// Like [`common_key`], and warns about different ones.
+fn header_key<'a>(queue: &Queue, batch: &'a PutBatch) -> Option<&'a [u8]> {
+    if let Some(key) = common_key(batch) {
+        return Some(key);
     }
-    if queue.partitions() > 1 {
+    if queue.partitions() > 1 && batch.keys().next().is_some() {
         let puts = queue.puts.mixed_keys.fetch_add(1, Relaxed) + 1;
         if puts.is_power_of_two() {
             tracing::warn!(

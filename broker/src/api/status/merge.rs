@@ -13,6 +13,7 @@ const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused",
 pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
     status.warnings = union(status.warnings.take(), other.warnings);
     status.delayed_messages = status.delayed_messages.into_iter().chain(other.delayed_messages).reduce(i64::saturating_add);
+    status.schedules = status.schedules.into_iter().chain(other.schedules).reduce(i64::saturating_add);
     status.delayed_bytes = status.delayed_bytes.into_iter().chain(other.delayed_bytes).reduce(i64::saturating_add);
     for (ours, theirs) in status.partitions.iter_mut().flatten().zip(other.partitions.unwrap_or_default()) {
         if is_online(&theirs) || (!is_online(ours) && ours.owner.as_deref() == Some(broker)) {

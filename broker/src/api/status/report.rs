@@ -169,6 +169,7 @@ impl Status {
             subscriptions: Some(subscriptions),
             warnings: Some(warnings),
             delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),
+            schedules: delayed.as_ref().map(|delayed| to_i64(delayed.schedules)),
             delayed_bytes: delayed.map(|delayed| to_i64(delayed.bytes)),
         })
     }

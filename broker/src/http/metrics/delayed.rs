@@ -30,7 +30,11 @@ impl DelayedMetrics {
             "Delayed messages that entered their partitions",
             metrics.released.clone(),
         );
-        registry.register("delayed_cancelled_messages", "Delayed messages that were cancelled", metrics.cancelled.clone());
+        registry.register(
+            "delayed_cancelled_messages",
+            "Delayed messages that were cancelled or replaced",
+            metrics.cancelled.clone(),
+        );
         metrics
     }
 

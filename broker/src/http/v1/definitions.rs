@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use hqueue_json::definition::{Applied, Definition, InvalidSetting};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc;
+use hqueue_security::Action;
 use serde::Deserialize;
 
 use super::extract::{Client, Query, QueuePath, Result, boolean, call};
@@ -31,6 +32,9 @@ struct GetQuery {
     /// Leave out the settings that have their default.
     #[serde(default, deserialize_with = "boolean")]
     brief: bool,
+    /// Include the schedules with their messages, which needs the `consume` grant.
+    #[serde(default, deserialize_with = "boolean")]
+    schedules: bool,
 }
 
 /// Show the settings of a queue and its subscribers
@@ -41,12 +45,18 @@ struct GetQuery {
     responses((status = 200, body = Definition))
 ))]
 async fn get_definition(client: Client, Path(path): Path<QueuePath>, Query(query): Query<GetQuery>) -> Result<Response> {
-    let queue_name = path.queue.into();
-    let json = if query.brief {
+    let queue_name = path.queue.clone().into();
+    let mut json = if query.brief {
         call!(client.definitions.get_brief(rpc::GetBriefDefinitionArgs { queue_name }))?
     } else {
         call!(client.definitions.get(rpc::GetDefinitionArgs { queue_name }))?
     };
+    if query.schedules {
+        let context = client.caller.authorize_read("listSchedules", Action::Consume, Some(&path.queue))?;
+        let schedules = client.backend.api.definitions().schedules.export(context, &path.queue).await?;
+        let schedules = serde_json::to_string(&schedules).map_err(Refusal::failed)?;
+        json.insert_str(1, &format!(r#""schedules":{schedules},"#));
+    }
     Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
 }
 
@@ -84,10 +94,13 @@ async fn apply_definition(
     args.definition = serde_json::to_string(&parse_command::<Definition>(&body.bytes)?).map_err(Refusal::failed)?;
     // Applying it can take long, and uploads would wait for the memory.
     drop(body);
-    let applied = client.backend.api.definitions().apply(&client.caller, args).await?;
+    let applied = client.backend.api.definitions().apply(&client.caller, args, true).await?;
     match &applied.invalid {
         Some(InvalidSetting { subscriber: Some(name), reason, .. }) => {
             Err(Problem::invalid(format!("subscriber {name}: {reason}")))
+        }
+        Some(InvalidSetting { schedule: Some(index), reason, .. }) => {
+            Err(Problem::invalid(format!("schedules[{index}]: {reason}")))
         }
         Some(invalid) => Err(Problem::invalid(&invalid.reason)),
         None => Ok(Json(applied)),

@@ -3,17 +3,20 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use hqueue_json::{DelayedPut, Message};
 use hqueue_protocol::rpc;
 use hqueue_security::Action;
 use serde::{Deserialize, Serialize};
 
-use super::extract::{Client, NoBody, NoQuery, Query, QueuePath, Result, call, page_size};
+use super::extract::{Client, NoBody, NoQuery, Query, QueuePath, Result, boolean, call, invalid_field, page_size, present};
+use crate::http::problem::Problem;
 use crate::peer::calls::ReadDelayed;
 use crate::refusal::Refusal;
 
 routes! {
-    "/queues/{queue}/delayed" => get(list_delayed),
+    "/queues/{queue}/delayed" => get(list_delayed).delete(cancel_named),
     "/queues/{queue}/delayed/{handle}" => get(read_delayed).delete(cancel_delayed),
 }
 
@@ -25,6 +28,28 @@ struct PageQuery {
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
     cursor: Option<String>,
+    /// List only schedules.
+    #[serde(default, deserialize_with = "boolean")]
+    schedules: bool,
+    /// Return only the put with this name, or 404 if none is pending.
+    #[serde(default, deserialize_with = "present")]
+    name: Option<String>,
+    /// The key to which `name` belongs.
+    key: Option<String>,
+    /// Takes the place of a key that is not UTF-8.
+    key_base64: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct NameQuery {
+    name: String,
+    /// The key to which the name belongs.
+    key: Option<String>,
+    /// Takes the place of a key that is not UTF-8.
+    key_base64: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -43,9 +68,29 @@ struct DelayedPage {
     responses((status = 200, body = DelayedPage))
 ))]
 async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query): Query<PageQuery>) -> Result<Json<DelayedPage>> {
-    let (limit, after_handle) = (page_size(query.limit)?, query.cursor.unwrap_or_default());
-    let args = rpc::ListDelayedArgs { queue_name: path.queue.into(), after_handle, limit: i32::from(limit) + 1 };
-    let mut puts = call!(client.delayed.list(args))?;
+    let limit = page_size(query.limit)?;
+    let queue_name = path.queue.clone().into_bytes();
+    let mut puts = match query {
+        PageQuery { name: Some(name), key, key_base64, cursor: None, schedules: false, .. } => {
+            let args = rpc::FindNamedArgs { queue_name, name, key: exact_key(key, key_base64)?, with_message: false };
+            Some(call!(client.named_puts.find(args))?)
+                .filter(|found| !found.is_empty())
+                .ok_or_else(|| not_pending(&path.queue))?
+        }
+        PageQuery { name: Some(_), .. } => return Err(Problem::invalid("`name` excludes `cursor` and `schedules`")),
+        PageQuery { key: Some(_), .. } | PageQuery { key_base64: Some(_), .. } => {
+            return Err(Problem::invalid("`key` needs a `name`"));
+        }
+        PageQuery { schedules: true, cursor, .. } => {
+            let after_handle = cursor.unwrap_or_default();
+            let args = rpc::ListSchedulesArgs { queue_name, after_handle, limit: i32::from(limit) + 1 };
+            call!(client.named_puts.list_schedules(args))?
+        }
+        PageQuery { cursor, .. } => {
+            let args = rpc::ListDelayedArgs { queue_name, after_handle: cursor.unwrap_or_default(), limit: i32::from(limit) + 1 };
+            call!(client.delayed.list(args))?
+        }
+    };
     let more = puts.len() > usize::from(limit);
     puts.truncate(limit.into());
     let cursor = puts.last().and_then(|put| put.handle.clone());
@@ -132,4 +177,38 @@ async fn cancel_delayed(
     let args = rpc::CancelDelayedArgs { queue_name: queue.into(), handle };
     call!(client.delayed.cancel(args))?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Cancel a named put or a schedule
+#[cfg_attr(test, utoipa::path(
+    delete,
+    path = "/queues/{queue}/delayed",
+    params(QueuePath, NameQuery),
+    responses((status = 204))
+))]
+async fn cancel_named(
+    client: Client,
+    Path(path): Path<QueuePath>,
+    Query(query): Query<NameQuery>,
+    _: NoBody,
+) -> Result<StatusCode> {
+    let args = rpc::CancelNamedArgs {
+        queue_name: path.queue.clone().into(),
+        name: query.name,
+        key: exact_key(query.key, query.key_base64)?,
+    };
+    if call!(client.named_puts.cancel(args))? { Ok(StatusCode::NO_CONTENT) } else { Err(not_pending(&path.queue)) }
+}
+
+/// An empty key means none.
+fn exact_key(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>> {
+    match (text, base64) {
+        (Some(_), Some(_)) => Err(Problem::invalid("`key` and `key_base64` cannot be combined")),
+        (_, Some(encoded)) => STANDARD.decode(encoded).map_err(|error| invalid_field("key_base64", error)),
+        (text, None) => Ok(text.unwrap_or_default().into()),
+    }
+}
+
+fn not_pending(queue: &str) -> Problem {
+    Refusal::not_found(format!("queue {queue} has no pending put with this name and key")).into()
 }

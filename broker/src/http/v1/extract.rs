@@ -116,6 +116,11 @@ pub(super) fn boolean<'de, D: serde::Deserializer<'de>>(from: D) -> Result<bool,
     hqueue_protocol::values::boolean(&String::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
+/// An optional parameter whose empty value must not count as absent.
+pub(super) fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(from).map(Some)
+}
+
 pub(super) fn invalid_field(field: &str, reason: impl Display) -> Problem {
     Problem::invalid(format_args!("`{field}`: {reason}"))
 }

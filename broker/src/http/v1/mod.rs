@@ -27,6 +27,7 @@ mod figures;
 mod invalid_body;
 mod letter_search;
 mod messages;
+mod naming;
 #[cfg(test)]
 mod openapi;
 mod publish;

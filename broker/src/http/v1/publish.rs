@@ -19,6 +19,7 @@ use serde_json::value::RawValue;
 
 use super::extract::{Client, NoQuery, QueuePath, Result, invalid_field};
 use super::invalid_body::{Example, invalid_body, json_text};
+use super::naming::NamingFields;
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
@@ -79,6 +80,16 @@ pub(super) struct PublishRequest<'t> {
     pub deliver_at: Option<String>,
     /// Deduplicates retries, like the `Idempotency-Key` header.
     idempotency_key: Option<String>,
+    /// At most one delayed put per key and name is pending. Needs `delay`, `deliver_at`, `cron` or `every`.
+    pub name: Option<String>,
+    /// What happens if the name is pending: `replace`, the default, or `keep`.
+    pub if_pending: Option<String>,
+    /// Repeat the named put at the times of this expression of five fields, such as `0 9 * * MON`.
+    pub cron: Option<String>,
+    /// The IANA time zone of `cron`. The default is UTC.
+    pub time_zone: Option<String>,
+    /// Repeat the named put at this interval, such as `10m`.
+    pub every: Option<String>,
 }
 
 impl Example for PublishRequest<'_> {
@@ -97,6 +108,11 @@ enum Field {
     Delay,
     DeliverAt,
     IdempotencyKey,
+    Name,
+    IfPending,
+    Cron,
+    TimeZone,
+    Every,
 }
 
 impl Field {
@@ -108,6 +124,11 @@ impl Field {
             Self::Delay => "delay",
             Self::DeliverAt => "deliver_at",
             Self::IdempotencyKey => "idempotency_key",
+            Self::Name => "name",
+            Self::IfPending => "if_pending",
+            Self::Cron => "cron",
+            Self::TimeZone => "time_zone",
+            Self::Every => "every",
         }
     }
 }
@@ -164,6 +185,14 @@ impl<'t> PublishRequest<'t> {
         let time =
             self.deliver_at.as_deref().map(values::due_time).transpose().map_err(|error| invalid_field("deliver_at", error))?;
         [options.delay_ms, options.deliver_at_ms] = [delay, time].map(|ms| ms.map(|ms| ms.max(1)));
+        let naming = NamingFields {
+            name: self.name.as_deref(),
+            if_pending: self.if_pending.as_deref(),
+            cron: self.cron.as_deref(),
+            time_zone: self.time_zone.as_deref(),
+            every: self.every.as_deref(),
+        };
+        options.naming = naming.parse()?;
         Ok(options)
     }
 }
@@ -186,6 +215,11 @@ impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
                 Field::Delay => self.delay = map.next_value::<TextOrNumber>()?.0,
                 Field::DeliverAt => self.deliver_at = map.next_value::<TextOrNumber>()?.0,
                 Field::IdempotencyKey => self.idempotency_key = map.next_value::<TextOrNumber>()?.0,
+                Field::Name => self.name = map.next_value::<TextOrNumber>()?.0,
+                Field::IfPending => self.if_pending = map.next_value()?,
+                Field::Cron => self.cron = map.next_value()?,
+                Field::TimeZone => self.time_zone = map.next_value()?,
+                Field::Every => self.every = map.next_value::<TextOrNumber>()?.0,
             }
             seen.push(field);
         }

@@ -13,7 +13,7 @@ use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 use percent_encoding::percent_decode;
 use serde::Deserialize;
 
-use super::extract::{Client, Query, QueuePath, Result, invalid_field, restore_offset};
+use super::extract::{Client, Query, QueuePath, Result, invalid_field, present, restore_offset};
 use super::publish::PublishRequest;
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
@@ -36,6 +36,21 @@ struct RawQuery {
     delay: Option<String>,
     /// Hold the message until this RFC 3339 time.
     deliver_at: Option<String>,
+    /// At most one delayed put per key and name is pending. Needs `delay`, `deliver_at`, `cron` or `every`.
+    #[serde(default, deserialize_with = "present")]
+    name: Option<String>,
+    /// What happens if the name is pending: `replace`, the default, or `keep`.
+    #[serde(default, deserialize_with = "present")]
+    if_pending: Option<String>,
+    /// Repeat the named put at the times of this expression of five fields.
+    #[serde(default, deserialize_with = "present")]
+    cron: Option<String>,
+    /// The IANA time zone of `cron`. The default is UTC.
+    #[serde(default, deserialize_with = "present")]
+    time_zone: Option<String>,
+    /// Repeat the named put at this interval, such as `10m`.
+    #[serde(default, deserialize_with = "present")]
+    every: Option<String>,
 }
 
 /// Store the body as one message
@@ -87,7 +102,7 @@ fn to_put(
             format_args!("give 1 to {MAX_TOPIC_BYTES} bytes, as ?topic=T or in the hq-topic header"),
         ));
     }
-    for (header, parameter) in [("hq-delay", "delay"), ("hq-deliver-at", "deliver_at")] {
+    for (header, parameter) in [("hq-delay", "delay"), ("hq-deliver-at", "deliver_at"), ("hq-name", "name")] {
         if headers.contains_key(header) {
             return Err(invalid_field(header, format_args!("there is no such header; use ?{parameter}= in the query")));
         }
@@ -98,6 +113,11 @@ fn to_put(
     (request.partition, request.delay) = (query.partition, query.delay);
     request.deliver_at = query.deliver_at.map(restore_offset);
     request.key = query.key.filter(|key| !key.is_empty());
+    request.name = query.name;
+    request.if_pending = query.if_pending;
+    request.cron = query.cron;
+    request.time_zone = query.time_zone;
+    request.every = query.every;
     request.finish(headers)
 }
 

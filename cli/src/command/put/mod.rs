@@ -2,6 +2,7 @@
 
 mod arguments;
 mod lines;
+mod naming;
 mod publish;
 
 use std::ffi::OsString;
@@ -106,6 +107,7 @@ enum Source {
 impl Put {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         arguments::check_split_duration("--delay", self.publish.delay, &self.values)?;
+        arguments::check_split_duration("--every", self.publish.naming.every, &self.values)?;
         arguments::check_split_duration("--retry-for", self.retry_for, &self.values)?;
         let source = self.source()?;
         let blank = self.blank()?;

@@ -1,4 +1,4 @@
-//! Idempotent and delayed puts.
+//! Idempotent, delayed and named puts.
 
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,9 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::lines::LineCheck;
+use super::naming::NamingFlags;
 use super::{Source, read_whole};
+use crate::confirm::done;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
 use crate::stderr::{say, warn};
@@ -41,6 +43,8 @@ pub(super) struct PublishFlags {
     /// The broker's clock decides. Otherwise it works like --delay.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay", hide_short_help = true)]
     deliver_at: Option<SystemTime>,
+    #[command(flatten)]
+    pub(super) naming: NamingFlags,
 }
 
 impl PublishFlags {
@@ -49,7 +53,7 @@ impl PublishFlags {
         if self.idempotency_key.as_ref().is_some_and(|key| key.trim() != key) {
             warn("the whitespace around the idempotency key is part of it");
         }
-        if self.deliver_at.is_some_and(|time| time < SystemTime::now()) {
+        if self.deliver_at.is_some_and(|time| time < SystemTime::now()) && !self.naming.is_schedule() {
             warn("--deliver-at is in the past, so the messages are due at once");
         }
         let options = self.idempotency_key.clone().into_iter().fold(PublishOptions::new(), PublishOptions::idempotency_key);
@@ -58,12 +62,14 @@ impl PublishFlags {
             (_, Some(time)) => options.deliver_at(time),
             _ => options,
         };
+        let options = self.naming.add_to(options);
         (options != PublishOptions::new()).then(|| Publisher {
             queue: queue.clone(),
             target: target.clone(),
             blank: blank.clone(),
             options,
-            is_single: self.idempotency_key.is_some(),
+            is_single: self.idempotency_key.is_some() || self.naming.is_named(),
+            is_named: self.naming.is_named(),
             keeps_partition: false,
             is_json,
             batch: Vec::new(),
@@ -95,6 +101,7 @@ pub(super) struct Publisher {
     options: PublishOptions,
     /// All messages go in one request.
     is_single: bool,
+    is_named: bool,
     /// Later requests go to the partition of the first.
     keeps_partition: bool,
     is_json: bool,
@@ -139,6 +146,9 @@ impl Publisher {
                 checks.finish();
             }
         }
+        if self.is_named && self.batch.is_empty() {
+            return Err(Failure::failed("the input is empty, so nothing was put under the name"));
+        }
         self.send().await
     }
 
@@ -152,8 +162,9 @@ impl Publisher {
             }
             self.bytes += bytes;
             if self.is_single && self.bytes > MAX_REQUEST_BYTES {
+                let flag = if self.is_named { "--name" } else { "--idempotency-key" };
                 return Err(Failure::failed(format!(
-                    "--idempotency-key covers one put of at most {MAX_REQUEST_BYTES} bytes; split the input. Nothing was put"
+                    "{flag} covers one put of at most {MAX_REQUEST_BYTES} bytes; split the input. Nothing was put"
                 )));
             }
             self.batch.push(NewMessage { value, ..self.blank.clone() });
@@ -176,9 +187,13 @@ impl Publisher {
         Ok(())
     }
 
-    fn print(&self, Published { partition, ids, duplicate, handle, deliver_at_ms, .. }: Published) -> io::Result<()> {
+    fn print(&self, Published { partition, ids, duplicate, handle, deliver_at_ms, replaced, .. }: Published) -> io::Result<()> {
         if duplicate && !self.is_json {
-            say("note: duplicate of an earlier put; nothing was stored");
+            say(if self.is_named {
+                "note: a put with this name is pending; nothing was stored"
+            } else {
+                "note: duplicate of an earlier put; nothing was stored"
+            });
         }
         let mut out = BufWriter::new(io::stdout());
         let (messages, due) = (self.batch.len(), deliver_at_ms.map(hqueue_json::rfc3339));
@@ -187,11 +202,19 @@ impl Publisher {
                 _ if !self.is_json => format!("{partition} {name}"),
                 None => json!({"partition": partition, "id": name, "duplicate": duplicate}).to_string(),
                 Some(due) => {
-                    json!({"partition": partition, "handle": name, "deliver_at": due, "messages": messages, "duplicate": duplicate}).to_string()
+                    let mut result = json!({"partition": partition, "handle": name, "deliver_at": due, "messages": messages, "duplicate": duplicate});
+                    if let Some(fields) = result.as_object_mut().filter(|_| self.is_named) {
+                        fields.insert("replaced".to_owned(), replaced.into());
+                    }
+                    result.to_string()
                 }
             };
             writeln!(out, "{line}")?;
         }
-        out.flush()
+        out.flush()?;
+        if let Some(due) = due.filter(|_| self.is_named && !self.is_json) {
+            done(format_args!("{}due at {due}", if replaced { "replaced the pending put; " } else { "" }));
+        }
+        Ok(())
     }
 }

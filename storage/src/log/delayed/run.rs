@@ -13,14 +13,17 @@ use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
 use crate::data_format::invalid;
-use crate::delayed::{Change, Value};
+use crate::delayed::{Change, HASHED_ROWS, Value};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::log::cache::open_files::FileKey;
 use crate::log::cache::read_cache::ReadCache;
+use crate::log::layout::table_kind::TableKind;
 
 pub(super) const EXTENSION: &str = ".run";
 const HEADER_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 << 10;
+/// A lookup by a hash reads one block of every run and uses one row of it, so such blocks have the size of a page.
+const HASHED_BLOCK_BYTES: usize = 4 << 10;
 /// From this size on, a block ends where the partition or the kind of row changes, so that a list does not read message bodies.
 const MIN_BLOCK_BYTES: usize = 512;
 /// The partition and the kind of a row.
@@ -63,11 +66,16 @@ pub(super) struct Run {
 
 impl Run {
     /// Writes a durable run, or leaves no file.
-    pub(super) fn write(disk: &dyn Disk, dir: &Path, changes: impl Iterator<Item = io::Result<Change>>) -> io::Result<Self> {
+    pub(super) fn write(
+        disk: &dyn Disk,
+        dir: &Path,
+        kind: TableKind,
+        changes: impl Iterator<Item = io::Result<Change>>,
+    ) -> io::Result<Self> {
         let mut info = RunInfo { id: Uuid::new_v4().as_u64_pair().1, bytes: 0, garbage: 0 };
         let path = info.path(dir);
         let written =
-            write_blocks(&*disk.create(&path)?, &mut info, changes).and_then(|index| disk.sync_dir(dir).map(|()| index));
+            write_blocks(&*disk.create(&path)?, &mut info, kind, changes).and_then(|index| disk.sync_dir(dir).map(|()| index));
         Self::from_entries(info, &path, written.inspect_err(|_| drop(disk.remove_file(&path)))?)
     }
 
@@ -127,6 +135,23 @@ impl Run {
         })
     }
 
+    /// Fills in the changes that this run has for the keys that have none yet. Random blocks would only displace others from the cache.
+    pub(super) fn look_up(&self, disk: &dyn Disk, rows: &mut [(Bytes, Option<Value>)]) -> io::Result<()> {
+        let mut file = None;
+        for (key, value) in rows.iter_mut().filter(|(_, value)| value.is_none()) {
+            let block = self.blocks.get(self.blocks.partition_point(|block| block.last < *key));
+            let Some(block) = block.filter(|block| block.first <= *key) else { continue };
+            let open = match file.take() {
+                Some(open) => open,
+                None => disk.open_read_only(&self.path)?,
+            };
+            let body = read_block(&**file.insert(open), &self.path, self.info, block.offset)?;
+            let change = Change::decode(&mut Change::skip_below(&body, key)).ok_or_else(|| damaged(&self.path, block.offset))?;
+            *value = (change.key == *key).then_some(change.value);
+        }
+        Ok(())
+    }
+
     fn load(&self, disk: &dyn Disk, cache: Option<&ReadCache>, offset: u64) -> io::Result<Bytes> {
         let key = FileKey { log: NO_LOG, epoch: self.info.id };
         if let Some(body) = cache.and_then(|cache| cache.block(key, offset)) {
@@ -166,6 +191,7 @@ impl Run {
 fn write_blocks(
     file: &dyn DiskFile,
     info: &mut RunInfo,
+    kind: TableKind,
     changes: impl Iterator<Item = io::Result<Change>>,
 ) -> io::Result<Vec<u8>> {
     let (mut entries, mut block, mut body, mut synced) = (Vec::new(), Vec::new(), Vec::new(), 0);
@@ -175,8 +201,11 @@ fn write_blocks(
             info.garbage += u64::from(freed) + change.encoded_len() as u64;
         }
         change.encode(&mut body);
+        let is_hashed =
+            kind == TableKind::Delayed && change.key.get(SECTION_BYTES - 1).is_some_and(|row| HASHED_ROWS.contains(row));
+        let limit = if is_hashed { HASHED_BLOCK_BYTES } else { BLOCK_BYTES };
         let joins = |next: &Change| {
-            body.len() + next.encoded_len() <= BLOCK_BYTES
+            body.len() + next.encoded_len() <= limit
                 && (body.len() < MIN_BLOCK_BYTES || next.key.get(..SECTION_BYTES) == change.key.get(..SECTION_BYTES))
         };
         let is_open = matches!(changes.peek(), Some(Ok(next)) if joins(next));

@@ -15,7 +15,8 @@ use uuid::Uuid;
 use super::tree::Tree;
 use super::view::key_in;
 use crate::backup::PinnedFile;
-use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
+use crate::data_format::Content;
+use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
 use crate::disk::is_no_space;
 use crate::log::layout::folder;
 use crate::log::layout::table_kind::TableKind;
@@ -49,6 +50,7 @@ enum State {
 struct Write {
     changes: Vec<Change>,
     bytes: usize,
+    has_names: bool,
     done: oneshot::Sender<Result<(), StoreError>>,
 }
 
@@ -155,11 +157,13 @@ impl LocalTable {
 
     fn commit(&self) {
         let (mut changes, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut has_names = false;
         if let Some(waiting) = &mut *self.waiting.lock() {
             while waiting.front().is_some_and(|next| replies.is_empty() || bytes + next.bytes <= GROUP_BYTES)
                 && let Some(write) = waiting.pop_front()
             {
                 bytes += write.bytes;
+                has_names |= write.has_names;
                 changes.extend(write.changes);
                 replies.push(write.done);
             }
@@ -167,6 +171,9 @@ impl LocalTable {
         let write = |tree: &Arc<Tree>, changes| {
             if self.kind == TableKind::Delayed {
                 self.shared.data.downgrade.close()?;
+            }
+            if has_names {
+                self.shared.data.downgrade.allow(Content::NamedPuts)?;
             }
             tree.write(changes)
         };
@@ -231,10 +238,21 @@ impl DelayTable for LocalTable {
         })
     }
 
+    fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, StoreError>> {
+        self.run(move |table| {
+            let keys: Vec<_> = keys.iter().map(|key| key_in(partition, key)).collect();
+            let mut values = table.with_tree(false, |tree| tree.get_many(&keys))?;
+            // The list is empty if there is no table yet.
+            values.resize(keys.len(), None);
+            Ok(values)
+        })
+    }
+
     fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        let has_names = self.kind == TableKind::Delayed && changes.iter().any(delayed::State::has_names);
         changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
         let (done, result) = oneshot::channel();
-        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, done };
+        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, has_names, done };
         let mut waiting = self.waiting.lock();
         let was_idle = waiting.is_none();
         waiting.get_or_insert_default().push_back(write);

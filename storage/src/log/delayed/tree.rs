@@ -33,6 +33,8 @@ const JOURNAL_BYTES: u64 = 2 << 20;
 const RETRY_MS: i64 = 10_000;
 /// The memory of a row in the journal, apart from its key and value.
 const ROW_BYTES: usize = 160;
+/// Enough to share the opening of each run, and few enough that the writes of other partitions do not wait long.
+const LOOKUPS_PER_LOCK: usize = 64;
 /// How often a merge that waits for another tries again. It holds no thread meanwhile.
 const TURN_CHECK: Duration = Duration::from_millis(50);
 
@@ -135,6 +137,14 @@ impl Tree {
         self.view().scan(&*self.shared.data.disk, Some(&self.shared.caches.reads), keys, limit)
     }
 
+    pub(super) fn get_many(&self, keys: &[Bytes]) -> io::Result<Vec<Option<Bytes>>> {
+        let mut values = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(LOOKUPS_PER_LOCK) {
+            values.extend(self.view().get_many(&*self.shared.data.disk, keys)?);
+        }
+        Ok(values)
+    }
+
     pub(super) fn partitions(&self) -> io::Result<Vec<i16>> {
         let mut known = self.partitions.lock();
         if known.is_none() {
@@ -219,7 +229,7 @@ impl Tree {
     /// Deletions are dropped from the oldest run.
     fn write_run(&self, changes: impl Iterator<Item = io::Result<Change>>, is_oldest: bool) -> io::Result<Arc<Run>> {
         let kept = changes.filter(|change| !(is_oldest && matches!(change, Ok(Change { value: Value::Deleted { .. }, .. }))));
-        Run::write(&*self.shared.data.disk, &self.dir, kept).map(Arc::new)
+        Run::write(&*self.shared.data.disk, &self.dir, self.kind, kept).map(Arc::new)
     }
 
     /// Durably switches to a view with the same rows and one new run.

@@ -98,6 +98,19 @@ impl View {
         merge(runs.chain([recent]), self.kind).filter_map(row).take(limit).collect()
     }
 
+    /// Searches from the newest run to the oldest, and stops at the first change of each key.
+    pub(super) fn get_many(&self, disk: &dyn Disk, keys: &[Bytes]) -> io::Result<Vec<Option<Bytes>>> {
+        let mut rows: Vec<_> = keys.iter().map(|key| (key.clone(), self.recent.get(key).cloned())).collect();
+        for run in self.runs.iter().rev() {
+            run.look_up(disk, &mut rows)?;
+        }
+        let present = |(_, value)| match value {
+            Some(Value::Present(value)) => Some(value),
+            _ => None,
+        };
+        Ok(rows.into_iter().map(present).collect())
+    }
+
     pub(super) fn partitions(&self, disk: &dyn Disk) -> io::Result<Vec<i16>> {
         let mut partitions: Vec<i16> = Vec::new();
         while let Some(from) = partitions.last().map_or(Some(0), |last| last.checked_add(1))

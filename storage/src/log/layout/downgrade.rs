@@ -20,14 +20,14 @@ pub(crate) struct DowngradeGuard {
     /// The first release may have run before this start.
     was_open: bool,
     is_open: Mutex<bool>,
-    /// Whether compressed blocks are known to be allowed. Held while the version changes.
-    allows_compression: Mutex<bool>,
+    /// The content that the version is known to allow. Held while the version changes.
+    allowed: Mutex<Vec<Content>>,
 }
 
 impl DowngradeGuard {
     pub(crate) fn new(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
         let was_open = data_format::admits_first_release(&*disk, data)?;
-        Ok(Self { disk, data: data.to_owned(), was_open, is_open: Mutex::new(was_open), allows_compression: Mutex::new(false) })
+        Ok(Self { disk, data: data.to_owned(), was_open, is_open: Mutex::new(was_open), allowed: Mutex::default() })
     }
 
     /// Locks the first release out. Call it before storing what that release would mishandle.
@@ -46,20 +46,20 @@ impl DowngradeGuard {
         drop(self.close());
     }
 
-    /// Raises the format version, before a compressed block is written.
-    pub(crate) fn allow_compression(&self) -> io::Result<()> {
-        let mut is_allowed = self.allows_compression.lock();
-        if !*is_allowed {
+    /// Raises the format version for good, before such content is written.
+    pub(crate) fn allow(&self, content: Content) -> io::Result<()> {
+        let mut allowed = self.allowed.lock();
+        if !allowed.contains(&content) {
             self.close()?;
-            data_format::set(&*self.disk, &self.data, Content::CompressedBlocks, true)?;
-            *is_allowed = true;
+            data_format::set(&*self.disk, &self.data, content, true)?;
+            allowed.push(content);
         }
         Ok(())
     }
 
     /// Changes the format version, before the first journal file is created or after the last one is durably deleted.
     pub(crate) fn set_journal(&self, is_present: bool) -> io::Result<()> {
-        let _version = self.allows_compression.lock();
+        let _version = self.allowed.lock();
         data_format::set(&*self.disk, &self.data, Content::Journal, is_present)
     }
 

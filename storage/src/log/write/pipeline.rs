@@ -9,6 +9,7 @@ use super::intake::{Command, Unanswered, Waiting, WaitingPart};
 use super::retention::{Admission, Eviction, Retention, has_expired_front, split_for_limit};
 use super::screen;
 use super::writer::{LogWriter, Written, compress, contributions};
+use crate::data_format::Content;
 use crate::dedup::{Identity, Receipt};
 use crate::log::shared::Shared;
 use crate::log::shared_sync::journal::Round;
@@ -185,7 +186,7 @@ impl Pipeline {
             }
             if let Some(compressor) = log.compressor() {
                 // If the disk is too full to raise the format version, uncompressed blocks may still fit into a recycled file.
-                compress(&mut blocks, compressor, || log.shared.data.downgrade.allow_compression().is_ok());
+                compress(&mut blocks, compressor, || log.shared.data.downgrade.allow(Content::CompressedBlocks).is_ok());
             }
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
             writer.write(control.as_ref(), blocks, round).map_err(|failure| log.health.record(failure))

@@ -69,7 +69,7 @@ pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str, i
     if new.partitions > old.partitions && (!queue.delayed.wait_until_loaded().await || queue.delayed.summary().messages > 0) {
         sentences.push(format!(
             "Pending delayed messages of {name}{place} keep their partitions, so they lose their order with new messages of the same \
-             key, even if the lag is zero now."
+             key, even if the lag is zero now. Schedules and replaced named puts stay there until they are cancelled."
         ));
     }
     if share.is_some_and(|share| u128::from(bytes) > share) {

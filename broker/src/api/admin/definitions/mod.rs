@@ -4,6 +4,7 @@
 //! authorize and audit them. No command here deletes or seeks.
 
 mod queue;
+mod schedules;
 mod settings;
 mod subscriber;
 
@@ -19,6 +20,8 @@ use serde_json::Value;
 use serde_json::value::to_raw_value;
 
 use self::queue::QueuePlan;
+use self::schedules::Declared;
+pub use self::schedules::Schedules;
 use self::settings::PlanError;
 use self::subscriber::{Subscriber, SubscriberPlan};
 use super::alter::QueueAlter;
@@ -28,6 +31,7 @@ use crate::api::subscribers::positions::check_name;
 use crate::api::{CONCURRENT_REQUESTS, Caller, RequestContext};
 use crate::catalog::Queue;
 use crate::catalog::letter_format::dead_letter_queue;
+use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::refusal::Refusal;
 
@@ -36,11 +40,13 @@ pub struct Definitions<'a> {
     pub queues: &'a QueueAdmin,
     pub alter: &'a QueueAlter,
     pub subscriptions: &'a SubscriptionAdmin,
+    pub schedules: Schedules<'a>,
 }
 
 struct Plan {
     queue: QueuePlan,
     subscribers: Vec<(String, SubscriberPlan)>,
+    schedules: Vec<Declared>,
 }
 
 impl Definitions<'_> {
@@ -73,14 +79,16 @@ impl Definitions<'_> {
         Ok(format!(r#"{{"settings":{settings},"subscribers":{subscribers}}}"#))
     }
 
-    /// [`apply`](Self::apply), with the result as JSON.
+    /// [`apply`](Self::apply), with the result as JSON. The command line sends a large definition in parts, so it finds the schedules that
+    /// are kept itself.
     pub async fn apply_json(self, caller: &Caller, args: rpc::ApplyDefinitionArgs) -> Result<String, Refusal> {
-        serde_json::to_string(&self.apply(caller, args).await?).map_err(Refusal::failed)
+        serde_json::to_string(&self.apply(caller, args, false).await?).map_err(Refusal::failed)
     }
 
-    pub async fn apply(self, caller: &Caller, args: rpc::ApplyDefinitionArgs) -> Result<Applied, Refusal> {
+    /// With `is_whole`, the result includes the schedules that the definition leaves out.
+    pub async fn apply(self, caller: &Caller, args: rpc::ApplyDefinitionArgs, is_whole: bool) -> Result<Applied, Refusal> {
         let handler = |context, args: rpc::ApplyDefinitionArgs| async move {
-            let (plan, report) = match self.plan(context, &args).await {
+            let (plan, report) = match self.plan(context, &args, is_whole).await {
                 Ok(planned) => planned,
                 Err(PlanError::Invalid(invalid)) => return Ok(Applied { invalid: Some(invalid), ..Applied::default() }),
                 Err(PlanError::Refused(refusal)) => return Err(refusal),
@@ -98,7 +106,12 @@ impl Definitions<'_> {
         caller.run(args, handler).await
     }
 
-    async fn plan(self, context: RequestContext, args: &rpc::ApplyDefinitionArgs) -> Result<(Plan, Applied), PlanError> {
+    async fn plan(
+        self,
+        context: RequestContext,
+        args: &rpc::ApplyDefinitionArgs,
+        is_whole: bool,
+    ) -> Result<(Plan, Applied), PlanError> {
         let (name, mut report) = (queue_name(&args.queue_name)?, Applied::default());
         // The parser's errors may quote a secret.
         let definition: Definition = serde_json::from_str(&args.definition).map_err(|error| {
@@ -122,7 +135,14 @@ impl Definitions<'_> {
         }
         if open.is_none() || queue.alter.is_some() || queue.disable.is_some() {
             let settings = std::mem::take(&mut queue.differences);
-            report.changes.push(Change { queue: name.clone(), subscriber: None, new: open.is_none(), settings, consequences });
+            report.changes.push(Change {
+                queue: name.clone(),
+                subscriber: None,
+                schedule: None,
+                new: open.is_none(),
+                settings,
+                consequences,
+            });
         }
         let (existing, mut subscribers) = (self.subscriber_names(&name).await?, Vec::new());
         let others = self.undefined_subscribers(&name, &existing, &definition.subscribers);
@@ -146,6 +166,7 @@ impl Definitions<'_> {
                 report.changes.push(Change {
                     queue: name.clone(),
                     subscriber: Some(subscriber.clone()),
+                    schedule: None,
                     new,
                     settings,
                     consequences,
@@ -158,7 +179,35 @@ impl Definitions<'_> {
         for subscriber in self.running_subscribers(&letters) {
             report.notices.push(format!("{letters} has the subscriber {subscriber}, which definitions do not cover"));
         }
-        Ok((Plan { queue, subscribers }, report))
+        let declared = Declared::read_all(definition.schedules)?;
+        if is_whole && open.is_some() {
+            let defined = declared.iter().map(|schedule| schedule.name.clone()).collect();
+            match self.schedules.kept(context, &name, &defined).await {
+                Ok(kept) => report.kept.extend(kept),
+                Err(refusal) => report.notices.push(format!("the schedules that are kept cannot be listed: {refusal}")),
+            }
+        }
+        let (schedules, changes) =
+            self.plan_schedules(context, &name, &queue, declared).await?.into_iter().unzip::<_, _, _, Vec<_>>();
+        report.changes.extend(changes);
+        Ok((Plan { queue, subscribers, schedules }, report))
+    }
+
+    async fn plan_schedules(
+        self,
+        context: RequestContext,
+        name: &str,
+        queue: &QueuePlan,
+        declared: Vec<Declared>,
+    ) -> Result<Vec<(Declared, Change)>, PlanError> {
+        if !declared.is_empty() {
+            self.subscriptions.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
+        }
+        let changed = self.schedules.plan(context, name, queue.create.is_none(), declared).await?;
+        if !changed.is_empty() && queue.disable.is_none() && queue.record.state == QueueState::Disabled {
+            return Err(Refusal::invalid(format!("queue {name} is disabled, so its schedules cannot be changed")).into());
+        }
+        Ok(changed)
     }
 
     fn undefined_subscribers(self, queue: &str, stored: &[String], defined: &BTreeMap<String, Settings>) -> Vec<Kept> {
@@ -168,7 +217,7 @@ impl Definitions<'_> {
         names.retain(|name| !defined.contains_key(name));
         names
             .into_iter()
-            .map(|name| Kept { queue: queue.to_owned(), subscriber: Some(name), settings: Settings::new() })
+            .map(|name| Kept { queue: queue.to_owned(), subscriber: Some(name), schedule: None, settings: Settings::new() })
             .collect()
     }
 
@@ -209,11 +258,18 @@ impl Definitions<'_> {
     }
 
     /// Disables and pauses first, and enables and resumes last, so that nothing is delivered under settings that are half applied.
-    async fn execute(self, caller: &Caller, name: &[u8], Plan { queue, subscribers }: Plan) -> Result<(), Refusal> {
+    /// Schedules are puts, so they are declared while the queue is enabled.
+    async fn execute(
+        self,
+        caller: &Caller,
+        name: &[u8],
+        Plan { queue, subscribers, mut schedules }: Plan,
+    ) -> Result<(), Refusal> {
         if let Some(spec) = queue.create {
             caller.run(rpc::CreateQueueArgs { spec }, |context, args| self.queues.create(context, args)).await?;
         }
         if queue.disable == Some(true) {
+            self.schedules.declare(caller, name, std::mem::take(&mut schedules)).await?;
             caller
                 .run(rpc::DisableQueueArgs { queue_name: name.into() }, |context, args| self.queues.disable(context, args))
                 .await?;
@@ -230,7 +286,7 @@ impl Definitions<'_> {
                 .run(rpc::EnableQueueArgs { queue_name: name.into() }, |context, args| self.queues.enable(context, args))
                 .await?;
         }
-        Ok(())
+        self.schedules.declare(caller, name, schedules).await
     }
 
     async fn execute_subscriber(self, caller: &Caller, queue: &[u8], name: &str, plan: &SubscriberPlan) -> Result<(), Refusal> {
@@ -275,7 +331,7 @@ impl Definitions<'_> {
 }
 
 fn kept(queue: &str, subscriber: Option<String>, settings: Settings) -> Option<Kept> {
-    (!settings.is_empty()).then(|| Kept { queue: queue.to_owned(), subscriber, settings })
+    (!settings.is_empty()).then(|| Kept { queue: queue.to_owned(), subscriber, schedule: None, settings })
 }
 
 /// A dead-letter queue has no definition of its own.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use hqueue_json::definition::{Difference, InvalidSetting, Settings, setting_name};
+pub(super) use hqueue_json::definition::{bytes, bytes_value, text};
 use hqueue_metadata::MetadataError;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::text::{MAX_ERROR_BYTES, nearest, sanitized, trim};
@@ -21,7 +22,14 @@ pub(super) enum PlanError {
 impl PlanError {
     pub(super) fn invalid(setting: &str, reason: impl Display) -> Self {
         let reason = sanitized(&format!("{setting}: {reason}"), MAX_ERROR_BYTES);
-        Self::Invalid(InvalidSetting { subscriber: None, setting: Some(setting.to_owned()), reason })
+        Self::Invalid(InvalidSetting { subscriber: None, schedule: None, setting: Some(setting.to_owned()), reason })
+    }
+
+    pub(super) fn in_schedule(self, index: usize) -> Self {
+        match self {
+            Self::Invalid(invalid) => Self::Invalid(InvalidSetting { schedule: Some(index), ..invalid }),
+            refused => refused,
+        }
     }
 
     pub(super) fn in_subscriber(self, name: &str) -> Self {
@@ -37,7 +45,7 @@ impl From<Refusal> for PlanError {
         if refusal.code != TErrorCode::INVALID {
             return Self::Refused(refusal);
         }
-        Self::Invalid(InvalidSetting { subscriber: None, setting: None, reason: refusal.to_string() })
+        Self::Invalid(InvalidSetting { subscriber: None, schedule: None, setting: None, reason: refusal.to_string() })
     }
 }
 
@@ -103,23 +111,6 @@ impl Omitted {
         current.retain(|name, value| self.0.contains(&name.as_str()) && defaults.get(name) != Some(value));
         current
     }
-}
-
-pub(super) fn text(value: &Value) -> Result<String, String> {
-    match value {
-        Value::String(text) => Ok(text.clone()),
-        Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
-        _ => Err("expected a string or a number".to_owned()),
-    }
-}
-
-/// Text, or an array of bytes for what is not UTF-8.
-pub(super) fn bytes(value: &Value) -> Result<Vec<u8>, String> {
-    text(value).map(String::into_bytes).or_else(|expected| serde_json::from_value(value.clone()).map_err(|_| expected))
-}
-
-pub(super) fn bytes_value(bytes: &[u8]) -> Value {
-    std::str::from_utf8(bytes).map_or_else(|_| bytes.into(), Value::from)
 }
 
 pub(super) fn number(text: &str, least: i16, most: i16) -> Result<i16, String> {

@@ -3,6 +3,8 @@
 mod clock;
 mod crashes;
 mod files;
+mod names;
+mod recurring;
 mod scheduling;
 
 use std::sync::Arc;

@@ -591,12 +591,12 @@ final class FieldIds {
   static final int FIND_NAMED_ARGS_QUEUE_NAME = 1;
   static final int FIND_NAMED_ARGS_NAME = 2;
   static final int FIND_NAMED_ARGS_KEY = 3;
+  static final int FIND_NAMED_ARGS_WITH_MESSAGE = 4;
 
   // The arguments of listSchedules
   static final int LIST_SCHEDULES_ARGS_QUEUE_NAME = 1;
   static final int LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
   static final int LIST_SCHEDULES_ARGS_LIMIT = 3;
-  static final int LIST_SCHEDULES_ARGS_WITH_MESSAGES = 4;
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;

@@ -1,0 +1,106 @@
+//! Finding and cancelling delayed puts by name, and listing schedules.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hqueue_protocol::generated::{TDelayedPut, TMessage};
+use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::stored::Naming;
+use hqueue_protocol::wire::Protocol;
+use hqueue_storage::delayed::PutName;
+
+use super::delayed::{DelayedAdmin, slice, wire_put};
+use crate::api::RequestContext;
+use crate::api::context::Context;
+use crate::cluster::Feature;
+use crate::delayed::{Listed, NameAction};
+use crate::peer::calls::{NameVisit, VisitName};
+use crate::peer::{Access, JsonArgs, not_owner};
+use crate::refusal::Refusal;
+
+#[derive(Debug)]
+pub struct NamedPuts {
+    broker: Arc<Context>,
+    delayed: Arc<DelayedAdmin>,
+}
+
+impl NamedPuts {
+    pub const fn new(broker: Arc<Context>, delayed: Arc<DelayedAdmin>) -> Self {
+        Self { broker, delayed }
+    }
+
+    pub async fn find(&self, context: RequestContext, args: rpc::FindNamedArgs) -> Result<Vec<TDelayedPut>, Refusal> {
+        let action = if args.with_message { NameAction::Read } else { NameAction::Find };
+        Ok(Vec::from_iter(self.search(context, &args.queue_name, args.name, args.key, action).await?))
+    }
+
+    pub async fn cancel(&self, context: RequestContext, args: rpc::CancelNamedArgs) -> Result<bool, Refusal> {
+        Ok(self.search(context, &args.queue_name, args.name, args.key, NameAction::Cancel).await?.is_some())
+    }
+
+    /// Visits each partition that may have the name, until one has it.
+    pub(super) async fn search(
+        &self,
+        context: RequestContext,
+        queue: &[u8],
+        name: String,
+        key: Vec<u8>,
+        action: NameAction,
+    ) -> Result<Option<TDelayedPut>, Refusal> {
+        Naming::check_name(&name, &key).map_err(Refusal::invalid)?;
+        let queue = self.broker.registry.find(queue).await?;
+        self.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
+        let places = queue.places_of_name(&name, &key);
+        let visit = NameVisit { queue: queue.name.to_string(), partition: places.home, among: places.among, name, key, action };
+        for partition in places.former.into_iter().chain([places.home]) {
+            if let Some(put) = self.visit(context, NameVisit { partition, ..visit.clone() }).await?.pop() {
+                return Ok(Some(put));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the put that the visit has found, or nothing.
+    pub async fn visit(&self, context: RequestContext, visit: NameVisit) -> Result<Vec<TDelayedPut>, Refusal> {
+        let queue = self.broker.registry.find(visit.queue.as_bytes()).await?;
+        let partition = visit.partition;
+        if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
+            // Unlike a plain call, this keeps the reason of a refusal, which tells an SDK that it may retry.
+            let reply = owner.relay::<VisitName>(&JsonArgs(visit)).await?;
+            return Ok(VisitName::decode_result(Protocol::Binary, &reply).map_err(Refusal::failed)??);
+        }
+        self.broker.registry.find_partition(&queue, visit.among.saturating_sub(1)).await?;
+        let name = PutName::new(visit.name, visit.key).map_err(Refusal::invalid)?;
+        let _owner = queue.ownership.enter(partition).ok_or_else(|| not_owner(&queue, partition))?;
+        let Some((put, stored)) = queue.delayed.visit(partition, name, visit.action, visit.among).await? else {
+            return Ok(Vec::new());
+        };
+        Ok(vec![TDelayedPut { message: stored.map(first_message).transpose()?, ..wire_put(put) }])
+    }
+
+    /// One page in handle order. Another broker gets only the schedules of this broker's partitions.
+    pub async fn list_schedules(
+        &self,
+        context: RequestContext,
+        args: rpc::ListSchedulesArgs,
+    ) -> Result<Vec<TDelayedPut>, Refusal> {
+        self.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
+        let rpc::ListSchedulesArgs { queue_name, after_handle, limit } = args.clone();
+        let page = rpc::ListDelayedArgs { queue_name, after_handle, limit };
+        self.delayed.page::<rpc::ListSchedules>(context, Listed::Schedules, &page, &args).await
+    }
+}
+
+fn first_message(stored: Bytes) -> Result<TMessage, Refusal> {
+    let messages = slice(stored)?;
+    let first =
+        messages.messages().next().ok_or_else(|| Refusal::failed("the delayed put is empty"))?.map_err(Refusal::failed)?;
+    let headers = first.headers().into_iter().map(|(name, value)| (name.to_owned(), value.to_vec())).collect();
+    Ok(TMessage {
+        id: None,
+        partition_i_d: None,
+        topic: Some(first.topic.to_vec()),
+        value: Some(first.value.to_vec()),
+        headers: Some(headers),
+    })
+}

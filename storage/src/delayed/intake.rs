@@ -1,0 +1,104 @@
+//! Decides what becomes of each put of a group, and collects the changes of their one write.
+
+use std::collections::HashMap;
+
+use super::entry::{DelayedPut, Kind, Label, to_u32};
+use super::handle::Handle;
+use super::idempotency::KnownKeys;
+use super::name::PutName;
+use super::put::{MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
+use super::recurrence::Start;
+use super::rows::{Rows, State, Update};
+use super::stamp::stamp;
+use crate::store::StoreError;
+
+#[derive(Debug)]
+pub(super) struct Intake {
+    pub(super) update: Update,
+    keys: KnownKeys,
+    /// The pending puts that the group's names refer to, including those of the group itself.
+    names: HashMap<PutName, DelayedPut>,
+    now_ms: i64,
+    /// The time with which the stored expiry of a key is compared.
+    key_time_ms: i64,
+}
+
+impl Intake {
+    /// Looks up the idempotency keys and the names of `puts`.
+    pub(super) async fn read(
+        rows: &Rows,
+        state: State,
+        puts: &[NewPut],
+        now_ms: i64,
+        key_time_ms: i64,
+    ) -> Result<Self, StoreError> {
+        let keys = KnownKeys::read(rows, puts.iter().filter_map(|put| put.key).collect()).await?;
+        let mut wanted = Vec::new();
+        if state.totals.named > 0 {
+            wanted.extend(puts.iter().filter_map(|put| put.label.as_ref()).map(|label| &label.name));
+        }
+        let found = rows.named(&wanted).await?;
+        let names = found.into_iter().flatten().filter_map(|put| Some((put.name()?.clone(), put))).collect();
+        Ok(Self { update: Update::of(state), keys, names, now_ms, key_time_ms })
+    }
+
+    /// A put that is rejected or a duplicate changes nothing. `admit` is asked for the bytes by which the pending ones grow.
+    pub(super) fn add(&mut self, put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
+        let NewPut { due_ms, batch, key, period, mut label, keeps_pending, needs_pending } = put;
+        if let Some(earlier) = key.and_then(|key| self.keys.find(key, self.key_time_ms)) {
+            return repeat_of(earlier);
+        }
+        let is_schedule = label.as_ref().is_some_and(|label| label.timing.is_some());
+        if is_schedule && batch.count() != 1 {
+            return Err(Rejection::NotOneMessage);
+        }
+        let pending = label.as_ref().and_then(|label| self.names.get(&label.name));
+        match pending {
+            Some(pending) if keeps_pending => return Ok(Scheduled { handle: pending.handle, duplicate: true, replaced: 0 }),
+            None if needs_pending => return Err(Rejection::NotPending),
+            _ => {}
+        }
+        let kept_ms = label.as_deref_mut().zip(pending).and_then(|(label, pending)| inherit_timing(label, pending));
+        // The due time of a schedule carries its rhythm, so it stays even if it has passed.
+        let due_ms = if is_schedule { kept_ms.unwrap_or(due_ms) } else { due_ms.max(self.now_ms) };
+        let handle = self.update.next_handle(due_ms, self.now_ms);
+        let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
+        let body = stamp(batch.messages(), handle, label.as_deref()).map_err(|_| Rejection::Invalid)?;
+        if body.len() > MAX_PUT_BYTES {
+            return Err(Rejection::TooLarge(body.len()));
+        }
+        let growth = (body.len() as u64).saturating_sub(pending.map_or(0, |pending| pending.bytes.into()));
+        if growth > 0 && !admit(growth) {
+            return Err(Rejection::Full(body.len() as u64));
+        }
+        let replaced = pending.map_or(0, |pending| pending.messages);
+        if let Some(pending) = pending {
+            self.update.remove(pending);
+        }
+        let kind = if period.is_some() { Kind::Relative } else { Kind::Absolute };
+        let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label };
+        self.update.insert(&put, body);
+        if let Some(key) = key {
+            self.keys.insert(key, handle, self.now_ms, &mut self.update);
+        }
+        if let Some(name) = put.name().cloned() {
+            self.names.insert(name, put);
+        }
+        Ok(Scheduled { handle, duplicate: false, replaced })
+    }
+}
+
+/// If `label` declares the pending schedule again, returns its next occurrence. A declaration without a start has the earlier one's.
+fn inherit_timing(label: &mut Label, pending: &DelayedPut) -> Option<i64> {
+    let new = label.timing.as_mut()?;
+    let old = pending.timing().filter(|_| !pending.is_unplanned())?;
+    if new.recurrence != old.recurrence || ![Start::Now, old.start].contains(&new.start) {
+        return None;
+    }
+    new.start = old.start;
+    Some(pending.handle.due_ms)
+}
+
+pub(super) const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {
+    if has_same_content { Ok(Scheduled { handle, duplicate: true, replaced: 0 }) } else { Err(Rejection::KeyReused) }
+}

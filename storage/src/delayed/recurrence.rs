@@ -1,0 +1,195 @@
+//! The times at which a schedule comes due. All times are in milliseconds since 1970 UTC.
+
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use hqueue_protocol::stored::Naming;
+use jiff::Timestamp;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+/// Long enough for a list of all minutes. Every listing and release reads the expressions of many schedules at once.
+const MAX_TEXT_BYTES: usize = 255;
+/// A time in the year 4950. The search for a match gives up in the year 5000, and the rarest date comes up every 40 years.
+const LATE_MS: i64 = (4950 - 1970) * 31_556_952_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Recurrence {
+    #[non_exhaustive]
+    Every { ms: i64 },
+    #[non_exhaustive]
+    Cron { expression: String, zone: String },
+}
+
+/// Where the occurrences of a new schedule begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    Now,
+    After(i64),
+    At(i64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BadRecurrence {
+    #[error("the interval of a schedule must be positive")]
+    Interval,
+    #[error("a cron expression and a time zone can have at most {MAX_TEXT_BYTES} bytes")]
+    TooLong,
+    #[error(
+        "invalid cron expression {0:?}: expected five fields, for the minute, hour, day of the month, month and day of the week"
+    )]
+    Fields(String),
+    #[error("invalid cron expression {expression:?}: {reason}")]
+    Expression { expression: String, reason: String },
+    #[error("the cron expression {0:?} matches no future time")]
+    NoMatch(String),
+    #[error("unknown time zone {0:?}: expected an IANA name such as Europe/Berlin")]
+    Zone(String),
+}
+
+impl Recurrence {
+    /// Validates the schedule of a named put, if it has one. Spaces and the spelling of the zone are normalized.
+    pub fn of(naming: &Naming) -> Result<Option<Self>, BadRecurrence> {
+        let Some(expression) = &naming.cron else {
+            return match naming.every_ms {
+                Some(..=0) => Err(BadRecurrence::Interval),
+                every_ms => Ok(every_ms.map(|ms| Self::Every { ms })),
+            };
+        };
+        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        let zone = naming.time_zone.as_deref().unwrap_or("UTC").trim();
+        if expression.len().max(zone.len()) > MAX_TEXT_BYTES {
+            return Err(BadRecurrence::TooLong);
+        }
+        let zone = find_zone(zone)?.iana_name().ok_or_else(|| BadRecurrence::Zone(zone.to_owned()))?.to_owned();
+        // From today, an expression that never matches would be tried on a million days.
+        next_match(&expression, &zone, LATE_MS)?;
+        Ok(Some(Self::Cron { expression, zone }))
+    }
+
+    /// The first occurrence of a new schedule.
+    pub(super) fn first(&self, start: Start, now_ms: i64) -> Result<i64, BadRecurrence> {
+        let start_ms = match start {
+            Start::Now => None,
+            Start::After(delay_ms) => Some(now_ms.saturating_add(delay_ms)),
+            Start::At(at_ms) => Some(at_ms.max(0)),
+        };
+        match (self, start_ms) {
+            (Self::Every { .. }, Some(start_ms)) if start_ms >= now_ms => Ok(start_ms),
+            // A start in the past is due at once, and sets the rhythm.
+            (Self::Every { ms }, Some(start_ms)) => Ok(self.next(start_ms, now_ms)? - ms),
+            (Self::Cron { .. }, Some(start_ms)) => self.next(start_ms - 1, now_ms),
+            (_, None) => self.next(now_ms, now_ms),
+        }
+    }
+
+    /// The first occurrence that is later than both the one at `last_ms` and `now_ms`.
+    pub(super) fn next(&self, last_ms: i64, now_ms: i64) -> Result<i64, BadRecurrence> {
+        let after_ms = last_ms.max(now_ms);
+        match self {
+            Self::Every { ms } => {
+                let past_ms = (after_ms - last_ms).checked_rem(*ms).ok_or(BadRecurrence::Interval)?;
+                Ok((after_ms - past_ms).saturating_add(*ms))
+            }
+            Self::Cron { expression, zone } => next_match(expression, zone, after_ms),
+        }
+    }
+}
+
+fn next_match(expression: &str, zone: &str, after_ms: i64) -> Result<i64, BadRecurrence> {
+    let no_match = || BadRecurrence::NoMatch(expression.to_owned());
+    let cron = parse(expression)?;
+    let after = Timestamp::from_second(after_ms.div_euclid(1000)).map_err(|_| no_match())?.to_zoned_datetime(find_zone(zone)?);
+    let next_ms = cron.find_next_occurrence(&after, false).map_err(|_| no_match())?.timestamp().as_millisecond();
+    Some(next_ms).filter(|next_ms| *next_ms > after_ms).ok_or_else(no_match)
+}
+
+fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
+    if !expression.starts_with('@') && expression.split(' ').count() != 5 {
+        return Err(BadRecurrence::Fields(expression.to_owned()));
+    }
+    let parser = CronParser::builder()
+        .seconds(Seconds::Disallowed)
+        .year(Year::Disallowed)
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .build();
+    parser
+        .parse(expression)
+        .map_err(|error| BadRecurrence::Expression { expression: expression.to_owned(), reason: error.to_string() })
+}
+
+/// The system's database comes first, because it is updated when a country changes its rules.
+fn find_zone(name: &str) -> Result<TimeZone, BadRecurrence> {
+    let found = jiff::tz::db().get(name).or_else(|_| TimeZoneDatabase::bundled().get(name));
+    // These files of the system's database mean something else on each machine.
+    let is_local = ["localtime", "posixrules"].iter().any(|file| name.eq_ignore_ascii_case(file));
+    found.ok().filter(|_| !is_local).ok_or_else(|| BadRecurrence::Zone(name.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(time: &str) -> i64 {
+        format!("{time}Z").parse::<Timestamp>().unwrap().as_millisecond()
+    }
+
+    fn cron(expression: &str, zone: &str) -> Result<Recurrence, BadRecurrence> {
+        let mut naming = Naming::default();
+        naming.cron = Some(expression.to_owned());
+        naming.time_zone = Some(zone.to_owned());
+        Recurrence::of(&naming).map(Option::unwrap)
+    }
+
+    #[test]
+    fn a_fixed_time_runs_once_a_day_and_other_expressions_follow_real_time() {
+        for (expression, zone, times) in [
+            ("30 2 * * *", "Europe/Berlin", ["2030-03-30T01:30", "2030-03-31T01:00", "2030-04-01T00:30"]),
+            ("30 2 * * *", "Europe/Berlin", ["2030-10-26T00:30", "2030-10-27T00:30", "2030-10-28T01:30"]),
+            ("15,45 2 * * *", "Europe/Berlin", ["2030-03-30T01:45", "2030-03-31T01:00", "2030-04-01T00:15"]),
+            ("15,45 2 * * *", "Europe/Berlin", ["2030-10-27T00:15", "2030-10-27T00:45", "2030-10-28T01:15"]),
+            ("30 * * * *", "Europe/Berlin", ["2030-10-27T00:30", "2030-10-27T01:30", "2030-10-27T02:30"]),
+            ("30 * * * *", "Europe/Berlin", ["2030-03-31T00:30", "2030-03-31T01:30", "2030-03-31T02:30"]),
+            ("@daily", "America/Havana", ["2030-03-09T05:00", "2030-03-10T05:00", "2030-03-11T04:00"]),
+            ("0 9 * * MON", "Asia/Tokyo", ["2030-01-07T00:00", "2030-01-14T00:00", "2030-01-21T00:00"]),
+            ("0 0 29 2 +MON", "UTC", ["2044-02-29T00:00", "2072-02-29T00:00", "2112-02-29T00:00"]),
+        ] {
+            let recurrence = cron(expression, zone).unwrap();
+            let times = times.map(ms);
+            for (last, next) in times.iter().zip(&times[1..]) {
+                for now_ms in [0, last + 1, (last + next) / 2, next - 1] {
+                    assert_eq!(recurrence.next(*last, now_ms), Ok(*next), "{expression} after {last} at {now_ms}");
+                }
+                assert_eq!(recurrence.first(Start::At(*next), 0), Ok(*next), "{expression} from {next}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_interval_keeps_its_rhythm() {
+        let every = Recurrence::Every { ms: 1000 };
+        assert_eq!([0, 5300, 6299, 6300, 99_999].map(|now| every.next(5300, now).unwrap()), [6300, 6300, 6300, 7300, 100_300]);
+        let starts = [Start::Now, Start::After(5), Start::At(9000), Start::At(1200)];
+        assert_eq!(starts.map(|start| every.first(start, 5300).unwrap()), [6300, 5305, 9000, 5200]);
+    }
+
+    #[test]
+    fn spelling_is_normalized_and_mistakes_are_named() {
+        assert_eq!(cron(" 0  9 * *\t* ", "asia/tokyo"), cron("0 9 * * *", "Asia/Tokyo"));
+        for expression in ["0 0 30 2 *", "0 0 31 4,6 *"] {
+            assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::NoMatch(_))), "{expression}");
+        }
+        for expression in [" ", "0 9 * *", "0 0 9 * * *"] {
+            assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::Fields(_))), "{expression}");
+        }
+        for expression in ["60 * * * *", "*/0 * * * *", "0 9 * * é", "@reboot", "@every 5m"] {
+            assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::Expression { .. })), "{expression}");
+        }
+        for zone in ["Europe/Berlim", "+02:00", "localtime", "../../etc/passwd", "Etc/Unknown", " "] {
+            assert!(matches!(cron("0 9 * * *", zone), Err(BadRecurrence::Zone(_))), "{zone}");
+        }
+        assert_eq!(cron(&format!("{}0 * * * *", "0,".repeat(200)), "UTC"), Err(BadRecurrence::TooLong));
+        assert!(cron("0 9 * * *", "UTC").unwrap().first(Start::At(i64::MAX), 0).is_err());
+    }
+}

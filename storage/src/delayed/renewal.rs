@@ -1,0 +1,50 @@
+//! Stores the next occurrence of a schedule, in the write that removes the released one.
+
+use bytes::Bytes;
+use hqueue_protocol::stored::StoredSlice;
+
+use super::entry::{DelayedPut, Kind, to_u32};
+use super::handle::Handle;
+use super::recurrence::BadRecurrence;
+use super::rows::Update;
+use super::stamp::stamp;
+
+/// How often a schedule that cannot be evaluated is tried again. No cron expression is due more often.
+const RETRY_MS: i64 = 60_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Renewals {
+    /// The last schedule that this broker could not evaluate, for example because it does not know its time zone.
+    unplanned: Option<(Handle, BadRecurrence)>,
+}
+
+impl Renewals {
+    /// Inserts the successor of `put`, whose messages are `body`, and returns its handle. Returns `None` if the rows are damaged.
+    pub(super) fn renew(&mut self, update: &mut Update, put: &DelayedPut, body: Bytes, now_ms: i64) -> Option<Handle> {
+        let (last_ms, after_ms) = match put.kind {
+            // The occurrences since then are still owed.
+            Kind::Unplanned(after_ms) => (after_ms, after_ms),
+            _ => (put.handle.due_ms, put.handle.due_ms.max(now_ms)),
+        };
+        let (handle, kind) = match put.recurrence()?.next(last_ms, after_ms) {
+            Ok(due_ms) => {
+                self.unplanned.take_if(|(unplanned, _)| *unplanned == put.handle);
+                (update.next_handle(due_ms, now_ms), Kind::Absolute)
+            }
+            Err(reason) => {
+                let handle = update.next_handle(now_ms.saturating_add(RETRY_MS), now_ms);
+                self.unplanned = Some((handle, reason));
+                (handle, Kind::Unplanned(after_ms))
+            }
+        };
+        let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), handle, put.label.as_deref()).ok()?;
+        update.insert(&DelayedPut { handle, bytes: to_u32(body.len()), kind, ..put.clone() }, body);
+        Some(handle)
+    }
+
+    /// Describes a schedule that is waiting for its next attempt. One that was not tried again has been cancelled or replaced.
+    pub(super) fn error(&self, now_ms: i64) -> Option<String> {
+        let (handle, reason) = self.unplanned.as_ref().filter(|(handle, _)| now_ms < handle.due_ms + RETRY_MS / 4)?;
+        Some(format!("the next time of schedule {handle} cannot be computed, so it waits while the others go on: {reason}"))
+    }
+}

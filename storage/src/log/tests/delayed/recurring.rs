@@ -1,0 +1,141 @@
+//! A schedule releases each occurrence once.
+
+use bytes::Bytes;
+use hqueue_protocol::stored::Naming;
+
+use super::names::name;
+use super::*;
+use crate::delayed::{Change, Recurrence, Rejection, Start};
+use crate::disk::PowerCut;
+use crate::expiry::BELIEVED_AFTER_MS;
+
+const MINUTE_MS: i64 = 60_000;
+const EVERY_MINUTE: Recurrence = Recurrence::Every { ms: MINUTE_MS };
+
+impl Owner {
+    fn recurring(&self, key: &str, recurrence: Recurrence, start: Start, values: &[&str]) -> NewPut {
+        NewPut::recurring(name(key, "n"), recurrence, start, &self.queue.store.now(), batch("t", values)).unwrap()
+    }
+
+    /// Returns the next due time.
+    async fn declare(&mut self, key: &str, recurrence: Recurrence, start: Start) -> i64 {
+        let put = self.recurring(key, recurrence, start, &[key]);
+        self.put_all(vec![put]).await.unwrap()[0].unwrap().handle.due_ms()
+    }
+
+    /// The `hq-due` of each released message of a key.
+    async fn occurrences(&self, key: &str) -> Vec<i64> {
+        let messages = self.queue.all(PARTITION).await.messages.into_iter().filter(|message| message.value == key.as_bytes());
+        let due = |fields: &[u8]| {
+            let at = fields.windows(6).position(|window| window == b"hq-due").unwrap() + 10;
+            std::str::from_utf8(&fields[at..at + 24]).unwrap().parse::<jiff::Timestamp>().unwrap().as_millisecond()
+        };
+        messages.map(|message| due(&message.fields)).collect()
+    }
+
+    /// Stands for a broker that knows other time zones.
+    async fn rename_zone(&self, from: &[u8], to: &[u8]) {
+        let table = self.queue.store.delay_table().unwrap();
+        let mut changes = Vec::new();
+        for (key, value) in table.scan(PARTITION, Bytes::from("d")..Bytes::from("i"), 100).await.unwrap() {
+            if let Some(at) = value.windows(from.len()).position(|window| window == from) {
+                changes.push(Change::put(key, [&value[..at], to, &value[at + from.len()..]].concat()));
+            }
+        }
+        table.write(PARTITION, changes).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_occurrence_is_released_once_and_renewed_wherever_it_is_interrupted() {
+    for how in [PowerCut::KeepAll, PowerCut::LoseUnsynced] {
+        for cut in 0.. {
+            let mut rig = Rig::simulated();
+            let mut owner = Owner::start(&rig).await;
+            let first = owner.declare("a", EVERY_MINUTE, Start::Now).await;
+            owner.put(MINUTE_MS, &["once"]).await.unwrap();
+            owner.declare("b", EVERY_MINUTE, Start::Now).await;
+            rig.clock.advance(MINUTE_MS + 1);
+            rig.simulated.cut_power_after(Some(cut));
+            let is_finished = owner.release_due().await.is_ok();
+            rig.cut_power(how);
+            drop(owner);
+            let mut owner = Owner::start(&rig).await;
+            for _ in 0..2 {
+                owner.release_due().await.unwrap();
+                rig.clock.advance(MINUTE_MS);
+            }
+            assert_eq!(owner.texts().await, ["a", "once", "b", "a", "b"], "{how:?} after {cut} operations");
+            assert_eq!(owner.occurrences("b").await, [first, first + MINUTE_MS]);
+            assert_eq!(owner.schedule.list_recurring(None, 9).await.unwrap(), owner.schedule.list(None, 9).await.unwrap());
+            assert_eq!((owner.schedule.totals().messages, owner.schedule.totals().schedules), (2, 2));
+            if is_finished {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_outage_leaves_one_message_and_a_step_back_repeats_none() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let first = owner.declare("a", EVERY_MINUTE, Start::Now).await;
+    rig.clock.advance(30 * MINUTE_MS + 500);
+    assert_eq!(owner.declare("a", EVERY_MINUTE, Start::Now).await, first, "a declaration keeps an overdue occurrence");
+    owner.release_due().await.unwrap();
+    rig.clock.set_wall(first - MINUTE_MS);
+    for _ in 0..=BELIEVED_AFTER_MS / MINUTE_MS {
+        rig.clock.advance(MINUTE_MS);
+        owner.release_due().await.unwrap();
+    }
+    assert_eq!(owner.declare("a", EVERY_MINUTE, Start::Now).await, first + 30 * MINUTE_MS);
+    rig.clock.advance(20 * MINUTE_MS + 1);
+    owner.release_due().await.unwrap();
+    assert_eq!(owner.occurrences("a").await, [first, first + 30 * MINUTE_MS]);
+}
+
+#[tokio::test]
+async fn only_another_rule_or_another_start_moves_a_schedule() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let hourly = Recurrence::Every { ms: 60 * MINUTE_MS };
+    for (recurrence, start, due_ms) in [
+        (EVERY_MINUTE, Start::After(9000), 9000),
+        (EVERY_MINUTE, Start::After(9000), 9000),
+        (EVERY_MINUTE, Start::Now, 9000),
+        (EVERY_MINUTE, Start::After(9000), 9000),
+        (EVERY_MINUTE, Start::At(START_MS + 7000), 7000),
+        (hourly, Start::Now, 60 * MINUTE_MS + 5),
+    ] {
+        assert_eq!(owner.declare("a", recurrence, start).await, START_MS + due_ms, "{start:?}");
+        rig.clock.advance(1);
+    }
+    let two = owner.recurring("a", EVERY_MINUTE, Start::Now, &["one", "two"]);
+    assert_eq!(owner.put_all(vec![two]).await.unwrap(), [Err(Rejection::NotOneMessage)]);
+}
+
+#[tokio::test]
+async fn a_schedule_that_cannot_be_evaluated_is_reported_and_catches_up_later() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    let mut naming = Naming::default();
+    naming.cron = Some("* * * * *".to_owned());
+    naming.time_zone = Some("Asia/Tokyo".to_owned());
+    let first = owner.declare("tokyo", Recurrence::of(&naming).unwrap().unwrap(), Start::Now).await;
+    owner.declare("other", EVERY_MINUTE, Start::At(first)).await;
+    owner.rename_zone(b"Tokyo", b"Tokyx").await;
+    rig.clock.advance(first - START_MS + 1);
+    for _ in 0..4 {
+        owner.release_due().await.unwrap();
+        assert!(owner.schedule.renewal_error().unwrap().contains("Asia/Tokyx"));
+        rig.clock.advance(MINUTE_MS + 1);
+    }
+    assert_eq!((owner.occurrences("tokyo").await.len(), owner.occurrences("other").await.len()), (1, 4));
+
+    owner.rename_zone(b"Tokyx", b"Tokyo").await;
+    owner.release_due().await.unwrap();
+    assert_eq!(owner.occurrences("tokyo").await, [first, first + MINUTE_MS]);
+    assert_eq!(owner.schedule.renewal_error(), None);
+    assert_eq!(owner.schedule.next_due_ms(), Some(first + 5 * MINUTE_MS));
+}
