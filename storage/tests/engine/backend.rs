@@ -18,6 +18,7 @@ use tokio::time::Instant;
 pub(crate) struct Table {
     partitions: Mutex<HashMap<i16, Stored>>,
     waiting: Arc<TableRows>,
+    delayed: Arc<TableRows>,
     /// The error of the next write.
     pub(crate) failure: Mutex<Option<StoreError>>,
     /// Writes wait for it.
@@ -40,6 +41,21 @@ impl PartitionState for Token {}
 pub(crate) struct Fenced(pub(crate) Arc<Table>);
 
 impl Fenced {
+    fn fenced_rows(&self, rows: &Arc<TableRows>, owned: &Arc<Partitions<Token>>) -> Arc<dyn DelayTable> {
+        let table = Arc::clone(&self.0);
+        let owned = Arc::clone(owned);
+        let check = move |partition: Option<i16>| {
+            if owned.is_closed() {
+                return Err(StoreError::Closed);
+            }
+            let Some(partition) = partition else { return Ok(()) };
+            let token = owned.with(partition, |held| held.state.0)?;
+            let is_ours = table.partitions.lock()[&partition].token == token;
+            if is_ours { Ok(()) } else { Err(StoreError::NotHeld { partition, reason: "its token has changed" }) }
+        };
+        Arc::new(MemoryTable::new(Arc::clone(rows), check))
+    }
+
     fn blocks(&self, view: &View, from: MessageId) -> Vec<Arc<Block>> {
         let partitions = self.0.partitions.lock();
         let blocks = partitions[&view.partition].blocks.iter().map(|(block, _)| block);
@@ -151,18 +167,11 @@ impl Backend for Fenced {
         Ok(PartitionStatistics { first, last, messages: messages.len() as u64, bytes })
     }
 
+    fn delay_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
+        Some(self.fenced_rows(&self.0.delayed, owned))
+    }
+
     fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
-        let table = Arc::clone(&self.0);
-        let owned = Arc::clone(owned);
-        let check = move |partition: Option<i16>| {
-            if owned.is_closed() {
-                return Err(StoreError::Closed);
-            }
-            let Some(partition) = partition else { return Ok(()) };
-            let token = owned.with(partition, |held| held.state.0)?;
-            let is_ours = table.partitions.lock()[&partition].token == token;
-            if is_ours { Ok(()) } else { Err(StoreError::NotHeld { partition, reason: "its token has changed" }) }
-        };
-        Some(Arc::new(MemoryTable::new(Arc::clone(&self.0.waiting), check)))
+        Some(self.fenced_rows(&self.0.waiting, owned))
     }
 }

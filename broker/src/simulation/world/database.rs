@@ -24,7 +24,7 @@ use uuid::Uuid;
 use super::ensemble::Server;
 use super::fenced::{Fenced, Table, Token};
 use super::host::{Host, Stall, millis};
-use super::waiting::RemoteTable;
+use super::table::{Faults, Planted, RemoteTable};
 use crate::cluster::SessionBook;
 use crate::time::Moment;
 
@@ -42,8 +42,13 @@ const BATCHING: Batching = Batching {
 pub struct Database {
     tables: Mutex<BTreeMap<Uuid, Arc<Table>>>,
     locks: Mutex<BTreeMap<String, Arc<Stall>>>,
-    /// The error of the next write to each queue's table of waiting messages.
-    waiting_failures: Mutex<BTreeMap<Uuid, Arc<Mutex<Option<StoreError>>>>>,
+    faults: Mutex<BTreeMap<Uuid, TableFaults>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct TableFaults {
+    delayed: Arc<Mutex<Faults>>,
+    waiting: Arc<Mutex<Faults>>,
 }
 
 impl Database {
@@ -52,10 +57,17 @@ impl Database {
         Arc::clone(self.locks.lock().entry(queue.to_owned()).or_default())
     }
 
-    /// Makes the next write to each queue, and to its table of waiting messages, fail.
+    /// Makes the next write to each queue, and to its tables of delayed and waiting messages, fail.
     pub fn fail_writes(&self, retryable: bool) {
         self.tables.lock().values().for_each(|table| *table.failure.lock() = Some(failure(retryable)));
-        self.waiting_failures.lock().values().for_each(|next| *next.lock() = Some(failure(retryable)));
+        for faults in self.faults.lock().values().flat_map(|faults| [&faults.delayed, &faults.waiting]) {
+            faults.lock().failure = Some(failure(retryable));
+        }
+    }
+
+    /// Plants a fault in each queue's table of delayed messages.
+    pub fn plant(&self, planted: Planted) {
+        self.faults.lock().values().for_each(|faults| faults.delayed.lock().planted = Some(planted));
     }
 }
 
@@ -113,8 +125,8 @@ impl MessageStore for Store {
             }
             let table = Fenced(Arc::clone(self.database.tables.lock().entry(spec.uid).or_default()));
             let link = Link { lock: self.database.lock_of(&spec.name), host: Arc::clone(&self.user.host) };
-            let waiting_failure = Arc::clone(self.database.waiting_failures.lock().entry(spec.uid).or_default());
-            let backend = Remote { table, link, waiting_failure, user: self.user.clone() };
+            let faults = self.database.faults.lock().entry(spec.uid).or_default().clone();
+            let backend = Remote { table, link, faults, user: self.user.clone() };
             self.engine.open(spec, backend, BATCHING, listener).await
         })
     }
@@ -189,7 +201,7 @@ impl Link {
 struct Remote {
     table: Fenced,
     link: Link,
-    waiting_failure: Arc<Mutex<Option<StoreError>>>,
+    faults: TableFaults,
     user: User,
 }
 
@@ -251,6 +263,11 @@ impl Backend for Remote {
 
     fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
         let rows = self.table.waiting_table(owned)?;
-        Some(Arc::new(RemoteTable { rows, link: self.link.clone(), failure: Arc::clone(&self.waiting_failure) }))
+        Some(Arc::new(RemoteTable { rows, link: self.link.clone(), faults: Arc::clone(&self.faults.waiting) }))
+    }
+
+    fn delay_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
+        let rows = self.table.delay_table(owned)?;
+        Some(Arc::new(RemoteTable { rows, link: self.link.clone(), faults: Arc::clone(&self.faults.delayed) }))
     }
 }

@@ -7,4 +7,4 @@ pub mod ensemble;
 mod fenced;
 pub mod host;
 pub mod network;
-mod waiting;
+pub mod table;

@@ -1,4 +1,4 @@
-//! A queue's table of waiting messages as one broker reaches it, with delays, and writes that fail or arrive late.
+//! A queue's table of delayed or waiting messages as one broker reaches it, with delays, and writes that fail or arrive late.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,12 +14,41 @@ use tokio::time::{sleep, timeout};
 use super::database::{Link, WRITE_TIMEOUT, failure};
 use super::host::millis;
 
+/// A broken promise of the database, which a scenario plants to show that its checks find the consequence.
+#[derive(Clone, Copy, Debug)]
+pub enum Planted {
+    /// The next write of a single row, which begins a release, is acknowledged and lost. The write that ends the release then fails.
+    LostIntent,
+    /// The next write of several rows, which ends a release, is acknowledged and lost.
+    LostRenewal,
+}
+
+/// What happens to the next writes to one table.
+#[derive(Debug, Default)]
+pub(super) struct Faults {
+    pub(super) failure: Option<StoreError>,
+    pub(super) planted: Option<Planted>,
+    /// The next write fails without being sent.
+    is_refusing: bool,
+}
+
+impl Faults {
+    /// The answer to a write that does not reach the table.
+    fn intercept(&mut self, changes: &[Change]) -> Option<Result<(), StoreError>> {
+        if std::mem::take(&mut self.is_refusing) {
+            return Some(Err(failure(true)));
+        }
+        let planted = self.planted.take_if(|planted| matches!(planted, Planted::LostIntent) == (changes.len() == 1))?;
+        self.is_refusing = matches!(planted, Planted::LostIntent);
+        Some(Ok(()))
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct RemoteTable {
     pub(super) rows: Arc<dyn DelayTable>,
     pub(super) link: Link,
-    /// The error of the next write.
-    pub(super) failure: Arc<Mutex<Option<StoreError>>>,
+    pub(super) faults: Arc<Mutex<Faults>>,
 }
 
 impl RemoteTable {
@@ -50,7 +79,10 @@ impl DelayTable for RemoteTable {
 
     fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            let planned = self.failure.lock().take();
+            if let Some(answer) = self.faults.lock().intercept(&changes) {
+                return answer;
+            }
+            let planned = self.faults.lock().failure.take();
             let Some(error) = planned else {
                 let answer = timeout(WRITE_TIMEOUT, self.send(partition, changes, Duration::ZERO)).await;
                 return answer.map_or_else(|_| Err(failure(true)), Result::unwrap);
