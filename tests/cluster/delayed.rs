@@ -2,7 +2,9 @@
 
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::delayed::{HOUR_MS, handles, now_ms, put_at, texts, wait_for_pending};
-use hqueue_tests::{Cluster, refusal};
+use hqueue_tests::http::Http;
+use hqueue_tests::{Cluster, refusal, schedules};
+use serde_json::json;
 
 #[test]
 fn any_broker_puts_lists_cancels_and_truncates() {
@@ -25,4 +27,25 @@ fn any_broker_puts_lists_cancels_and_truncates() {
     assert_eq!(texts(&cluster.brokers[0], remote), ["near"]);
     cluster.brokers[0].admin().truncate_queue("q".into()).unwrap();
     assert!(handles(&cluster.brokers[1]).unwrap().is_empty());
+}
+
+#[test]
+fn any_broker_finds_a_name_unless_one_of_its_partitions_is_offline() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    schedules::declare_around_a_growth(&cluster.brokers);
+    let request = |key| json!({"key": key, "name": "n", "every": "1s", "messages": [{"topic": "t", "value": key}]});
+    let requests = ["a", "b", "c", "d"].map(request);
+    let batch = Http::new(&cluster.brokers[0]).post("queues/q/batch", json!({"requests": requests}));
+    assert!(batch["outcomes"].as_array().unwrap().iter().all(|outcome| outcome["result"]["replaced"] == true), "{batch}");
+
+    let remote = cluster.partition_of("q", 1);
+    let stranded = schedules::pending(&cluster.brokers[0], &[]).into_iter().find(|put| put["partition"] == remote).unwrap();
+    cluster.brokers[1].stop();
+    let put = ["put", "q", "--topic=t", "--name=n", "--every=1s", "--key", stranded["key"].as_str().unwrap(), "v"];
+    cluster.brokers[0].run(&put).refused(1, &["offline"]);
+    let exported = cluster.brokers[0].run(&["definitions", "q"]);
+    assert!(exported.text().starts_with("# The schedules") && exported.err.contains("left out"), "{exported}");
+    cluster.brokers[1].restart();
+    schedules::check_and_cancel(&cluster.brokers[0]);
 }

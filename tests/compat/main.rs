@@ -5,6 +5,7 @@ mod api_226a437;
 mod api_39afb96;
 mod api_9ad9738;
 mod fourth_release;
+mod named_puts;
 mod opened;
 mod second_release;
 mod stored_data;

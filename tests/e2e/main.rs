@@ -67,6 +67,7 @@ mod reload;
 mod repair;
 mod results_of_consume;
 mod retention;
+mod schedules;
 mod sdk;
 mod security;
 mod set_subscriber;

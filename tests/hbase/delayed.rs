@@ -109,3 +109,14 @@ fn the_largest_put_is_released_and_a_retracted_append_stays_hidden() {
         assert!(Queue::open(&next, queue.spec.clone()).await.unwrap().all(0).await.texts() == ["first", value.as_str()]);
     });
 }
+
+#[test]
+fn schedules_move_with_their_partitions() {
+    let mut cluster = Cluster::in_hbase(2, SHORT, HBase::shared().gateway());
+    cluster.brokers[0].create("q", 2);
+    cluster.wait_until_even("q", 2, &[0, 1]);
+    hqueue_tests::schedules::declare_around_a_growth(&cluster.brokers);
+    cluster.brokers[0].kill();
+    cluster.wait_until_even("q", 5, &[1]);
+    hqueue_tests::schedules::check_and_cancel(&cluster.brokers[1]);
+}

@@ -173,3 +173,14 @@ fn requests_are_stored_as_far_as_the_size_limit_admits_them() {
         hqueue_tests::size_limit::check_publish_many(&broker, policy, 1);
     }
 }
+
+#[test]
+fn schedules_move_with_their_partitions() {
+    let mut brokers = two(SHORT);
+    brokers[0].create("q", 2);
+    wait_until_even(&brokers, "q");
+    hqueue_tests::schedules::declare_around_a_growth(&brokers);
+    brokers[0].kill();
+    wait_until_even(&brokers[1..], "q");
+    hqueue_tests::schedules::check_and_cancel(&brokers[1]);
+}

@@ -38,6 +38,7 @@ mod port;
 pub mod postgres;
 pub mod raw;
 pub mod rising;
+pub mod schedules;
 pub mod security;
 mod seed;
 pub mod silent;

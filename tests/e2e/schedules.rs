@@ -1,0 +1,198 @@
+//! Named puts and schedules on a standalone broker.
+
+use std::fs;
+use std::time::Duration;
+
+use hqueue::{HQueue, IfPending, NewMessage, PublishOptions, Target};
+use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TNaming, TPublishRequest};
+use hqueue_tests::http::Http;
+use hqueue_tests::message::to_put;
+use hqueue_tests::schedules::{pending, put_named};
+use hqueue_tests::security::Security;
+use hqueue_tests::{Broker, PATIENCE, refusal, wait};
+use serde_json::json;
+
+const DEFINITION: &str = r#"[queues.q]
+partitions = 3
+
+[[queues.q.schedules]]
+name = "nightly"
+cron = "0  3 * * *"
+time_zone = "europe/berlin"
+topic = "report"
+headers = { region = "eu" }
+
+[[queues.q.schedules]]
+name = "nightly"
+key = [255]
+every = "1h"
+topic = "sync"
+value = [0, 255]
+"#;
+
+fn broker() -> Broker {
+    let broker = Broker::start();
+    broker.create("q", 3);
+    broker
+}
+
+#[test]
+fn a_name_is_replaced_found_and_cancelled_over_http() {
+    let broker = broker();
+    let http = Http::new(&broker);
+    let message = json!({"topic": "t", "value": "v", "headers": {"hq-key": "a&b"}});
+    let first = http.post("queues/q/messages", json!({"name": "n", "delay": "1h", "messages": [message]}));
+    let kept = http.post("queues/q/raw?topic=t&key=a%26b&name=n&every=1m&if_pending=keep", "v");
+    assert_eq!([&first["replaced"], &kept["duplicate"], &kept["handle"]], [&json!(false), &json!(true), &first["handle"]]);
+    assert_eq!(http.get("queues/q/delayed?schedules=true")["delayed"], json!([]));
+    assert_eq!(http.post("queues/q/raw?topic=t&key=a%26b&name=n&every=90s", "v")["replaced"], true);
+    let listed = http.get("queues/q/delayed?schedules=true")["delayed"].clone();
+    assert_eq!([&listed[0]["name"], &listed[0]["key"], &listed[0]["every"]], ["n", "a&b", "90s"]);
+    assert_eq!(http.get("queues/q/delayed?name=n&key=a%26b")["delayed"], listed);
+
+    for (fields, detail) in [
+        ("every=1m", "need a `name`"),
+        ("name=n", "needs a delay"),
+        ("name=&delay=1h", "0 bytes"),
+        ("name=n&delay=1h&cron=", "empty"),
+        ("name=n&delay=1h&every=0s", "from 1s"),
+        ("name=n&delay=1h&if_pending=both", "replace or keep"),
+        ("name=n&cron=0+0+30+2+*", "no future time"),
+        ("name=n&cron=0+0+*+*+*&time_zone=Mars", "unknown time zone"),
+        ("name=n&every=1m&delay=400d", "at most a year"),
+    ] {
+        http.send("POST", &format!("queues/q/raw?topic=t&key=a%26b&{fields}"), "v").problem(400, detail);
+    }
+    assert_eq!(http.get("queues/q/delayed")["delayed"], listed);
+    http.send("DELETE", "queues/q/delayed", "").problem(400, "name");
+    http.send("DELETE", "queues/q/delayed?name=n", "").problem(404, "no pending put");
+    http.send("DELETE", "queues/q/delayed?name=n&key_base64=YSZi", "");
+    http.send("GET", "queues/q/delayed?name=n&key=a%26b", "").problem(404, "no pending put");
+}
+
+#[test]
+fn an_occurrence_has_its_name_and_time_but_not_the_trace_of_the_declaration() {
+    let broker = broker();
+    let trace = "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let put = put_named(&broker, "k", &["--every=1d", "--deliver-at=2020-01-01T09:00:00Z", "--header", trace]);
+    let partition = put["partition"].as_i64().unwrap().try_into().unwrap();
+    wait("it is released", PATIENCE, || !broker.scan("q", partition).is_empty());
+    let headers = broker.scan("q", partition).remove(0).headers;
+    assert_eq!(headers.keys().collect::<Vec<_>>(), ["hq-delayed", "hq-due", "hq-key", "hq-name"]);
+    assert!(headers["hq-due"].ends_with(b"T09:00:00.000Z"));
+    assert!(broker.run(&["delayed", "list", "q"]).text().ends_with("\tt\tn\tk\tevery 1d\n"));
+    broker.run(&["truncate_queue", "q"]).refused(2, &["and its schedule"]);
+    broker.run(&["truncate_queue", "q", "--yes"]).text();
+    assert_eq!(put_named(&broker, "k", &["--every=1d"])["replaced"], false);
+}
+
+#[test]
+fn a_stock_client_cannot_choose_the_partition_of_a_name() {
+    let broker = broker();
+    let request =
+        TPublishRequest { messages: Some(vec![to_put("t", "v")]), delay_ms: Some(60_000), ..TPublishRequest::default() };
+    let naming = TNaming { name: Some("n".to_owned()), partitions: Some(3), ..TNaming::default() };
+    let mut gateway = broker.gateway();
+    assert_eq!(refusal(gateway.publish_named("q".into(), request.clone(), naming.clone())).code, TErrorCode::INVALID);
+    gateway.publish_named("q".into(), TPublishRequest { partition_i_d: None, ..request }, naming).unwrap();
+    assert_eq!([0, 1].map(|_| gateway.cancel_named("q".into(), "n".to_owned(), Vec::new()).unwrap()), [true, false]);
+}
+
+#[tokio::test]
+async fn the_rust_sdk_names_cancels_and_explains() {
+    let broker = broker();
+    broker.run(&["add_subscriber", "q", "s"]).text();
+    let client = HQueue::connect(&broker.url()).await.unwrap();
+    let queue = client.queue("q").unwrap();
+    let put =
+        async |options: PublishOptions| queue.publish(Target::Key("k".into()), &[NewMessage::new("t", "v")], &options).await;
+    let named = PublishOptions::new().name("n");
+    let delayed = named.clone().delay(Duration::from_secs(60));
+    assert!(!put(delayed.clone()).await.unwrap().replaced);
+    assert!(put(named.cron("0 9 * * MON").time_zone("Asia/Tokyo")).await.unwrap().replaced);
+    assert!(put(delayed.clone().if_pending(IfPending::Keep)).await.unwrap().duplicate);
+    put(PublishOptions::new().every(Duration::from_secs(60))).await.unwrap_err();
+    let found = queue.find_named("n", Some(b"k")).await.unwrap().unwrap();
+    assert_eq!(found.time_zone.as_deref(), Some("Asia/Tokyo"));
+    assert_eq!(client.admin().list_schedules("q", None, 9).await.unwrap(), [found]);
+    assert!(!queue.cancel_named("n", None).await.unwrap() && queue.cancel_named("n", Some(b"k")).await.unwrap());
+
+    let handle = put(delayed).await.unwrap().handle.unwrap();
+    client.queue("missing").unwrap().cancel(&handle).await.unwrap_err();
+    assert!(queue.cancel(&handle).await.unwrap() && !queue.cancel(&handle).await.unwrap());
+    let placed = queue.put("t", "v").await.unwrap();
+    assert_eq!(queue.explain(placed.partition, placed.id).await.unwrap().subscriptions.len(), 1);
+}
+
+#[test]
+fn a_monitor_sees_schedules_without_their_names_keys_and_messages() {
+    let security = Security::init();
+    security.add("root", &["admin:*"]);
+    security.add("watcher", &["monitor:q"]);
+    let broker = security.broker(&[]);
+    security.run(&broker, "root", &["create", "q", "--partitions=1", "--ttl=1d"]).text();
+    assert_eq!(security.run(&broker, "watcher", &["definitions"]).err, "");
+    security.run(&broker, "root", &["put", "q", "--topic=t", "--name=secret", "--key=secret", "--every=1h", "secret"]).text();
+    for command in [&["delayed", "list", "q"][..], &["delayed", "list", "q", "--schedules"], &["definitions"]] {
+        assert!(security.run(&broker, "root", command).text().contains("secret"), "{command:?}");
+        let shown = security.run(&broker, "watcher", command);
+        assert!(shown.text().contains("every 1h") || shown.err.contains("left out"), "{shown}");
+        assert!(!shown.text().contains("secret"), "{shown}");
+    }
+}
+
+#[test]
+fn definitions_carry_schedules_to_another_broker() {
+    let [broker, other] = [Broker::start(), Broker::start()];
+    let apply =
+        |broker: &Broker, text: &str, flags: &[&str]| broker.run_with(&[&["apply", "-"], flags].concat(), text.as_bytes());
+    for (wrong, right, fault) in [
+        ("europe/berlin", "Mars", "unknown time zone"),
+        ("key = [255]\n", "", "defined twice"),
+        ("topic = \"sync\"", "topik = \"sync\"", "the nearest is topic"),
+    ] {
+        apply(&broker, &DEFINITION.replace(wrong, right), &[]).refused(2, &[fault]);
+    }
+    assert_eq!(broker.run(&["list", "--format=json"]).text().matches("\"q\"").count(), 0);
+    assert!(apply(&broker, DEFINITION, &[]).text().contains("create schedule q/nightly\n  cron = \"0 3 * * *\""));
+    assert_eq!(apply(&broker, DEFINITION, &[]).text(), "no changes\n");
+    let due_times = || pending(&broker, &[]).iter().map(|put| put["deliver_at"].clone()).collect::<Vec<_>>();
+    let before = due_times();
+    let changed = DEFINITION.replace("headers = { region = \"eu\" }", "");
+    assert!(apply(&broker, &changed, &[]).text().starts_with("change schedule q/nightly\n  headers: "));
+    assert_eq!(due_times(), before);
+
+    // So many that the command sends them in parts.
+    let http = Http::new(&broker);
+    let request = |key: u32| json!({"key": key, "name": "n", "every": "1d", "messages": [{"topic": "t", "value": "v"}]});
+    http.post("queues/q/batch", json!({"requests": (0..150).map(request).collect::<Vec<_>>()}));
+    assert_eq!(apply(&broker, &changed, &["--dry-run", "--format=json"]).json()["kept"].as_array().unwrap().len(), 150);
+    let definition = http.get("queues/q/definition?schedules=true");
+    assert_eq!(http.post("queues/q/definition", &definition)["changes"], json!([]));
+    broker.run(&["disable", "q"]).text();
+    let exported = broker.run(&["definitions"]);
+    apply(&other, exported.text(), &[]).text();
+    assert_eq!(other.run(&["definitions"]).text(), exported.text());
+    assert_eq!(other.status("q").schedules, Some(152));
+}
+
+#[test]
+fn a_queue_that_is_adopted_from_a_backup_finds_its_names_under_every_count() {
+    let broker = broker();
+    let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    keys[..4].iter().for_each(|key| drop(put_named(&broker, key, &["--every=1d"])));
+    broker.run(&["alter", "q", "--partitions=5", "--yes"]).text();
+    keys[4..].iter().for_each(|key| drop(put_named(&broker, key, &["--every=1d"])));
+    let dir = tempfile::tempdir().unwrap();
+    let copy = dir.path().join("copy");
+    broker.run(&["backup", copy.to_str().unwrap()]).text();
+    assert_eq!(fs::read_to_string(copy.join("format")).unwrap(), "05\n");
+
+    let other = Broker::start();
+    fs::rename(copy.join("queues/q"), other.data().join("queues/q")).unwrap();
+    other.run(&["create", "q", "--partitions=7", "--ttl=1d", "--adopt"]).text();
+    assert_eq!(pending(&other, &[]), pending(&broker, &[]));
+    for key in keys {
+        assert_eq!(put_named(&other, key, &["--every=1d"])["replaced"], true, "{key}");
+    }
+}
