@@ -18,6 +18,7 @@ mod postgres;
 mod postgres_far;
 mod put_latency;
 mod rounds;
+mod schedules;
 mod soak;
 mod spread;
 mod syncs;
@@ -82,6 +83,8 @@ pub enum Scenario {
     Waiting,
     /// Webhooks for 3,000 customers of whom 100 hang, before and after a restart
     Customers,
+    /// 100,000 schedules that are due together, and the cost of a name with a thousand or a million pending
+    Schedules,
 }
 
 impl fmt::Display for Scenario {
@@ -141,5 +144,6 @@ pub async fn run(scenario: Scenario, bench: &Bench, progress: Progress<'_>) -> O
         Scenario::HBase => hbase::run(bench).await,
         Scenario::Waiting => waiting::run(bench, &bench.case).await,
         Scenario::Customers => customers::run(bench).await,
+        Scenario::Schedules => schedules::run(bench).await,
     }
 }
