@@ -88,7 +88,8 @@ impl NewPut {
     #[must_use]
     pub fn byte_len(&self) -> usize {
         let named = |label: &Label| self.batch.count() * (NAMED_HEADER_BYTES + label.name.name().len()) + 3 * label.byte_len();
-        self.batch.byte_len() + self.label.as_deref().map_or(0, named)
+        // No more than that is ever built, because the put is then rejected.
+        self.batch.byte_len() + self.label.as_deref().map_or(0, named).min(MAX_PUT_BYTES)
     }
 }
 

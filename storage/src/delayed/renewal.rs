@@ -5,7 +5,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 use super::entry::{DelayedPut, Kind, to_u32};
 use super::handle::Handle;
-use super::recurrence::BadRecurrence;
+use super::recurrence::{BadRecurrence, Recurrence};
 use super::rows::Update;
 use super::stamp::stamp;
 
@@ -16,6 +16,16 @@ const RETRY_MS: i64 = 60_000;
 pub(super) struct Renewals {
     /// The last schedule that this broker could not evaluate, for example because it does not know its time zone.
     unplanned: Option<(Handle, BadRecurrence)>,
+    /// Schedules that are due together usually have the same rule, so the last result is kept.
+    evaluated: Option<Evaluation>,
+}
+
+#[derive(Debug)]
+struct Evaluation {
+    recurrence: Recurrence,
+    last_ms: i64,
+    after_ms: i64,
+    next_ms: i64,
 }
 
 impl Renewals {
@@ -26,7 +36,7 @@ impl Renewals {
             Kind::Unplanned(after_ms) => (after_ms, after_ms),
             _ => (put.handle.due_ms, put.handle.due_ms.max(now_ms)),
         };
-        let (handle, kind) = match put.recurrence()?.next(last_ms, after_ms) {
+        let (handle, kind) = match self.next(put.recurrence()?, last_ms, after_ms) {
             Ok(due_ms) => {
                 self.unplanned.take_if(|(unplanned, _)| *unplanned == put.handle);
                 (update.next_handle(due_ms, now_ms), Kind::Absolute)
@@ -40,6 +50,16 @@ impl Renewals {
         let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), handle, put.label.as_deref()).ok()?;
         update.insert(&DelayedPut { handle, bytes: to_u32(body.len()), kind, ..put.clone() }, body);
         Some(handle)
+    }
+
+    fn next(&mut self, recurrence: &Recurrence, last_ms: i64, after_ms: i64) -> Result<i64, BadRecurrence> {
+        let is_same = |known: &&Evaluation| (known.last_ms, known.after_ms, &known.recurrence) == (last_ms, after_ms, recurrence);
+        if let Some(known) = self.evaluated.as_ref().filter(is_same) {
+            return Ok(known.next_ms);
+        }
+        let next_ms = recurrence.next(last_ms, after_ms)?;
+        self.evaluated = Some(Evaluation { recurrence: recurrence.clone(), last_ms, after_ms, next_ms });
+        Ok(next_ms)
     }
 
     /// Describes a schedule that is waiting for its next attempt. One that was not tried again has been cancelled or replaced.

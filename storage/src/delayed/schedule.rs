@@ -280,6 +280,8 @@ impl Schedule {
         }
         for (put, body) in recurring {
             self.renew(&mut update, put, body, now_ms)?;
+            // A thousand renewals take many milliseconds, for which other queues should not wait.
+            tokio::task::coop::consume_budget().await;
         }
         if self.next_key_sweep_ms() < now_ms {
             idempotency::expire(&self.rows, self.key_time_ms(now_ms), &mut update).await?;

@@ -13,6 +13,7 @@
 
 mod compaction;
 mod inspect;
+mod key_filter;
 mod merge;
 mod run;
 mod table;

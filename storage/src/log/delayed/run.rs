@@ -8,10 +8,12 @@
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
+use super::key_filter::KeyFilter;
 use crate::data_format::invalid;
 use crate::delayed::{Change, HASHED_ROWS, Value};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
@@ -22,7 +24,7 @@ use crate::log::layout::table_kind::TableKind;
 pub(super) const EXTENSION: &str = ".run";
 const HEADER_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 << 10;
-/// A lookup by a hash reads one block of every run and uses one row of it, so such blocks have the size of a page.
+/// A lookup by a hash uses one row of the block that it reads, so such blocks have the size of a page.
 const HASHED_BLOCK_BYTES: usize = 4 << 10;
 /// From this size on, a block ends where the partition or the kind of row changes, so that a list does not read message bodies.
 const MIN_BLOCK_BYTES: usize = 512;
@@ -54,6 +56,8 @@ struct Block {
     offset: u64,
     first: Bytes,
     last: Bytes,
+    /// Built by the first lookup that reads the block.
+    filter: OnceLock<Box<KeyFilter>>,
 }
 
 #[derive(Debug)]
@@ -141,11 +145,18 @@ impl Run {
         for (key, value) in rows.iter_mut().filter(|(_, value)| value.is_none()) {
             let block = self.blocks.get(self.blocks.partition_point(|block| block.last < *key));
             let Some(block) = block.filter(|block| block.first <= *key) else { continue };
+            if block.filter.get().is_some_and(|filter| !filter.may_contain(key)) {
+                continue;
+            }
             let open = match file.take() {
                 Some(open) => open,
                 None => disk.open_read_only(&self.path)?,
             };
             let body = read_block(&**file.insert(open), &self.path, self.info, block.offset)?;
+            if block.filter.get().is_none() {
+                let filter = KeyFilter::of_block(body.clone()).ok_or_else(|| damaged(&self.path, block.offset))?;
+                block.filter.get_or_init(|| Box::new(filter));
+            }
             let change = Change::decode(&mut Change::skip_below(&body, key)).ok_or_else(|| damaged(&self.path, block.offset))?;
             *value = (change.key == *key).then_some(change.value);
         }
@@ -180,7 +191,7 @@ impl Run {
         };
         let (mut entries, mut blocks, mut offset) = (index.slice_ref(entries), Vec::new(), 0);
         while let Ok(len) = entries.try_get_u32() {
-            blocks.push(Block { offset, first: key(&mut entries)?, last: key(&mut entries)? });
+            blocks.push(Block { offset, first: key(&mut entries)?, last: key(&mut entries)?, filter: OnceLock::new() });
             offset += u64::from(len);
         }
         Some(Self { info, path: path.to_owned(), index, blocks })
