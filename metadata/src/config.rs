@@ -29,6 +29,8 @@ pub struct SubscriptionConfig {
     pub connections: Option<Connections>,
     #[serde(rename = "webhook-format", skip_serializing_if = "Option::is_none")]
     pub webhook_format: Option<WebhookFormat>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) destinations: Option<Destinations>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
     pub(crate) max_run_time_ms: Option<u64>,
     #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
@@ -54,12 +56,26 @@ pub enum WebhookFormat {
     Json,
 }
 
+/// The addresses that a subscription's endpoints may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Destinations {
+    Any,
+    Public,
+}
+
 impl SubscriptionConfig {
     /// The defaults of a subscription that is being created. `default()` is what an empty stored record means.
     #[must_use]
     pub fn for_new_subscription() -> Self {
         let base = SubscriptionOptions { max_span: 1_000_000, ..SubscriptionOptions::default() };
         Self { base, connections: Some(Connections::Auto), has_unlimited_calls: true, ..Self::default() }
+    }
+
+    /// Whether the broker may dial only globally routable addresses for it: the `destinations` option.
+    #[must_use]
+    pub fn is_public_only(&self) -> bool {
+        self.destinations == Some(Destinations::Public)
     }
 
     /// How long a worker may hold a job: the `max-run-time` option.

@@ -9,7 +9,7 @@ use hqueue_protocol::{duration, size};
 use serde_json::Value;
 
 use crate::address::MAX_CONNECTIONS;
-use crate::config::{Connections, SubscriptionConfig, WebhookFormat};
+use crate::config::{Connections, Destinations, SubscriptionConfig, WebhookFormat};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
 use crate::rate::{self, Rate};
 
@@ -174,6 +174,9 @@ table! {
     "webhook-format" F: keywords!(webhook_format, "raw" => Some(WebhookFormat::Raw); "json" => Some(WebhookFormat::Json)),
         "Choose the body of a webhook request. With raw, it is the value of one message. With json, it is a batch, which takes \
          fewer requests, and the response applies to all of its messages.";
+    "destinations" WHAT: keywords!(destinations, "any" => Some(Destinations::Any); "public" => Some(Destinations::Public)),
+        "Choose which addresses the broker may call. With public, it calls none on its own machine or in a private network, \
+         whatever a name resolves to. Use that for URLs that customers choose.";
 }
 
 const MAX_RUN_TIME: Values = Values {
@@ -358,6 +361,7 @@ mod tests {
     fn every_stored_field_has_a_row_that_reads_and_writes_it() {
         let config = SubscriptionConfig {
             webhook_format: Some(WebhookFormat::Raw),
+            destinations: Some(Destinations::Any),
             max_run_time_ms: Some(1000),
             worker_timeout_ms: Some(5000),
             rate_per_key: Rate::parse("1"),

@@ -1,5 +1,6 @@
 //! The persistent configuration of a subscription.
 
+use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::filter::Filter;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -47,6 +48,18 @@ impl SubscriptionRecord {
         }
     }
 
+    /// Rejects a fixed endpoint whose IP address the `destinations` option excludes. A name is checked whenever it is dialed.
+    pub fn check_destinations(&self) -> Result<(), String> {
+        let public = AllowList::default().require_public();
+        for address in self.addresses.iter().filter(|_| self.options.is_public_only()) {
+            let dialed = if is_webhook(address) { WebhookUrl::parse(address)?.dial_address() } else { address.clone() };
+            public
+                .check_name(&dialed)
+                .map_err(|denied| format!("cannot push to {dialed} with --destinations public: {denied}"))?;
+        }
+        Ok(())
+    }
+
     /// Compares everything but the fields that brokers change on their own.
     pub fn has_settings_of(&self, other: &Self) -> bool {
         let settings = |record: &Self| Self { paused: false, pause_reason: None, retained_topics: None, ..record.clone() };
@@ -74,6 +87,8 @@ impl Record for SubscriptionRecord {
 /// Older releases ignore `filter`, so a record that has one keeps its addresses and topics in there, and has [`FENCE`] in `addresses`.
 /// For a subscriber with fixed endpoints that is a bare string, with which they can neither use nor change the record. They do serve pulls
 /// despite an unreadable record, so other subscribers get a list: with such a fixed endpoint, they reject pulls and registrations.
+///
+/// They would also ignore the `destinations` option, so fixed endpoints that must be public are kept in `filter` too.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
@@ -102,6 +117,9 @@ struct StoredFilter {
     topics: TopicsRecord,
     topic_prefixes: TopicsRecord,
     headers: Vec<(String, JsonBytes)>,
+    /// Repeats the option, as a field that 0.1.2 does not know.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    public_destinations: bool,
 }
 
 impl From<SubscriptionRecord> for Stored {
@@ -109,14 +127,19 @@ impl From<SubscriptionRecord> for Stored {
         let SubscriptionRecord { addresses, secrets, paused, pause_reason, topics, retained_topics, partitions, options } =
             record;
         let (filter, topics) = (options.filter.clone(), TopicsRecord(topics));
+        let public_destinations = options.is_public_only() && !addresses.is_empty();
         let common = Self { secrets, paused, pause_reason, partitions, options, ..Self::default() };
-        if filter.is_empty() {
+        if filter.is_empty() && !public_destinations {
             return Self { addresses: Some(addresses.into()), topics, retained_topics, ..common };
         }
         let fence = if addresses.is_empty() { vec![FENCE].into() } else { FENCE.into() };
         let topic_prefixes = TopicsRecord(Vec::from_iter(filter.topic_prefixes));
         let headers = filter.headers.into_iter().map(|(name, value)| (name, value.into())).collect();
-        Self { addresses: Some(fence), filter: Some(StoredFilter { addresses, topics, topic_prefixes, headers }), ..common }
+        Self {
+            addresses: Some(fence),
+            filter: Some(StoredFilter { addresses, topics, topic_prefixes, headers, public_destinations }),
+            ..common
+        }
     }
 }
 
@@ -171,6 +194,19 @@ mod tests {
             let stored: Value = from_json(&record.to_payload()).unwrap();
             assert_eq!((&stored["addresses"], &stored["topics"]), (&fence, &json!([])));
             assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()), Ok(record));
+        }
+    }
+
+    #[test]
+    fn addresses_that_must_be_public_are_hidden_from_older_releases() {
+        let mut record =
+            SubscriptionRecord { addresses: vec!["host:1".to_owned()], topics: vec![b"t".to_vec()], ..Default::default() };
+        for (destinations, addresses) in [("public", json!(FENCE)), ("any", json!(["host:1"]))] {
+            record.options.set("destinations", destinations).unwrap();
+            let stored: Value = from_json(&record.to_payload()).unwrap();
+            assert_eq!(stored["addresses"], addresses);
+            assert_eq!(stored["filter"]["public_destinations"] == true, destinations == "public");
+            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).as_ref(), Ok(&record));
         }
     }
 

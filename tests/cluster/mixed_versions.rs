@@ -118,6 +118,7 @@ fn the_second_release_blocks_only_what_is_newer() {
     for line in ["put q --topic t --name n --delay 1h v", "delayed cancel q --name n"] {
         run(&cluster.brokers[0], line).refused(1, &["named puts", "upgrade broker old"]);
     }
+    run(&cluster.brokers[0], "set_subscriber q s --destinations public").refused(1, &["destinations", "upgrade broker old"]);
     assert_eq!(run(&cluster.brokers[0], "definitions q").err, "");
     for line in [LONG_BACKOFF, "add_subscriber q late --retry-min 2h --retry-max 2h"] {
         run(&cluster.brokers[0], line).refused(1, &["a backoff of more than 1h", "upgrade broker old", "runs 0.1.0"]);

@@ -25,6 +25,7 @@ mod dead_letter_lifecycle;
 mod dead_letters;
 mod definitions;
 mod delayed;
+mod destinations;
 mod disk_full;
 mod durability;
 mod expiry_counts;

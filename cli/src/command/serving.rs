@@ -106,7 +106,8 @@ pub(crate) struct Serving {
     outbox_principal: Vec<String>,
     /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com.
     ///
-    /// Can be repeated or comma-separated. By default, whoever may add a subscriber can make the broker connect to any host.
+    /// The rule @public allows every address of the internet. Can be repeated or comma-separated. By default, whoever may add a subscriber
+    /// can make the broker connect to any host.
     #[arg(long, value_name = "RULE", value_delimiter = ',', hide_short_help = true)]
     push_allow: Vec<AllowRule>,
     /// Push nothing, connect to no subscriber, relay no outbox and let no message expire.

@@ -25,6 +25,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   "max-span": { hint: "Messages sent ahead of the checkpoint." },
   linger: { hint: "How long a message waits for a batch." },
   "webhook-format": { hint: "One value per request, or JSON batches.", choices: ["raw", "json"] },
+  destinations: { hint: "With public, no private address is called.", choices: ["any", "public"] },
   transport: { hint: "Thrift transport.", choices: ["auto", "buffered", "framed"] },
   protocol: { hint: "Thrift protocol.", choices: ["auto", "binary", "compact"] },
 };
@@ -36,6 +37,7 @@ interface Props {
 /** The broker omits these options while they have their default values. */
 export const optionsOf = ({ addresses, options }: SubscriberDetails): Props["options"] => ({
   "rate-per-key": "0",
+  ...(addresses.length > 0 && { destinations: "any" }),
   ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
   ...options,
 });

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use wildmatch::WildMatch;
 
+use super::public::is_public;
 use crate::address::{host_of, port_of};
 
 /// Where cloud metadata services listen: both link-local ranges, the IPv4 range through NAT64, and EC2's IPv6 equivalent.
@@ -17,7 +18,9 @@ const LINK_LOCAL: [IpNet; 4] = [
     IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0)), 32),
 ];
 
-/// A CIDR, an IP address, or a host name in which `*` matches any characters.
+const PUBLIC_RULE: &str = "@public";
+
+/// A CIDR, an IP address, a host name in which `*` matches any characters, or `@public` for all globally routable addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllowRule(Rule);
 
@@ -25,6 +28,7 @@ pub struct AllowRule(Rule);
 enum Rule {
     Network(IpNet),
     Host(String),
+    Public,
 }
 
 impl FromStr for AllowRule {
@@ -32,6 +36,9 @@ impl FromStr for AllowRule {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
+        if text.eq_ignore_ascii_case(PUBLIC_RULE) {
+            return Ok(Self(Rule::Public));
+        }
         if let Ok(network) = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(|ip| ip.to_canonical().into())) {
             return Ok(Self(Rule::Network(network)));
         }
@@ -40,7 +47,9 @@ impl FromStr for AllowRule {
         if text == "*" || is_name && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.*".contains(c)) {
             return Ok(Self(Rule::Host(normalize(text))));
         }
-        Err(format!("invalid rule {text:?}: expected a CIDR (10.0.0.0/8), an IP address or a host pattern (*.example.com)"))
+        Err(format!(
+            "invalid rule {text:?}: expected a CIDR (10.0.0.0/8), an IP address, a host pattern (*.example.com) or {PUBLIC_RULE}"
+        ))
     }
 }
 
@@ -49,6 +58,7 @@ impl fmt::Display for AllowRule {
         match &self.0 {
             Rule::Network(network) => write!(f, "{network}"),
             Rule::Host(pattern) => f.write_str(pattern),
+            Rule::Public => f.write_str(PUBLIC_RULE),
         }
     }
 }
@@ -63,6 +73,9 @@ pub enum Denied {
     LinkLocal(IpAddr),
     #[error("{0} is not allowed by --push-allow")]
     Unlisted(String),
+    /// It has the host and not what that resolved to, because customers may be shown the errors of their endpoints.
+    #[error("the address of {0} is not public")]
+    NotPublic(String),
 }
 
 /// The destinations that a [`Dialer`](super::Dialer) may connect to.
@@ -70,6 +83,9 @@ pub enum Denied {
 pub struct AllowList {
     networks: Vec<IpNet>,
     hosts: Vec<WildMatch>,
+    /// It has the rule `@public`.
+    allows_public: bool,
+    requires_public: bool,
     denies_link_local: bool,
     own: Vec<SocketAddr>,
 }
@@ -83,6 +99,7 @@ impl AllowList {
             match rule {
                 Rule::Network(network) => list.networks.push(network),
                 Rule::Host(pattern) => list.hosts.push(WildMatch::new(&pattern)),
+                Rule::Public => list.allows_public = true,
             }
         }
         list
@@ -92,6 +109,13 @@ impl AllowList {
     #[must_use]
     pub const fn deny_link_local(mut self, deny: bool) -> Self {
         self.denies_link_local = deny;
+        self
+    }
+
+    /// Denies every address that is not globally routable, regardless of the rules.
+    #[must_use]
+    pub const fn require_public(mut self) -> Self {
+        self.requires_public = true;
         self
     }
 
@@ -105,12 +129,20 @@ impl AllowList {
     /// Checks one of the addresses that `host` resolved to.
     pub fn check(&self, host: &str, address: SocketAddr) -> Result<(), Denied> {
         let ip = destination(address.ip());
+        let not_public = || Denied::NotPublic(host.to_owned());
+        if self.requires_public && !is_public(ip) {
+            return Err(not_public());
+        }
         self.check_own(address, ip.is_loopback())?;
         let mut matching = self.networks.iter().filter(|network| network.contains(&ip));
-        if let Some(range) = LINK_LOCAL.iter().find(|range| self.denies_link_local && range.contains(&ip)) {
-            return if matching.any(|network| range.contains(network)) { Ok(()) } else { Err(Denied::LinkLocal(ip)) };
+        let (is_allowed, denied) = match LINK_LOCAL.iter().find(|range| self.denies_link_local && range.contains(&ip)) {
+            Some(range) => (matching.any(|network| range.contains(network)), Denied::LinkLocal(ip)),
+            None => (matching.next().is_some() || self.allows_host(host), Denied::Unlisted(ip.to_string())),
+        };
+        if is_allowed || (self.allows_public && is_public(ip)) {
+            return Ok(());
         }
-        if matching.next().is_some() || self.allows_host(host) { Ok(()) } else { Err(Denied::Unlisted(ip.to_string())) }
+        Err(if self.allows_public { not_public() } else { denied })
     }
 
     /// Checks `[tls://]host:port` as far as possible without resolving it. The dialer may still deny an address that passes.
@@ -118,7 +150,7 @@ impl AllowList {
         let host = host_of(address);
         match host.parse() {
             Ok(ip) => self.check(host, SocketAddr::new(ip, port_of(address).unwrap_or(0))),
-            Err(_) if self.allows_host(host) || !self.networks.is_empty() => Ok(()),
+            Err(_) if self.allows_host(host) || !self.networks.is_empty() || self.allows_public => Ok(()),
             Err(_) => Err(Denied::Unlisted(host.to_owned())),
         }
     }
@@ -136,7 +168,7 @@ impl AllowList {
     }
 
     fn allows_host(&self, host: &str) -> bool {
-        let has_no_rules = self.networks.is_empty() && self.hosts.is_empty();
+        let has_no_rules = self.networks.is_empty() && self.hosts.is_empty() && !self.allows_public;
         // The zone of an IPv6 address is free text, so an address could be made to look like a listed name.
         let name = if host.contains(':') { String::new() } else { normalize(host) };
         has_no_rules || self.hosts.iter().any(|pattern| pattern.matches(&name))
@@ -227,8 +259,22 @@ mod tests {
     }
 
     #[test]
+    fn the_public_rule_adds_to_the_others_and_the_requirement_overrides_them() {
+        let not_public = || Err(Denied::NotPublic("h".to_owned()));
+        let with_rule = list(&["@public", "10.1.0.0/16"]).deny_link_local(true);
+        let checks =
+            |list: &AllowList| ["11.0.0.1:1", "10.1.0.1:1", "10.2.0.1:1", "169.254.7.7:1"].map(|ip| list.check("h", at(ip)));
+        assert_eq!(checks(&with_rule), [Ok(()), Ok(()), not_public(), not_public()]);
+        assert_eq!(list(&["@public"]).check_name("worker:80"), Ok(()));
+        for open in [with_rule, list(&[]), list(&["*", "169.254.7.7"])] {
+            assert_eq!(checks(&open.require_public()), [Ok(()), not_public(), not_public(), not_public()]);
+        }
+        assert_eq!(checks(&list(&["10.0.0.0/8"]).require_public())[0], Err(Denied::Unlisted("11.0.0.1".to_owned())));
+    }
+
+    #[test]
     fn malformed_rules_are_rejected() {
-        for rule in ["", "10.*", "10.0.0", "10.0.0.0/33", "host:80", "https://host", "a b"] {
+        for rule in ["", "10.*", "10.0.0", "10.0.0.0/33", "host:80", "https://host", "a b", "@private"] {
             assert!(rule.parse::<AllowRule>().is_err(), "{rule}");
         }
     }

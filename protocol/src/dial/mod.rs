@@ -11,6 +11,7 @@
 mod allow;
 mod dialer;
 mod options;
+mod public;
 mod targets;
 
 pub use crate::address::split_tls;

@@ -35,7 +35,7 @@ impl SubscriberEndpoints {
         headers: Option<FixedHeaders>,
     ) -> Result<(), Refusal> {
         if addresses.is_none() && signing.is_none() && headers.is_none() {
-            return Ok(());
+            return record.check_destinations().map_err(Refusal::invalid);
         }
         let old = self.read(queue, name, record.secrets).await?;
         let resolved = self.resolve(old.as_ref(), record, addresses, signing, headers)?;
@@ -60,6 +60,7 @@ impl SubscriberEndpoints {
         let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), &secrets.record)?;
         let has_webhook = addresses.iter().any(|address| is_webhook(address));
         record.addresses = addresses;
+        record.check_destinations().map_err(Refusal::invalid)?;
         // Signing secrets outlive their addresses, so that a webhook which is added again is not sent unsigned requests.
         let signing = match (signing, old) {
             (Some(texts), _) => parse_secrets(texts, has_webhook)?,

@@ -19,9 +19,19 @@ pub struct Network {
     pub attached: Arc<AttachedConsumers>,
 }
 
+impl Network {
+    fn dial_options(&self, options: &SubscriptionConfig) -> DialOptions {
+        let mut dial = self.dial.clone();
+        if options.is_public_only() {
+            dial.allow = Some(Arc::new(dial.allow.as_deref().cloned().unwrap_or_default().require_public()));
+        }
+        dial
+    }
+}
+
 impl Transports for Network {
     fn connector(&self, spec: &EndpointSpec, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Arc<dyn Connector> {
-        let dialer = |address| Dialer::new(address, self.dial.clone());
+        let dialer = |address| Dialer::new(address, self.dial_options(options));
         let stream = |opener| Arc::new(StreamEndpoint::new(spec.address.clone(), opener, queue, options));
         match &spec.reach {
             Reach::Calls => Arc::new(ThriftServer::new(spec, dialer(spec.address.clone()), options)),

@@ -128,6 +128,7 @@ impl SubscriberPlan {
         if plan.addresses.is_some() || plan.signing.is_some() || headers.is_some() {
             *secrets = endpoints.resolve(secrets.as_ref(), record, plan.addresses.clone(), plan.signing.clone(), headers)?;
         }
+        record.check_destinations().map_err(Refusal::invalid)?;
         if !is_new {
             plan.kept = omitted.kept(plan.new.settings(), &Subscriber::with_defaults().settings());
         }
