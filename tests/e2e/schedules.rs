@@ -74,12 +74,12 @@ fn a_name_is_replaced_found_and_cancelled_over_http() {
 fn an_occurrence_has_its_name_and_time_but_not_the_trace_of_the_declaration() {
     let broker = broker();
     let trace = "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-    let put = put_named(&broker, "k", &["--every=1d", "--deliver-at=2020-01-01T09:00:00Z", "--header", trace]);
+    let put = put_named(&broker, "k", &["--every=1d", "--delay=0s", "--header", trace]);
     let partition = put["partition"].as_i64().unwrap().try_into().unwrap();
     wait("it is released", PATIENCE, || !broker.scan("q", partition).is_empty());
     let headers = broker.scan("q", partition).remove(0).headers;
     assert_eq!(headers.keys().collect::<Vec<_>>(), ["hq-delayed", "hq-due", "hq-key", "hq-name"]);
-    assert!(headers["hq-due"].ends_with(b"T09:00:00.000Z"));
+    assert_eq!((&headers["hq-due"][..19], headers["hq-due"].len()), (&put["deliver_at"].as_str().unwrap().as_bytes()[..19], 24));
     assert!(broker.run(&["delayed", "list", "q"]).text().ends_with("\tt\tn\tk\tevery 1d\n"));
     broker.run(&["truncate_queue", "q"]).refused(2, &["and its schedule"]);
     broker.run(&["truncate_queue", "q", "--yes"]).text();
@@ -169,11 +169,13 @@ fn definitions_carry_schedules_to_another_broker() {
     assert_eq!(apply(&broker, &changed, &["--dry-run", "--format=json"]).json()["kept"].as_array().unwrap().len(), 150);
     let definition = http.get("queues/q/definition?schedules=true");
     assert_eq!(http.post("queues/q/definition", &definition)["changes"], json!([]));
+    let large = ["put", "q", "--topic=t", "--name=large", "--every=1d", "--whole", "-"];
+    broker.run_with(&large, &vec![b'x'; 1_100_000]).text();
     broker.run(&["disable", "q"]).text();
     let exported = broker.run(&["definitions"]);
     apply(&other, exported.text(), &[]).text();
     assert_eq!(other.run(&["definitions"]).text(), exported.text());
-    assert_eq!(other.status("q").schedules, Some(152));
+    assert_eq!(other.status("q").schedules, Some(153));
 }
 
 #[test]
@@ -188,10 +190,13 @@ fn a_queue_that_is_adopted_from_a_backup_finds_its_names_under_every_count() {
     broker.run(&["backup", copy.to_str().unwrap()]).text();
     assert_eq!(fs::read_to_string(copy.join("format")).unwrap(), "05\n");
 
-    let other = Broker::start();
+    let mut other = Broker::start();
     fs::rename(copy.join("queues/q"), other.data().join("queues/q")).unwrap();
     other.run(&["create", "q", "--partitions=7", "--ttl=1d", "--adopt"]).text();
     assert_eq!(pending(&other, &[]), pending(&broker, &[]));
+    other.stop();
+    assert_eq!(fs::read_to_string(other.data().join("format")).unwrap(), "5\n");
+    other.restart();
     for key in keys {
         assert_eq!(put_named(&other, key, &["--every=1d"])["replaced"], true, "{key}");
     }

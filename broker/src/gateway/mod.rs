@@ -45,7 +45,9 @@ impl ThriftGateway {
         if is_put(method) {
             return self.dispatch_put(caller, method, call);
         }
-        match limit::check_command(if caller.origin() == Origin::Client { call.args.len() } else { 0 }) {
+        // A definition has the messages of schedules. It is one string, which is parsed only once its caller is authorized.
+        let is_limited = caller.origin() == Origin::Client && !is::<rpc::ApplyDefinition>(method);
+        match limit::check_command(if is_limited { call.args.len() } else { 0 }) {
             Ok(()) => client_calls::dispatch(Arc::clone(&self.api), caller.clone(), method, call),
             Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
         }

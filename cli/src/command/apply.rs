@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
-use crate::definitions::{self, QueueEntry, inline, list_schedules};
+use crate::definitions::{self, QueueEntry, inline, list_schedules, require_schedules};
 use crate::failure::Failure;
 use crate::output::print_json;
 use crate::progress;
@@ -58,6 +58,9 @@ impl Apply {
         }
         let admin = self.connection.open().await?.admin();
         let existing = admin.list_queues().await?;
+        if let Some((name, _)) = queues.iter().find(|(_, queue)| !queue.definition.schedules.is_empty()) {
+            require_schedules(&admin, name).await?;
+        }
         warn_about_case(existing.iter().map(|queue| &queue.name), queues.keys());
         let applier =
             Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]), is_dry_run: self.dry_run };

@@ -36,7 +36,7 @@ pub(crate) struct Definitions {
 impl Definitions {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (admin, is_all) = (self.connection.open().await?.admin(), self.queues.is_empty());
-        let mut names = BTreeSet::from_iter(self.queues);
+        let mut names = BTreeSet::from_iter(self.queues.clone());
         if is_all {
             names.extend(admin.list_queues().await?.into_iter().map(|queue| queue.name));
         }
@@ -59,7 +59,7 @@ impl Definitions {
         // The rest of a definition needs neither the partitions' owners nor the right to read messages, so it is printed anyway.
         let mut incomplete = BTreeSet::new();
         for (name, definition) in &mut queues {
-            match read_schedules(&admin, name).await {
+            match read_schedules(&self.connection, &admin, name).await {
                 Ok(schedules) => definition.schedules = schedules,
                 Err(error) => {
                     warn(format_args!("the schedules of queue {name} are left out: {error}"));

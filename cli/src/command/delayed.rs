@@ -1,10 +1,12 @@
 //! `hqueue delayed`
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
 use hqueue::{DelayedPut, ErrorCode};
+use hqueue_json::definition::is_schedule;
 use hqueue_json::{escaped, rfc3339};
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::TDelayedPut;
@@ -98,6 +100,7 @@ impl Delayed {
     async fn list(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
         let mut args = ListDelayedArgs { queue_name: self.queue.into(), after_handle: String::new(), limit: PAGE.into() };
+        let mut printed = HashSet::new();
         let mut remaining = self.limit.unwrap_or(usize::MAX);
         loop {
             let mut page = if self.schedules {
@@ -107,11 +110,13 @@ impl Delayed {
             } else {
                 hqueue.admin().call::<ListDelayed>(&args).await?
             };
+            let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
+            // A schedule that comes due meanwhile moves to a later page.
+            page.retain(|put| !is_schedule(put) || put.name.is_none() || printed.insert((put.name.clone(), put.key.clone())));
             page.truncate(remaining);
             remaining -= page.len();
-            let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
             print_page(self.connection.format, page)?;
-            let Some(next) = next else { return Ok(()) };
+            let Some(next) = next.filter(|_| remaining > 0) else { return Ok(()) };
             args.after_handle = next;
         }
     }

@@ -5,14 +5,22 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue::{Admin, Error, ErrorCode};
 use hqueue_json::definition::{ScheduleName, Settings, is_schedule, schedule_settings};
+use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListSchedules, ListSchedulesArgs};
 
-const PAGE: u16 = 10_000;
-/// Enough to hide the round trips to a distant broker.
-const PIPELINED_READS: usize = 64;
+use crate::connection::Connection;
+use crate::failure::Failure;
 
-/// Returns each schedule with its exact key. A cluster that does not support schedules has none.
-pub(crate) async fn list_schedules(admin: &Admin, queue: &str) -> Result<BTreeMap<ScheduleName, Vec<u8>>, Error> {
+const PAGE: u16 = 2000;
+/// A broker runs one connection's calls in order, and each may wait for a release. The others are opened only for more schedules than this.
+const CONNECTIONS: usize = 16;
+/// Enough to hide the round trips to a distant broker.
+const PIPELINED_READS: usize = 128;
+/// Larger schedules are read one at a time, to spare the broker's memory.
+const SMALL_BYTES: i64 = 64 << 10;
+
+/// Returns the schedules by name. A cluster that does not support schedules has none.
+pub(crate) async fn list_schedules(admin: &Admin, queue: &str) -> Result<BTreeMap<ScheduleName, TDelayedPut>, Error> {
     let mut args = ListSchedulesArgs { queue_name: queue.into(), after_handle: String::new(), limit: PAGE.into() };
     let mut all = BTreeMap::new();
     loop {
@@ -22,19 +30,36 @@ pub(crate) async fn list_schedules(admin: &Admin, queue: &str) -> Result<BTreeMa
         };
         let next = page.get(usize::from(PAGE) - 1).and_then(|last| last.handle.clone());
         // A schedule that comes due meanwhile is listed twice.
-        all.extend(page.into_iter().map(|put| (ScheduleName::of(&put), put.key.unwrap_or_default())));
+        all.extend(page.into_iter().map(|put| (ScheduleName::of(&put), put)));
         let Some(next) = next else { return Ok(all) };
         args.after_handle = next;
     }
 }
 
 /// Lists the schedules before it reads any, because a slow listing would never catch up with those that keep moving to its end.
-pub(crate) async fn read_schedules(admin: &Admin, queue: &str) -> Result<Vec<Settings>, Error> {
-    let read = |(schedule, key): (ScheduleName, Vec<u8>)| async move {
-        let args = FindNamedArgs { queue_name: queue.into(), name: schedule.name, key, with_message: true };
-        let found = admin.call_named::<FindNamed>(&args).await?;
-        Ok(found.iter().find(|put| is_schedule(put)).and_then(schedule_settings))
+pub(crate) async fn read_schedules(connection: &Connection, admin: &Admin, queue: &str) -> Result<Vec<Settings>, Failure> {
+    let listed = list_schedules(admin, queue).await?;
+    let mut admins = vec![admin.clone()];
+    while admins.len() < CONNECTIONS && listed.len() > CONNECTIONS {
+        admins.push(connection.make().await?.admin());
+    }
+    let read = |(put, spare): (TDelayedPut, &Admin)| {
+        let admin = if put.bytes > Some(SMALL_BYTES) { admin } else { spare }.clone();
+        let name = put.name.unwrap_or_default();
+        let args = FindNamedArgs { queue_name: queue.into(), name, key: put.key.unwrap_or_default(), with_message: true };
+        async move {
+            let found = admin.call_named::<FindNamed>(&args).await?;
+            Ok(found.iter().find(|put| is_schedule(put)).and_then(schedule_settings))
+        }
     };
-    let reads = stream::iter(list_schedules(admin, queue).await?).map(read).buffered(PIPELINED_READS);
+    let reads = stream::iter(listed.into_values().zip(admins.iter().cycle())).map(read).buffered(PIPELINED_READS);
     reads.try_filter_map(|settings| std::future::ready(Ok(settings))).try_collect().await
+}
+
+/// Fails for a broker that would only call a definition with schedules invalid.
+pub(crate) async fn require_schedules(admin: &Admin, queue: &str) -> Result<(), Error> {
+    match admin.list_schedules(queue, None, 1).await {
+        Err(error) if error.code() == Some(ErrorCode::WrongState) => Err(error),
+        _ => Ok(()),
+    }
 }

@@ -51,7 +51,7 @@ impl NewPut {
         now: &GuardedTime,
         batch: PutBatch,
     ) -> Result<Self, BadRecurrence> {
-        let due_ms = recurrence.first(start, now.earliest_ms)?;
+        let due_ms = recurrence.first(start, now.latest_ms)?;
         let label = Label { name, timing: Some(Timing { recurrence, start }) };
         Ok(Self { label: Some(Box::new(label)), ..Self::new(due_ms, batch, None) })
     }

@@ -40,7 +40,12 @@ pub enum BadRecurrence {
         "invalid cron expression {0:?}: expected five fields, for the minute, hour, day of the month, month and day of the week"
     )]
     Fields(String),
-    #[error("invalid cron expression {expression:?}: {reason}")]
+    #[error("invalid cron expression {0:?}: a step cannot go beyond its hour or day; use an interval instead")]
+    Step(String),
+    #[error(
+        "invalid cron expression {expression:?}: {reason} The fields take 0-59, 0-23, 1-31, 1-12 or JAN-DEC, and 0-7 or SUN-SAT, and a \
+         range must ascend"
+    )]
     Expression { expression: String, reason: String },
     #[error("the cron expression {0:?} matches no future time")]
     NoMatch(String),
@@ -49,7 +54,7 @@ pub enum BadRecurrence {
 }
 
 impl Recurrence {
-    /// Validates the schedule of a named put, if it has one. Spaces and the spelling of the zone are normalized.
+    /// Validates the schedule of a named put, if it has one. Spaces and letter case are normalized.
     pub fn of(naming: &Naming) -> Result<Option<Self>, BadRecurrence> {
         let Some(expression) = &naming.cron else {
             return match naming.every_ms {
@@ -58,6 +63,9 @@ impl Recurrence {
             };
         };
         let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        let expression =
+            if expression.starts_with('@') { expression.to_ascii_lowercase() } else { expression.to_ascii_uppercase() };
+        check_steps(&expression)?;
         let zone = naming.time_zone.as_deref().unwrap_or("UTC").trim();
         if expression.len().max(zone.len()) > MAX_TEXT_BYTES {
             return Err(BadRecurrence::TooLong);
@@ -77,8 +85,8 @@ impl Recurrence {
         };
         match (self, start_ms) {
             (Self::Every { .. }, Some(start_ms)) if start_ms >= now_ms => Ok(start_ms),
-            // A start in the past is due at once, and sets the rhythm.
-            (Self::Every { ms }, Some(start_ms)) => Ok(self.next(start_ms, now_ms)? - ms),
+            // A start in the past only sets the rhythm, because its occurrences may have been released already.
+            (Self::Every { .. }, Some(start_ms)) => self.next(start_ms, now_ms),
             (Self::Cron { .. }, Some(start_ms)) => self.next(start_ms - 1, now_ms),
             (_, None) => self.next(now_ms, now_ms),
         }
@@ -95,6 +103,13 @@ impl Recurrence {
             Self::Cron { expression, zone } => next_match(expression, zone, after_ms),
         }
     }
+}
+
+/// Cron would take `*/90` minutes as once an hour.
+fn check_steps(expression: &str) -> Result<(), BadRecurrence> {
+    let step_of = |part: &str| part.split_once('/')?.1.parse::<u32>().ok();
+    let is_too_long = |(field, most): (&str, u32)| field.split(',').filter_map(step_of).any(|step| step > most);
+    if expression.split(' ').zip([60, 24]).any(is_too_long) { Err(BadRecurrence::Step(expression.to_owned())) } else { Ok(()) }
 }
 
 fn next_match(expression: &str, zone: &str, after_ms: i64) -> Result<i64, BadRecurrence> {
@@ -114,9 +129,10 @@ fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
         .year(Year::Disallowed)
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .build();
-    parser
-        .parse(expression)
-        .map_err(|error| BadRecurrence::Expression { expression: expression.to_owned(), reason: error.to_string() })
+    parser.parse(expression).map_err(|error| BadRecurrence::Expression {
+        expression: expression.to_owned(),
+        reason: format!("{}.", error.to_string().trim_end_matches('.')),
+    })
 }
 
 /// The system's database comes first, because it is updated when a country changes its rules.
@@ -171,12 +187,16 @@ mod tests {
         let every = Recurrence::Every { ms: 1000 };
         assert_eq!([0, 5300, 6299, 6300, 99_999].map(|now| every.next(5300, now).unwrap()), [6300, 6300, 6300, 7300, 100_300]);
         let starts = [Start::Now, Start::After(5), Start::At(9000), Start::At(1200)];
-        assert_eq!(starts.map(|start| every.first(start, 5300).unwrap()), [6300, 5305, 9000, 5200]);
+        assert_eq!(starts.map(|start| every.first(start, 5300).unwrap()), [6300, 5305, 9000, 6200]);
     }
 
     #[test]
     fn spelling_is_normalized_and_mistakes_are_named() {
-        assert_eq!(cron(" 0  9 * *\t* ", "asia/tokyo"), cron("0 9 * * *", "Asia/Tokyo"));
+        assert_eq!(cron(" 0  9 * *\tmon ", "asia/tokyo"), cron("0 9 * * MON", "Asia/Tokyo"));
+        cron("*/60 */24 * * *", "UTC").unwrap();
+        for expression in ["*/90 * * * *", "0 1,0-23/36 * * *"] {
+            assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::Step(_))), "{expression}");
+        }
         for expression in ["0 0 30 2 *", "0 0 31 4,6 *"] {
             assert!(matches!(cron(expression, "UTC"), Err(BadRecurrence::NoMatch(_))), "{expression}");
         }

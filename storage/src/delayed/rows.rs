@@ -27,7 +27,7 @@ use hqueue_protocol::id::MessageId;
 use super::entry::DelayedPut;
 use super::handle::Handle;
 use super::name::{NAME_ROW, PutName};
-use super::table::{Change, DelayTable, Row, Value};
+use super::table::{Change, DelayTable, Row};
 use crate::store::StoreError;
 
 pub(crate) const STATE_KEY: &[u8] = &[0];
@@ -86,9 +86,9 @@ impl State {
         Self { next_sequence: 0, totals: Totals::default(), head, key_expiry_ms: NEVER, intent: None }
     }
 
-    /// Whether this change stores a state in which a named put is pending.
-    pub(crate) fn has_names(change: &Change) -> bool {
-        change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if state.first() == Some(&WITH_NAMES))
+    /// Whether an encoded state says that a named put is pending.
+    pub(crate) fn has_names(state: &[u8]) -> bool {
+        state.first() == Some(&WITH_NAMES)
     }
 
     pub(crate) fn decode(partition: i16, mut bytes: &[u8]) -> Option<Self> {

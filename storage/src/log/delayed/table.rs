@@ -16,7 +16,7 @@ use super::tree::Tree;
 use super::view::key_in;
 use crate::backup::PinnedFile;
 use crate::data_format::Content;
-use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
+use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row, STATE_KEY, Value};
 use crate::disk::is_no_space;
 use crate::log::layout::folder;
 use crate::log::layout::table_kind::TableKind;
@@ -201,6 +201,16 @@ impl LocalTable {
         })
     }
 
+    /// An adopted queue brings its names from another directory. It has to open on a full disk, so a failure is left to the next write.
+    fn allow_stored_names(&self, partition: i16) {
+        if self.kind == TableKind::Delayed
+            && let Ok(rows) = self.with_tree(false, |tree| tree.get_many(&[key_in(partition, STATE_KEY)]))
+            && rows.iter().flatten().any(|state| delayed::State::has_names(state))
+        {
+            drop(self.shared.data.downgrade.allow(Content::NamedPuts));
+        }
+    }
+
     /// Needs no free space.
     fn delete_files(&self) -> Result<(), StoreError> {
         let mut state = self.state.write();
@@ -223,10 +233,10 @@ impl DelayTable for LocalTable {
         self.run(|table| table.with_tree(false, |tree| tree.partitions()))
     }
 
-    fn acquire(&self, _: i16) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async {
+    fn acquire(&self, partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
             self.drain().await;
-            self.run(Self::repair).await
+            self.run(move |table| table.repair().map(|()| table.allow_stored_names(partition))).await
         })
     }
 
@@ -249,7 +259,10 @@ impl DelayTable for LocalTable {
     }
 
     fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
-        let has_names = self.kind == TableKind::Delayed && changes.iter().any(delayed::State::has_names);
+        let stores_names = |change: &Change| {
+            change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if delayed::State::has_names(state))
+        };
+        let has_names = self.kind == TableKind::Delayed && changes.iter().any(stores_names);
         changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
         let (done, result) = oneshot::channel();
         let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, has_names, done };

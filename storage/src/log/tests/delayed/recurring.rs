@@ -96,6 +96,16 @@ async fn an_outage_leaves_one_message_and_a_step_back_repeats_none() {
 }
 
 #[tokio::test]
+async fn a_schedule_that_is_declared_while_a_step_is_doubted_is_early_by_neither_clock() {
+    for by_ms in [60 * MINUTE_MS, -60 * MINUTE_MS] {
+        let rig = Rig::simulated();
+        let mut owner = Owner::start(&rig).await;
+        rig.clock.set_wall(START_MS + by_ms);
+        assert_eq!(owner.declare("a", EVERY_MINUTE, Start::Now).await, START_MS + by_ms.max(0) + MINUTE_MS);
+    }
+}
+
+#[tokio::test]
 async fn only_another_rule_or_another_start_moves_a_schedule() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;
