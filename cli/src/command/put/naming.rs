@@ -34,7 +34,7 @@ pub(super) struct NamingFlags {
     /// Repeat the named put at this interval, from 1s to 366d.
     ///
     /// It first comes due after one interval, or as --delay or --deliver-at says.
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, requires = "name")]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, requires = "name", hide_short_help = true)]
     pub(super) every: Option<Duration>,
 }
 
