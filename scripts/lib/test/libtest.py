@@ -27,6 +27,9 @@ LONG_TESTS = (
     "hqueue_broker simulation::scenarios::",
     # It has a deadline of its own.
     "hbase conformance::hbase::limits::a_thousand_partitions",
+    # They compile the generated code from scratch, while seven other tests share the cores.
+    "languages cpp::by_hand",
+    "languages java::by_hand",
     # They start an HBase of their own, or take brokers through many failovers.
     "hbase managed::",
     "hbase operators::",
