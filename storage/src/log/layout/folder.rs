@@ -15,6 +15,7 @@
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use uuid::Uuid;
 
@@ -155,9 +156,12 @@ pub(crate) fn make(disk: &dyn Disk, dir: &Path, uid: Uuid) -> io::Result<()> {
 /// Removes the folder of a queue: renamed durably first, so that no part of it comes back. What cannot be deleted then is deleted at
 /// the next start.
 pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    /// Concurrent removals must not choose the same name.
+    static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
     let queues = dir.parent().unwrap_or(dir);
     let taken: Vec<_> = disk.list(queues)?.into_iter().map(|entry| entry.name).collect();
-    let mut names = (0u64..).map(|n| format!("{REMOVED}{n}"));
+    let mut names = std::iter::repeat_with(|| format!("{REMOVED}{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed)));
     let Some(free) = names.find(|name| !taken.iter().any(|other| other == OsStr::new(name))) else { return Ok(()) };
     let aside = queues.join(free);
     disk.rename(dir, &aside)?;
@@ -194,6 +198,24 @@ mod tests {
     use crate::disk::{PowerCut, SimulatedDisk};
 
     const DIR: &str = "/data/queues/q";
+
+    #[test]
+    fn queues_can_be_removed_at_the_same_time() {
+        let queues = tempfile::tempdir().unwrap();
+        let disk = crate::disk::RealDisk;
+        let dirs: Vec<_> = (0..16).map(|number| queues.path().join(format!("q{number}"))).collect();
+        dirs.iter().for_each(|dir| make(&disk, dir, Uuid::nil()).unwrap());
+        let start = std::sync::Barrier::new(dirs.len());
+        std::thread::scope(|scope| {
+            for dir in &dirs {
+                scope.spawn(|| {
+                    start.wait();
+                    remove(&disk, dir).unwrap();
+                });
+            }
+        });
+        assert!(disk.list(queues.path()).unwrap().is_empty());
+    }
 
     #[test]
     fn a_folder_tells_whose_it_is_after_every_power_cut() {
