@@ -69,7 +69,7 @@ struct RunOptions {
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
     /// Run only the `headline`, `handlers`, `jobs`, `floods` or `waiting` cases whose name starts with this; for `spread`, any of
-    /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them
+    /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them; for `endpoints`, their number
     #[arg(long, default_value = "")]
     case: String,
     /// Messages per second at the fixed rate of `spread`, and where its search for the highest rate starts
@@ -87,7 +87,7 @@ struct RunOptions {
     /// The `hqueue` binary; default: beside this program
     #[arg(long)]
     hqueue: Option<PathBuf>,
-    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency, `handlers`, `jobs`, `floods` and `customers`
+    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency, `handlers`, `jobs`, `floods`, `customers` and `endpoints`
     #[arg(long)]
     other: Option<PathBuf>,
     /// Peers that take part, with commas between them

@@ -1,4 +1,4 @@
-//! The `headline`, `soak`, `jobs`, `floods`, `waiting`, `customers` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
+//! The `headline`, `soak`, `jobs`, `floods`, `waiting`, `customers`, `endpoints` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -152,6 +152,23 @@ fn failing_jobs_and_hanging_customers_are_measured_on_both_builds() {
     let page = std::fs::read_to_string(directory.path().join("page.md")).unwrap();
     assert!(page.contains("| Healthy jobs that become dead letters | 0 | 0 |"), "{page}");
     assert!(page.contains("| p99 in the first 5 s after a kill and restart |"), "{page}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn healthy_endpoints_get_every_message_across_a_kill() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut run = bench(directory.path());
+    run.args(["run", "endpoints", "--case", "100", "--rounds", "1", "--puts", "200", "--json", "run.json"]);
+    succeed(run.arg("--hqueue").arg(broker()));
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    let [scenario] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    assert_eq!(scenario.failures, [""; 0]);
+    assert!(scenario.ratios.iter().all(|ratio| ratio.median.is_some()), "{:?}", scenario.ratios);
+    // Each of the 94 healthy endpoints gets two messages before the kill, and two after it.
+    assert_eq!(scenario.rounds[0].get("hqueue-sdk", "messages"), Some(4.0 * 94.0));
+    assert_eq!(scenario.rounds[0].get("hqueue-sdk", "missing"), Some(0.0));
 }
 
 #[test]

@@ -9,4 +9,5 @@ mod usage;
 pub use self::port::free_port;
 pub use self::process::{Process, version_of, wait_for_port};
 pub use self::running::Running;
+pub(crate) use self::usage::peak_resident_bytes;
 pub use self::usage::{Usage, descendants, disk_written, machine_busy};

@@ -98,6 +98,16 @@ impl Process {
         Ok(())
     }
 
+    /// Waits until it has ended by itself, and returns whether it succeeded. Cancel safe.
+    pub(crate) async fn succeeds(&mut self) -> Outcome<bool> {
+        loop {
+            if let Some(status) = self.child.try_wait().doing(|| format!("looking for {}", self.name))? {
+                return Ok(status.success());
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
     /// An error with its last words if it has ended.
     pub fn check(&mut self) -> Outcome<()> {
         if self.has_ended()? {

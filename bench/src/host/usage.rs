@@ -72,6 +72,13 @@ impl Usage {
     }
 }
 
+/// The largest resident size that a process has had.
+pub(crate) fn peak_resident_bytes(pid: u32) -> Outcome<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).doing(|| format!("reading status of process {pid}"))?;
+    let kib = field(&status, "VmHWM:").ok_or_else(|| Failure::Side(format!("status of process {pid} has another form")))?;
+    Ok(kib * 1024)
+}
+
 /// The children of a process, and theirs.
 #[must_use]
 pub fn descendants(pid: u32) -> Vec<u32> {

@@ -5,6 +5,7 @@ mod compression;
 mod customers;
 mod delayed;
 mod end_to_end;
+mod endpoints;
 mod features;
 mod floods;
 mod flow;
@@ -85,6 +86,8 @@ pub enum Scenario {
     Customers,
     /// 100,000 schedules that are due together, and the cost of a name with a thousand or a million pending
     Schedules,
+    /// 1,000 and 10,000 webhook subscribers on one queue, some with dead endpoints, before and after a kill
+    Endpoints,
 }
 
 impl fmt::Display for Scenario {
@@ -145,5 +148,6 @@ pub async fn run(scenario: Scenario, bench: &Bench, progress: Progress<'_>) -> O
         Scenario::Waiting => waiting::run(bench, &bench.case).await,
         Scenario::Customers => customers::run(bench).await,
         Scenario::Schedules => schedules::run(bench).await,
+        Scenario::Endpoints => endpoints::run(bench).await,
     }
 }
