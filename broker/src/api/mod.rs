@@ -32,6 +32,7 @@ use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
 use self::admin::named_puts::NamedPuts;
 use self::admin::queues::QueueAdmin;
+pub use self::admin::seek::BACKWARD_ONLY;
 use self::admin::seek::Seeks;
 use self::admin::skip_key::KeySkips;
 use self::admin::subscriber_endpoints::SubscriberEndpoints;

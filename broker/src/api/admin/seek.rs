@@ -19,7 +19,7 @@ use crate::api::status::subscription_status::MAX_INSPECTED;
 use crate::api::subscribers::positions::{absolute, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
-use crate::catalog::Queue;
+use crate::catalog::{Change, Queue};
 use crate::partition::count_between;
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
@@ -30,6 +30,9 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// This broker is not notified when another one has claimed a partition, so it asks again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Before a position, this keeps a checkpoint that is further back where it is. A broker that does not know it rejects the position,
+/// and so skips nothing either.
+pub const BACKWARD_ONLY: &str = "back:";
 
 #[derive(Debug)]
 pub struct Seeks {
@@ -47,7 +50,8 @@ impl Seeks {
     pub async fn seek(&self, context: RequestContext, args: SeekSubscriberArgs) -> Result<(), Refusal> {
         let SeekSubscriberArgs { queue_name, subscriber, position, partitions } = args;
         let (queue, name) = (self.broker.registry.find(&queue_name).await?, String::from_utf8_lossy(&subscriber).into_owned());
-        let position = absolute(parse_position(Some(&position))?, Moment::now());
+        let (prefix, position) = split_prefix(&position);
+        let position = format!("{prefix}{}", absolute(parse_position(Some(position))?, Moment::now()));
         let partitions = self.partitions_to_seek(&queue, &name, partitions).await?;
         self.broker.router.check_online(&queue, &partitions, "nothing is moved")?;
         let (total, deadline) = (partitions.len(), Instant::now() + self.broker.router.put_timeout(&queue));
@@ -127,13 +131,20 @@ impl Seeks {
     /// Moves those of the partitions that this broker owns. Returns the ones whose new checkpoints are stored.
     pub async fn seek_owned(&self, _: RequestContext, args: SeekOwnedArgs) -> Result<Vec<i16>, Refusal> {
         let queue = &*self.broker.registry.find(&args.queue_name).await?;
-        let (name, position) = (&*check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
+        let name = &*check_name(&args.subscriber)?;
+        let (prefix, position) = split_prefix(&args.position);
+        let position = parse_position(Some(position))?;
         // Every position is resolved before any checkpoint moves.
         let mut moves = Vec::new();
         for partition in args.partitions {
             // A handover waits for this guard.
             let Some(guard) = queue.ownership.enter(partition) else { continue };
-            let id = queue.checkpoint_at(partition, &position)?;
+            let mut id = queue.checkpoint_at(partition, &position)?;
+            if prefix == BACKWARD_ONLY {
+                // The caller asks again, by when the worker has usually started.
+                let Some(worker) = queue.worker(name, partition) else { continue };
+                id = id.min(worker.checkpoint().id);
+            }
             moves.push((partition, Checkpoint { number: queue.number_after(partition, id).await?, ..Checkpoint::at(id) }, guard));
         }
         if let Ok(subscription) = queue.subscription(name) {
@@ -156,6 +167,8 @@ impl Seeks {
             if !self.broker.metadata.create_node(&path, &checkpoint.to_payload()).await? {
                 self.broker.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
             }
+            // A worker may have started meanwhile, and a standalone broker does not watch the node of one that runs.
+            queue.inbox.push(Change::Checkpoint(name.into(), partition));
             return Ok(true);
         }
         // New options may be replacing the worker at this very moment.
@@ -230,6 +243,10 @@ impl Seeks {
         }
         Ok(if named.is_empty() { queue.partitions_or_all(&record.partitions) } else { named })
     }
+}
+
+fn split_prefix(position: &str) -> (&str, &str) {
+    position.strip_prefix(BACKWARD_ONLY).map_or(("", position), |rest| (BACKWARD_ONLY, rest))
 }
 
 fn incomplete(remaining: &[i16], total: usize, outage: Option<Refusal>) -> Refusal {

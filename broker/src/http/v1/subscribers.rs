@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset};
 use super::invalid_body::Example;
+use crate::api::BACKWARD_ONLY;
 use crate::refusal::Refusal;
 use crate::wire::read_id;
 
@@ -150,6 +151,9 @@ struct Seek {
     position: String,
     /// The default is all.
     partitions: Option<Vec<i16>>,
+    /// Skip nothing: a partition with an unfinished message before the position starts again at that message.
+    #[serde(default)]
+    backward_only: bool,
 }
 
 impl Example for Seek {
@@ -176,7 +180,7 @@ async fn seek(
     let args = rpc::SeekSubscriberArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
-        position: body.position,
+        position: if body.backward_only { format!("{BACKWARD_ONLY}{}", body.position) } else { body.position },
         partitions: body.partitions.unwrap_or_default(),
     };
     call!(client.seeks.seek(args))?;
