@@ -18,6 +18,8 @@ use crate::time::Moment;
 
 /// The log keeps this many calls, and at most as many other events.
 const KEPT: usize = 10_000;
+/// With many subscribers it keeps more calls, so that each can show a page of them.
+const KEPT_PER_SUBSCRIBER: usize = 10;
 /// Bounds the memory of calls whose messages were not adjacent.
 const KEPT_GAPS: usize = 100_000;
 /// The most events that are reported for one message.
@@ -89,7 +91,8 @@ impl Recent {
         *self.count_of(&entry) += 1;
         self.gaps += entry.event.what.gaps();
         self.events.push(&life, entry);
-        while (self.calls > KEPT || self.others > KEPT || self.gaps > KEPT_GAPS)
+        let kept_calls = KEPT.max(self.events.keys() * KEPT_PER_SUBSCRIBER);
+        while (self.calls > kept_calls || self.others > KEPT || self.gaps > KEPT_GAPS)
             && let Some(evicted) = self.events.evict()
         {
             self.release(&evicted);

@@ -46,6 +46,11 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
         self.logs.get(key).into_iter().flatten().rev().map(|(_, entry)| entry)
     }
 
+    /// How many keys have entries.
+    pub fn keys(&self) -> usize {
+        self.logs.len()
+    }
+
     pub const fn pushed(&self) -> u64 {
         self.pushed
     }
