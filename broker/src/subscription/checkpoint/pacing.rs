@@ -11,7 +11,10 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const SHARED_WRITES: usize = 250;
 /// How long a [`Urgency::Lazy`] change waits at least.
 const LAZY_DELAY: Duration = Duration::from_secs(10);
-const LAZY_WRITES: usize = 25;
+/// The lazy writes of a round while few wait, which keeps their nodes watched.
+const LAZY_WRITES: usize = WATCHED_WRITES;
+/// With more, each gets its turn within this many rounds. That bounds what a survey has to read after a crash.
+const LAZY_ROUNDS: usize = 600;
 /// Up to this many writes per interval, each node stays watched, which costs a read per write.
 const WATCHED_WRITES: usize = 25;
 /// How long a node may go unwatched after a write, in addition to the wait for its next turn.
@@ -52,7 +55,9 @@ impl<T> Pacing<T> {
 
     /// The writes of one round, oldest first.
     pub(super) fn take_round(&mut self, now: Instant) -> Vec<(T, Urgency)> {
-        let lazy = self.lazy.iter().take(LAZY_WRITES).take_while(|(due, _)| *due <= now).count();
+        // Prompt writes keep at least half of a round.
+        let most = (self.lazy.len() / LAZY_ROUNDS).clamp(LAZY_WRITES, self.max_writes / 2);
+        let lazy = self.lazy.iter().take(most).take_while(|(due, _)| *due <= now).count();
         self.take(self.prompt.len().min(self.max_writes - lazy), lazy)
     }
 
@@ -91,6 +96,16 @@ mod tests {
         assert_eq!(round(now + LAZY_DELAY), Vec::from_iter((250..475).chain(900..925)));
         assert_eq!(pacing.take_all().len(), 500);
         assert!(pacing.is_empty());
+    }
+
+    #[test]
+    fn many_lazy_writes_get_a_larger_part_of_a_round() {
+        let now = Instant::now();
+        for (max_writes, expected) in [(usize::MAX, 200), (SHARED_WRITES, 125)] {
+            let mut pacing = Pacing::new(max_writes, now);
+            (0..120_000).for_each(|n| pacing.push(n, Urgency::Lazy, now));
+            assert_eq!(pacing.take_round(now + LAZY_DELAY).len(), expected);
+        }
     }
 
     #[test]
