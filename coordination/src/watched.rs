@@ -161,6 +161,10 @@ impl Watched {
     /// Stops watching a node, for a reader that does not read everything in every run.
     pub fn forget_node(&mut self, path: &str) {
         self.nodes.remove(path);
+        // Only at a quarter, so that alternating additions and removals do not reallocate.
+        if self.nodes.len() < self.nodes.capacity() / 4 {
+            self.nodes.shrink_to_fit();
+        }
     }
 
     /// Says that a list of children will be read in this run.

@@ -47,6 +47,7 @@ mod idle;
 mod import;
 mod isolation;
 mod key_ordering;
+mod many_endpoints;
 mod many_queues;
 mod memory_limit;
 mod metrics;

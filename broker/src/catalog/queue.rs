@@ -330,6 +330,9 @@ impl Queue {
         if self.store.committed(partition)?.last < Some(from) {
             return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
         }
+        if worker.awaits_survey() {
+            return Ok(Backlog::new(Count { messages: 0, exact: false }, None));
+        }
         if !filter.conditions().is_empty() {
             let first_number = self.number_after(partition, from.predecessor()).await.ok().flatten();
             return worker.tally_backlog(first_number, max_inspected).await;

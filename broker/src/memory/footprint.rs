@@ -17,6 +17,8 @@ const PARTITION_BYTES: usize = 3 << 10;
 const SUBSCRIBER_BYTES: usize = 8 << 10;
 /// For each partition that a subscriber reads on this broker.
 const WORKER_BYTES: usize = 6 << 10;
+/// The same for a subscriber with a filter, while the partition has no message for it.
+const RESTING_WORKER_BYTES: usize = 2 << 10;
 /// What a command assumes for a connection to an endpoint: that of a webhook.
 const ENDPOINT_BYTES: usize = 32 << 10;
 /// How full the budget is when `status` starts to warn.
@@ -29,6 +31,7 @@ pub struct Size(pub usize);
 impl Size {
     pub const QUEUE: Self = Self(QUEUE_BYTES);
     pub const SUBSCRIBER: Self = Self(SUBSCRIBER_BYTES);
+    pub const WORKER_STATE: Self = Self(WORKER_BYTES - RESTING_WORKER_BYTES);
 
     pub fn partitions(count: i16) -> Self {
         Self(usize::try_from(count).unwrap_or_default() * PARTITION_BYTES)
@@ -38,8 +41,9 @@ impl Size {
         Self(count * ENDPOINT_BYTES)
     }
 
-    pub const fn workers(count: usize) -> Self {
-        Self(count * WORKER_BYTES)
+    /// Workers with a filter are charged their [state](Self::WORKER_STATE) only while they have one.
+    pub const fn workers(count: usize, has_filter: bool) -> Self {
+        Self(count * if has_filter { RESTING_WORKER_BYTES } else { WORKER_BYTES })
     }
 }
 

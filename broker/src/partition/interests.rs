@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::key::key_hash;
-use hqueue_protocol::stored::TopicTable;
+use hqueue_protocol::stored::{StoredMessage, TopicTable};
 use hqueue_storage::store::Block;
 
 use super::filter::TopicFilter;
@@ -36,10 +36,13 @@ impl Term {
     }
 }
 
+/// A filter, and the terms under which it is indexed.
+type Indexed = (TopicFilter, Box<[Term]>);
+
 /// The filters of one partition's readers, by reader id.
 #[derive(Debug, Default)]
 pub(super) struct Interests {
-    filters: BTreeMap<u64, Box<(TopicFilter, Vec<Term>)>>,
+    filters: BTreeMap<u64, Box<Indexed>>,
     index: BTreeSet<(Term, u64)>,
     /// The number of filters that have conditions on headers.
     header_filters: usize,
@@ -58,7 +61,7 @@ impl Interests {
             .unwrap_or_else(|| vec![Term::prefix(b"")]);
         self.index.extend(terms.iter().map(|term| (*term, id)));
         self.header_filters += usize::from(!filter.conditions().headers.is_empty());
-        self.filters.insert(id, Box::new((filter, terms)));
+        self.filters.insert(id, Box::new((filter, terms.into())));
     }
 
     pub(super) fn remove(&mut self, id: u64) {
@@ -69,33 +72,47 @@ impl Interests {
         }
     }
 
-    /// The readers that may want a message of the block. This runs on the committing thread, so it gives up and returns `None` where
+    /// How many messages of the block each reader may want. This runs on the committing thread, so it gives up and returns `None` where
     /// waking all readers would be cheaper.
-    pub(super) fn of(&self, block: &Block) -> Option<BTreeSet<u64>> {
-        let (mut found, mut budget) = (BTreeSet::new(), LOOKUPS_PER_READER * self.filters.len());
-        let filter = |id: &u64| self.filters.get(id).map(|entry| &entry.0);
+    pub(super) fn of(&self, block: &Block) -> Option<BTreeMap<u64, u32>> {
+        let mut counts = BTreeMap::new();
+        let mut found = Vec::new();
         if let (TopicTable::Few(topics), 0) = (&block.topics, self.header_filters) {
-            for (topic, _) in topics {
-                let candidates = self.terms_of(topic).flat_map(|term| self.readers(term));
-                found.extend(candidates.filter(|id| filter(id).is_some_and(|filter| filter.wants_topic(topic))));
+            for (topic, count) in topics {
+                self.find(self.terms_of(topic), |filter| filter.wants_topic(topic), &mut found);
+                found.iter().for_each(|id| *counts.entry(*id).or_default() += *count);
             }
-            return Some(found);
+            return Some(counts);
         }
-        budget = budget.checked_sub(block.count as usize)?;
+        let mut budget = (LOOKUPS_PER_READER * self.filters.len()).checked_sub(block.count as usize)?;
         for message in block.parts.iter().flat_map(|part| part.messages()) {
-            let message = message.ok()?;
-            let headers = if self.header_filters > 0 { message.headers() } else { Vec::new() };
-            budget = budget.checked_sub(headers.len())?;
-            let terms = self.terms_of(message.topic).chain(headers.iter().map(|(name, value)| Term::header(name, value)));
-            for id in terms.flat_map(|term| self.readers(term)) {
-                budget = budget.checked_sub(1)?;
-                // A search for text is left to its reader.
-                if filter(&id).is_some_and(|filter| filter.conditions().contains.is_some() || filter.selects(&message)) {
-                    found.insert(id);
-                }
-            }
+            budget = budget.checked_sub(self.of_message(&message.ok()?, &mut found))?;
+            found.iter().for_each(|id| *counts.entry(*id).or_default() += 1);
         }
-        Some(found)
+        Some(counts)
+    }
+
+    /// Replaces `found` with the readers that may want the message. Returns the number of lookups that it took.
+    pub(super) fn of_message(&self, message: &StoredMessage<'_>, found: &mut Vec<u64>) -> usize {
+        let headers = if self.header_filters > 0 { message.headers() } else { Vec::new() };
+        let terms = self.terms_of(message.topic).chain(headers.iter().map(|(name, value)| Term::header(name, value)));
+        // A search for text is left to its reader.
+        headers.len() + self.find(terms, |filter| filter.conditions().contains.is_some() || filter.selects(message), found)
+    }
+
+    /// Replaces `found` with the readers under these terms whose filters pass. Returns the number of candidates.
+    fn find(&self, terms: impl Iterator<Item = Term>, passes: impl Fn(&TopicFilter) -> bool, found: &mut Vec<u64>) -> usize {
+        found.clear();
+        found.extend(terms.flat_map(|term| self.readers(term)));
+        let candidates = found.len();
+        found.sort_unstable();
+        found.dedup();
+        found.retain(|id| self.filter(*id).is_some_and(&passes));
+        candidates
+    }
+
+    pub(super) fn filter(&self, id: u64) -> Option<&TopicFilter> {
+        self.filters.get(&id).map(|entry| &entry.0)
     }
 
     fn readers(&self, term: Term) -> impl Iterator<Item = u64> {

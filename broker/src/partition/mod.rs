@@ -3,20 +3,28 @@
 //! Stores filter only by exact topic. `TopicFilter` joins those topics with a reader's other conditions.
 //!
 //! A store passes each committed block to `CommitWaiters`, which looks up its topics and headers in an index of the readers'
-//! filters (`interests`). A reader that is not woken is later given the range of ids that it does not want: before its next
-//! wakeup, by a delayed sweep, or when its status is read. An idle worker moves past that range without reading it.
+//! filters (`interests`), and adds it to the map of each reader that wants it (`wanted`). Reading and counting follow that map, so they
+//! cost nothing for the messages of others. A reader that is not woken is later given the range of ids that it can skip: before its
+//! next wakeup, by a delayed sweep, or when its status is read. The maps are in memory only, and a `survey` rebuilds them at a start.
 
 mod filter;
 mod interests;
+mod readers;
 mod scanner;
 #[cfg(test)]
 mod scanner_tests;
+mod survey;
+#[cfg(test)]
+mod survey_tests;
 mod tally;
 mod waiters;
 #[cfg(test)]
 mod waiters_tests;
+mod wanted;
 
 pub use filter::{HiddenMessages, TopicFilter};
+pub use readers::{Finished, Unwanted, Wake};
 pub use scanner::{Fill, Hole, MessageScanner, MissingCounts};
-pub use tally::{Tally, count_between};
-pub use waiters::{CommitWaiters, Unwanted, Wake};
+pub use survey::JointStart;
+pub use tally::{Shortcut, Tally, count_between};
+pub use waiters::{CommitWaiters, Guide};

@@ -10,6 +10,8 @@ use hqueue_protocol::wire::WireError;
 use hqueue_storage::store::{Block, Cursor, MissingReason, QueueStore, ReadBatch, StoreError, TailRead};
 
 use super::filter::{TopicFilter, Wanted};
+use super::waiters::Guide;
+use super::wanted::Outlook;
 
 /// Reads one partition in order. Its buffer holds at most what `fill` asks for, plus one block.
 #[derive(Debug)]
@@ -17,6 +19,7 @@ pub struct MessageScanner {
     store: Arc<dyn QueueStore>,
     partition: i16,
     filter: TopicFilter,
+    guide: Option<Guide>,
     /// The first id no longer wanted.
     stop: MessageId,
     cursor: Cursor,
@@ -80,6 +83,7 @@ impl MessageScanner {
             store,
             partition,
             filter,
+            guide: None,
             stop,
             cursor: Cursor::at(from),
             expected: None,
@@ -92,6 +96,12 @@ impl MessageScanner {
             damage: Vec::new(),
             copy_below: 0,
         }
+    }
+
+    /// Skips what the guide knows to be unwanted, without reading it.
+    #[must_use]
+    pub fn guided_by(self, guide: Guide) -> Self {
+        Self { guide: Some(guide), ..self }
     }
 
     /// Everything wanted below this id is in the buffer or was returned.
@@ -174,10 +184,11 @@ impl MessageScanner {
             if self.holds(messages, bytes) {
                 return Ok(Fill::Enough);
             }
+            let read_bytes = self.follow_guide(bytes - self.buffered_bytes);
             if self.cursor.from >= self.stop {
                 return Ok(Fill::End);
             }
-            match self.store.read_tail(self.partition, self.cursor.from, bytes - self.buffered_bytes)? {
+            match self.store.read_tail(self.partition, self.cursor.from, read_bytes)? {
                 TailRead::Blocks(blocks) => {
                     for block in blocks {
                         self.add(&block, TAIL_BATCH_RATIO)?;
@@ -185,6 +196,21 @@ impl MessageScanner {
                 }
                 TailRead::End => return Ok(Fill::End),
                 TailRead::Cold => return Ok(Fill::Cold),
+            }
+        }
+    }
+
+    /// Moves the cursor past unwanted messages. Returns how many of `bytes` are worth reading there.
+    fn follow_guide(&mut self, bytes: usize) -> usize {
+        loop {
+            match self.guide.as_ref().map(|guide| guide.outlook(&self.filter, self.cursor.from)) {
+                Some(Outlook::Unwanted { until, number }) => {
+                    self.cursor = Cursor::at(until);
+                    self.expected = Some(number);
+                }
+                // A read always returns its first block.
+                Some(Outlook::Wanted { is_lone: true, .. }) => return 1,
+                _ => return bytes,
             }
         }
     }
@@ -200,7 +226,8 @@ impl MessageScanner {
             if self.fill(messages, bytes)? != Fill::Cold {
                 break;
             }
-            let read = self.store.read_topics(self.partition, self.cursor, bytes, self.filter.store_topics()).await?;
+            let read_bytes = self.follow_guide(bytes);
+            let read = self.store.read_topics(self.partition, self.cursor, read_bytes, self.filter.store_topics()).await?;
             if self.accept(read)? {
                 return Ok(Fill::End);
             }

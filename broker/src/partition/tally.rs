@@ -1,4 +1,5 @@
-//! Counts the messages that a filter selects. Stores count by exact topic, so other conditions require reading the messages.
+//! Counts the messages that a filter selects. Stores count by exact topic, so other conditions require a reader's map, or
+//! reading the messages.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,6 +8,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, Cursor, QueueStore, StoreError};
 
 use super::filter::{TopicFilter, Wanted};
+use super::waiters::Guide;
+use super::wanted::Outlook;
 
 const READ_BYTES: usize = 256 << 10;
 /// A large message counts as one inspected message for each time that it has this size.
@@ -21,6 +24,14 @@ pub struct Tally {
     oldest: Option<MessageId>,
 }
 
+/// A reader's map, for counting without reading.
+#[derive(Debug)]
+pub struct Shortcut {
+    pub guide: Guide,
+    /// The map may still list messages before this running number, which have expired or were removed.
+    pub first_stored: u64,
+}
+
 impl Tally {
     pub const fn starting_at(next: MessageId) -> Self {
         Self { next, messages: 0, oldest: None }
@@ -32,14 +43,22 @@ impl Tally {
         store: &dyn QueueStore,
         partition: i16,
         filter: &TopicFilter,
+        shortcut: Option<&Shortcut>,
         stop: MessageId,
         max_inspected: u64,
     ) -> Result<Backlog, StoreError> {
         let stop = stop.min(store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor));
-        let (mut cursor, mut inspected) = (Cursor::at(self.next), 0);
-        while self.next < stop && inspected <= max_inspected {
+        let mut cursor = Cursor::at(self.next);
+        let mut inspected = 0;
+        loop {
+            let unmapped_to = shortcut.map_or(stop, |shortcut| self.count_mapped(shortcut, filter, stop));
+            if self.next >= stop || inspected > max_inspected {
+                break;
+            } else if cursor.from != self.next {
+                cursor = Cursor::at(self.next);
+            }
             let read = store.read_topics(partition, cursor, READ_BYTES, filter.store_topics()).await?;
-            let ids = self.next..stop;
+            let ids = self.next..unmapped_to;
             let blocks = read.blocks.iter().filter(|block| filter.of_table(&block.topics) != Wanted::None);
             for message in blocks.flat_map(|block| &block.parts).flat_map(|part| part.messages().flatten()) {
                 if ids.contains(&message.id) && filter.wants(&message) {
@@ -50,12 +69,36 @@ impl Tally {
             let bytes = read.blocks.iter().map(|block| block.byte_len()).sum::<usize>().max(READ_BYTES);
             let messages: u64 = read.blocks.iter().flat_map(|block| &block.parts).map(|part| u64::from(part.count)).sum();
             inspected += messages.max((bytes / BYTES_PER_INSPECTION) as u64);
-            (cursor, self.next) = (read.next, if read.at_end { stop } else { read.next.from.min(stop) });
+            cursor = read.next;
+            self.next = if read.at_end { unmapped_to } else { read.next.from.min(unmapped_to) };
             tokio::task::coop::consume_budget().await;
         }
         let rest = count_topics(store, partition, filter.store_topics(), self.next..stop, 0).await?.messages;
         let count = Count { messages: self.messages + rest, exact: rest == 0 };
         Ok(Backlog::new(count, self.oldest.or((rest > 0).then_some(self.next))))
+    }
+
+    /// Counts as far as the map tells. Returns the id before which messages have to be read then.
+    fn count_mapped(&mut self, Shortcut { guide, first_stored }: &Shortcut, filter: &TopicFilter, stop: MessageId) -> MessageId {
+        while self.next < stop {
+            match guide.outlook(filter, self.next) {
+                Outlook::Unknown { until } => return until.min(stop),
+                Outlook::Unwanted { until, .. } => self.next = until.min(stop),
+                Outlook::Wanted { span, .. } if span.first == self.next && span.last < stop && span.number >= *first_stored => {
+                    self.messages += u64::from(span.wanted);
+                    self.oldest.get_or_insert(span.first);
+                    self.next = span.last.successor();
+                }
+                Outlook::Wanted { span, .. } => {
+                    let is_gone = |next| matches!(next, Outlook::Unwanted { number, .. } if number <= *first_stored);
+                    if !is_gone(guide.outlook(filter, span.last.successor())) {
+                        return span.last.successor().min(stop);
+                    }
+                    self.next = span.last.successor().min(stop);
+                }
+            }
+        }
+        stop
     }
 }
 
@@ -70,7 +113,7 @@ pub async fn count_between(
     if filter.conditions().is_empty() {
         return count_topics(store, partition, filter.store_topics(), ids, max_inspected).await;
     }
-    Ok(Tally::starting_at(ids.start).extend(store, partition, filter, ids.end, max_inspected).await?.count)
+    Ok(Tally::starting_at(ids.start).extend(store, partition, filter, None, ids.end, max_inspected).await?.count)
 }
 
 async fn count_topics(

@@ -3,48 +3,27 @@
 //! The other readers still have to get past it, or their checkpoints would hold back retention and count its expiry as a loss. A sweep
 //! tells each of them which range it can skip without reading. Sweeps become rarer as readers are added, which bounds their cost.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::per_partition::PerPartition;
-use hqueue_storage::store::{Block, CommitListener};
+use hqueue_storage::store::{Block, CommitListener, QueueStore};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::filter::TopicFilter;
-use super::interests::Interests;
+use super::readers::{Address, Readers, Wake};
+use super::wanted::Outlook;
 use crate::tasks::TaskScope;
 
 /// The delay of a sweep for each reader with a filter, over all partitions of the queue.
 const SWEEP_DELAY: Duration = Duration::from_millis(1);
 const MIN_SWEEP_DELAY: Duration = Duration::from_millis(20);
 const MAX_SWEEP_DELAY: Duration = Duration::from_secs(10);
-
-/// A reader of a partition. These methods are called under the partition's lock, often on the committing thread, and must not block.
-pub trait Wake: std::fmt::Debug + Send + Sync {
-    /// There may be new messages for the reader.
-    fn on_commit(self: Arc<Self>);
-
-    fn on_unwanted(self: Arc<Self>, _: Unwanted) {
-        self.on_commit();
-    }
-
-    /// A subscriber's position has changed, or the queue is closed.
-    fn on_interrupt(&self) {}
-}
-
-/// Consecutive messages of which a reader wants none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unwanted {
-    /// The id of the message before them.
-    pub after: MessageId,
-    pub last: MessageId,
-    /// The running number of the message after them.
-    pub next_number: u64,
-}
+/// How many readers are visited under one hold of a partition's lock, which keeps commits waiting for less than a millisecond.
+pub(super) const READERS_PER_LOCK: usize = 128;
 
 /// The workers and waiting fetches of each partition of a queue. A worker that has caught up is only an entry here.
 #[derive(Debug)]
@@ -52,83 +31,30 @@ pub struct CommitWaiters {
     /// Allocated for the first reader.
     partitions: PerPartition<Mutex<Option<Box<Readers>>>>,
     selective_readers: AtomicU32,
-    scope: TaskScope,
+    /// Workers that start now wait for a survey.
+    pub(super) holds_new_workers: AtomicBool,
+    pub(super) scope: TaskScope,
     this: Weak<Self>,
-}
-
-#[derive(Debug, Default)]
-struct Readers {
-    /// By the reader's address. Ids keep the order of wakeups reproducible.
-    ids: HashMap<usize, u64>,
-    last_id: u64,
-    unfiltered: BTreeMap<u64, Arc<dyn Wake>>,
-    selective: BTreeMap<u64, Selective>,
-    interests: Interests,
-    /// The last id of the latest block, and the running number after it.
-    end: Option<(MessageId, u64)>,
-    is_sweep_pending: bool,
-}
-
-#[derive(Debug)]
-struct Selective {
-    reader: Arc<dyn Wake>,
-    /// The reader has been told of everything up to this id, and wants nothing after it.
-    told: MessageId,
-}
-
-impl Selective {
-    fn catch_up(&mut self, end: Option<(MessageId, u64)>) {
-        if let Some((last, next_number)) = end.filter(|(last, _)| *last > self.told) {
-            let after = std::mem::replace(&mut self.told, last);
-            Arc::clone(&self.reader).on_unwanted(Unwanted { after, last, next_number });
-        }
-    }
-
-    fn wake(&mut self, end: Option<(MessageId, u64)>, told: MessageId) {
-        self.catch_up(end);
-        self.told = told;
-        Arc::clone(&self.reader).on_commit();
-    }
-}
-
-impl Readers {
-    /// Wakes the selective readers that want the block. Returns true if there are others.
-    fn offer(&mut self, block: &Block) -> bool {
-        let end = self.end.replace((block.last, block.number + u64::from(block.count)));
-        // Unless this block follows the previous one, there may be wanted messages between them.
-        let is_next = end.is_some_and(|(last, number)| last < block.first && number == block.number);
-        let Some(wanted) = (is_next && !self.selective.is_empty()).then(|| self.interests.of(block)).flatten() else {
-            self.selective.values_mut().for_each(|entry| entry.wake(end, block.last));
-            return false;
-        };
-        for id in &wanted {
-            self.selective.get_mut(id).into_iter().for_each(|entry| entry.wake(end, block.last));
-        }
-        wanted.len() < self.selective.len()
-    }
-
-    fn sweep(&mut self) {
-        self.is_sweep_pending = false;
-        self.selective.values_mut().for_each(|entry| entry.catch_up(self.end));
-    }
-
-    fn all(&self) -> impl Iterator<Item = &Arc<dyn Wake>> {
-        self.unfiltered.values().chain(self.selective.values().map(|entry| &entry.reader))
-    }
 }
 
 impl CommitWaiters {
     #[must_use]
     pub fn new(partitions: i16, scope: TaskScope) -> Arc<Self> {
         let partitions = (0..partitions).map(|_| Mutex::default()).collect();
-        Arc::new_cyclic(|this| Self { partitions, selective_readers: 0.into(), scope, this: Weak::clone(this) })
+        Arc::new_cyclic(|this| Self {
+            partitions,
+            selective_readers: 0.into(),
+            holds_new_workers: false.into(),
+            scope,
+            this: Weak::clone(this),
+        })
     }
 
     pub fn grow(&self, partitions: i16) {
         self.partitions.grow(partitions, Mutex::default);
     }
 
-    fn with<T>(&self, partition: i16, action: impl FnOnce(&mut Readers) -> T) -> Option<T> {
+    pub(super) fn with<T>(&self, partition: i16, action: impl FnOnce(&mut Readers) -> T) -> Option<T> {
         self.partitions.get(partition)?.lock().as_deref_mut().map(action)
     }
 
@@ -136,38 +62,43 @@ impl CommitWaiters {
     pub fn add(&self, partition: i16, reader: &Arc<impl Wake + 'static>, filter: &TopicFilter) {
         self.remove(partition, reader);
         let Some(mut readers) = self.partitions.get(partition).map(Mutex::lock) else { return };
-        let readers = &mut **readers.get_or_insert_default();
-        readers.last_id += 1;
-        let (id, told) = (readers.last_id, readers.end.map_or(MessageId::MIN, |(last, _)| last));
-        readers.ids.insert(Arc::as_ptr(reader).addr(), id);
-        if filter.is_selective() {
-            self.selective_readers.fetch_add(1, Relaxed);
-            readers.interests.insert(id, filter.clone());
-            readers.selective.insert(id, Selective { reader: Arc::clone(reader) as _, told });
-        } else {
-            readers.unfiltered.insert(id, Arc::clone(reader) as _);
-        }
+        readers.get_or_insert_default().add(Address::of(&**reader), Arc::clone(reader) as _, filter);
+        self.selective_readers.fetch_add(filter.is_selective().into(), Relaxed);
     }
 
-    /// Removes a reader, after telling it what it can skip.
-    pub fn remove(&self, partition: i16, reader: &Arc<impl Wake>) {
+    /// Adds a subscriber's worker. While many start together, those with a filter are [held](Self::is_held) for a survey.
+    pub fn add_worker(&self, partition: i16, worker: &Arc<impl Wake + 'static>, filter: &TopicFilter, store: &dyn QueueStore) {
+        self.add(partition, worker, filter);
+        if !filter.is_selective() {
+            return;
+        }
+        // Without this, the first commit would have to wake every worker.
+        let end = store.committed(partition).ok().map(|end| (end.last.unwrap_or(MessageId::MIN), end.next_number));
         self.with(partition, |readers| {
-            let Some(id) = readers.ids.remove(&Arc::as_ptr(reader).addr()) else { return };
-            readers.unfiltered.remove(&id);
-            if let Some(mut entry) = readers.selective.remove(&id) {
-                self.selective_readers.fetch_sub(1, Relaxed);
-                readers.interests.remove(id);
-                entry.catch_up(readers.end);
+            if readers.end().is_none() && end.is_some() {
+                readers.restart(end);
+            }
+            if self.holds_new_workers.load(Relaxed) {
+                readers.hold(Address::of(&**worker));
             }
         });
     }
 
+    /// Removes a reader, after telling it what it can skip.
+    pub fn remove(&self, partition: i16, reader: &Arc<impl Wake>) {
+        if self.with(partition, |readers| readers.remove(Address::of(&**reader))) == Some(true) {
+            self.selective_readers.fetch_sub(1, Relaxed);
+        }
+    }
+
     /// Tells one reader what it can skip, without waiting for the sweep.
-    pub fn catch_up(&self, partition: i16, reader: &Arc<impl Wake>) {
-        self.with(partition, |readers| {
-            let entry = readers.ids.get(&Arc::as_ptr(reader).addr()).and_then(|id| readers.selective.get_mut(id));
-            entry.into_iter().for_each(|entry| entry.catch_up(readers.end));
-        });
+    pub fn catch_up(&self, partition: i16, reader: &impl Wake) {
+        self.with(partition, |readers| readers.catch_up(Address::of(reader)));
+    }
+
+    /// Whether a survey is finding the reader's messages. It should not look for them itself, and is woken when that ends.
+    pub fn is_held(&self, partition: i16, reader: &impl Wake) -> bool {
+        self.with(partition, |readers| readers.is_held(Address::of(reader))) == Some(true)
     }
 
     /// Starts watching partitions for a fetch. Call it before the read, so that no commit is missed.
@@ -179,7 +110,7 @@ impl CommitWaiters {
 
     /// Makes the partition's waiting fetches read again.
     pub fn wake_fetches(&self, partition: i16) {
-        self.with(partition, |readers| readers.all().for_each(|reader| reader.on_interrupt()));
+        self.with(partition, |readers| readers.interrupt());
     }
 
     fn sweep_later(&self, partition: i16) {
@@ -187,8 +118,12 @@ impl CommitWaiters {
         let this = Weak::clone(&self.this);
         self.scope.spawn_until_stop(async move {
             tokio::time::sleep(delay).await;
-            if let Some(waiters) = this.upgrade() {
-                waiters.with(partition, Readers::sweep);
+            this.upgrade().inspect(|waiters| _ = waiters.with(partition, |readers| readers.is_sweep_pending = false));
+            let sweep = |from| this.upgrade()?.with(partition, |readers| readers.sweep(from, READERS_PER_LOCK))?;
+            let mut from = 0;
+            while let Some(next) = sweep(from) {
+                from = next;
+                tokio::task::yield_now().await;
             }
         });
     }
@@ -197,14 +132,14 @@ impl CommitWaiters {
 impl CommitListener for CommitWaiters {
     fn committed(&self, partition: i16) {
         self.with(partition, |readers| {
-            readers.end = None;
-            readers.all().for_each(|reader| Arc::clone(reader).on_commit());
+            readers.wake_unfiltered();
+            readers.restart(None);
         });
     }
 
     fn published(&self, partition: i16, blocks: &[Arc<Block>]) {
         self.with(partition, |readers| {
-            readers.unfiltered.values().for_each(|reader| Arc::clone(reader).on_commit());
+            readers.wake_unfiltered();
             for block in blocks {
                 if readers.offer(block) && !std::mem::replace(&mut readers.is_sweep_pending, true) {
                     self.sweep_later(partition);
@@ -218,8 +153,28 @@ impl Drop for CommitWaiters {
     /// The queue is dropped or reopened, so waiting fetches have to look it up again.
     fn drop(&mut self) {
         for readers in self.partitions.iter().filter_map(|readers| readers.lock().take()) {
-            readers.all().for_each(|reader| reader.on_interrupt());
+            readers.interrupt();
         }
+    }
+}
+
+/// Access to one reader's map of its messages. It must not be used under a lock that the reader's [`Wake`] methods take.
+#[derive(Clone, Debug)]
+pub struct Guide {
+    waiters: Weak<CommitWaiters>,
+    partition: i16,
+    address: Address,
+}
+
+impl Guide {
+    pub fn new(waiters: Weak<CommitWaiters>, partition: i16, reader: &impl Wake) -> Self {
+        Self { waiters, partition, address: Address::of(reader) }
+    }
+
+    pub(super) fn outlook(&self, filter: &TopicFilter, from: MessageId) -> Outlook {
+        let look =
+            |waiters: Arc<CommitWaiters>| waiters.with(self.partition, |readers| readers.outlook(self.address, filter, from))?;
+        filter.is_selective().then(|| look(self.waiters.upgrade()?)).flatten().unwrap_or(Outlook::UNKNOWN)
     }
 }
 

@@ -18,6 +18,7 @@ use super::passed::{FilterChange, passed_warning};
 use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
 use crate::partition::TopicFilter;
+use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, Subscription, Takes};
 use crate::time::Moment;
@@ -136,7 +137,8 @@ impl<'a> Subscriber<'a> {
                     .remove(&partition)
                     .unwrap_or_else(|| CheckpointSlot::new(partition, path.clone(), !self.is_inherited));
                 self.slots.insert(partition, slot);
-                checkpoints.push((partition, path));
+                // Fixed endpoints replace the registered ones, so those need no watch.
+                checkpoints.extend(fixed.is_empty().then_some((partition, path)));
             }
         }
         self.is_inherited &= !is_readable;
@@ -159,7 +161,8 @@ impl<'a> Subscriber<'a> {
         let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
         let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
-        self.memory.set(Size::SUBSCRIBER + Size::workers(self.slots.len()) + Size(subscription.connection_bytes()));
+        let workers = Size::workers(self.slots.len(), subscription.filter().is_selective());
+        self.memory.set(Size::SUBSCRIBER + workers + Size(subscription.connection_bytes()));
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }
@@ -237,10 +240,14 @@ impl<'a> Subscriber<'a> {
         for (partition, slot) in self.slots.range_mut(partitions) {
             let waker = self.queue.inbox.waker(Change::Checkpoint(Arc::clone(&self.name), *partition));
             let node = self.watched.wake_on_change(waker).node(slot.path()).await?;
-            updates.push(async move { (slot.apply(target, node).await, slot.path()) });
+            updates.push(async move { (*partition, slot.apply(target, node).await, slot.path()) });
         }
         let (mut updates, mut result) = (stream::iter(updates).buffer_unordered(CONCURRENT_CHECKPOINTS), Ok(()));
-        while let Some((outcome, path)) = updates.next().await {
+        while let Some((partition, outcome, path)) = updates.next().await {
+            // Nobody can edit a standalone broker's nodes by hand, so only its worker writes this one from now on.
+            if matches!(placement, Placement::Standalone) && subscription.worker(partition).is_some() {
+                self.watched.forget_node(path);
+            }
             match outcome {
                 Ok(Some(fault)) => drop(self.faults.insert(path.to_owned(), fault)),
                 Ok(None) => drop(self.faults.remove(path)),

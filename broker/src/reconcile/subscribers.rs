@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::{Wake, Waker};
+use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::Watched;
@@ -10,11 +12,33 @@ use hqueue_metadata::paths;
 use super::subscriber::{Listed, Subscriber};
 use super::{Reconciler, drain};
 use crate::catalog::{Change, Queue};
+use crate::partition::JointStart;
 use crate::refusal::Refusal;
 use crate::subscription::{Readers, Subscription};
+use crate::tasks::TaskScope;
 
 /// Subscribers reconciled at once, so that their metadata requests are pipelined.
 const CONCURRENCY: usize = 16;
+/// From this length on, comparing each partition's listing would cost more than the rest of adding a subscriber.
+const LONG_LISTING: usize = 1000;
+/// So a long one is compared at most this often. That delays only a subscriber without a record, since the others are found by theirs.
+const LONG_LISTING_DELAY: Duration = Duration::from_secs(1);
+
+/// Passes a wakeup on after [`LONG_LISTING_DELAY`].
+struct DelayedWaker {
+    waker: Waker,
+    scope: TaskScope,
+}
+
+impl Wake for DelayedWaker {
+    fn wake(self: Arc<Self>) {
+        let waker = self.waker.clone();
+        self.scope.spawn_until_stop(async move {
+            tokio::time::sleep(LONG_LISTING_DELAY).await;
+            waker.wake();
+        });
+    }
+}
 
 pub(super) struct Subscribers<'a> {
     parent: &'a Reconciler,
@@ -90,6 +114,7 @@ impl<'a> Subscribers<'a> {
     }
 
     async fn reconcile_subscribers(&mut self, names: BTreeSet<Arc<str>>) -> Result<(), Refusal> {
+        let _survey = JointStart::new(&self.queue.waiters, &self.queue.store, &self.partitions, names.len());
         let mut passes = Vec::new();
         for name in names {
             if self.queue.inbox.is_suspended(&name) {
@@ -109,6 +134,7 @@ impl<'a> Subscribers<'a> {
         let (mut passes, mut result) = (stream::iter(passes).buffer_unordered(CONCURRENCY), Ok(()));
         while let Some((name, outcome, subscriber)) = passes.next().await {
             self.by_name.insert(name, subscriber);
+            tokio::task::coop::consume_budget().await;
             result = result.and(outcome);
         }
         result
@@ -151,8 +177,12 @@ impl<'a> Subscribers<'a> {
 
     /// Adds the names that have appeared in a listing, or disappeared from it, to `changed`.
     async fn read_listing(&mut self, listing: Option<i16>, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
-        let (path, waker) = (self.path(listing), self.queue.inbox.waker(Change::Listing(listing)));
+        let path = self.path(listing);
+        let mut waker = self.queue.inbox.waker(Change::Listing(listing));
         let known = self.listings.entry(listing).or_default();
+        if listing.is_some() && known.len() >= LONG_LISTING {
+            waker = Arc::new(DelayedWaker { waker, scope: self.parent.scope.clone() }).into();
+        }
         let compare = |names: Option<&[String]>| difference(known, names.unwrap_or_default()).map(Arc::from).collect();
         let names: Vec<Arc<str>> = self.watched.wake_on_change(waker).with_children(&path, compare).await?;
         for name in names {

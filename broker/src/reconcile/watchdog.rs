@@ -38,6 +38,7 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
         for queue in queues {
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;
+                tokio::task::coop::consume_budget().await;
             }
         }
     }
@@ -50,8 +51,8 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         worker.maintain().await;
         let partition = worker.partition();
         let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
-        queue.waiters.catch_up(partition, &worker);
-        let is_stalled = SubscriptionWorker::rests_on_work(&worker, last);
+        worker.catch_up();
+        let is_stalled = SubscriptionWorker::is_stalled(&worker, last);
         // Store errors are reported by the next read.
         let Ok(backlog) = queue.backlog(&worker, 0).await else { continue };
         worker.drop_missing(backlog.oldest).await;

@@ -69,6 +69,7 @@ impl Services {
         let attached = Arc::<AttachedConsumers>::default();
         let calls = Arc::new(CallLog::new(memory.plan.max(Use::FailedAttempts)));
         let subscriptions = BrokerParts {
+            footprint: Arc::clone(&memory.footprint),
             metadata: metadata.clone(),
             checkpoints: Arc::clone(&checkpoints),
             letters: dead_letters,

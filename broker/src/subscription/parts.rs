@@ -16,6 +16,7 @@ use super::report::{CallLog, Reporter};
 use super::transport::{AttachedConsumers, Transports};
 use super::worker::{LetterGate, Retention, WorkerContext};
 use crate::cluster::Ownership;
+use crate::memory::Footprint;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::tasks::TaskScope;
 
@@ -26,6 +27,7 @@ pub struct BrokerParts {
     pub checkpoints: Arc<CheckpointUpdater>,
     pub letters: SharedDeadLetterBox,
     pub budget: Arc<DeliveryBudget>,
+    pub footprint: Arc<Footprint>,
     pub calls: Arc<CallLog>,
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,
@@ -78,6 +80,8 @@ pub(super) fn assemble(
     Arc::new(WorkerContext {
         filter: filter.into(),
         store: Arc::clone(&queue.store),
+        waiters: Arc::downgrade(&queue.waiters),
+        footprint: Arc::clone(&broker.footprint),
         retention: Arc::clone(&queue.retention),
         dispatcher: Arc::new(Dispatcher { context }),
         gate,

@@ -153,7 +153,7 @@ impl Subscription {
     fn add_worker(&self, worker: &Arc<SubscriptionWorker>) {
         worker.set_has_workers(self.has_workers());
         self.workers.write().insert(worker.partition(), Arc::clone(worker));
-        self.queue.waiters.add(worker.partition(), worker, &self.filter());
+        self.queue.waiters.add_worker(worker.partition(), worker, &self.filter(), &*self.queue.store);
         worker.wake();
     }
 
@@ -211,7 +211,7 @@ impl Subscription {
     /// Moves the checkpoints past recent commits that did not wake the workers.
     pub fn catch_up(&self) {
         if self.filter().is_selective() {
-            self.workers().iter().for_each(|worker| self.queue.waiters.catch_up(worker.partition(), worker));
+            self.workers().iter().for_each(|worker| worker.catch_up());
         }
     }
 

@@ -89,7 +89,8 @@ impl SubscriptionAdmin {
             SubscriberRecord::from_operator(record)
         };
         let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
-        if record.secrets.is_some() {
+        // Pruning lists the secrets of all subscribers. Any that an interrupted command has left go with the next change.
+        if record.secrets.is_some() && added.is_err() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
         let _memory = added?;

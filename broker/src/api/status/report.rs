@@ -12,7 +12,7 @@ use hqueue_storage::store::PartitionStatistics;
 
 use super::diagnostics::{StoreProbe, queue_warnings, unserved_data, vanished_queues};
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
-use super::subscription_status::{in_detail, lag, omits_partitions, or_default_if_unowned};
+use super::subscription_status::{in_detail, lag_among, omits_partitions, or_default_if_unowned};
 use super::warnings::{EVERY_QUEUE, Warnings};
 use super::{holdups, summary};
 use crate::api::RequestContext;
@@ -129,11 +129,10 @@ impl Status {
                 }
                 delayed = Some(queue.delayed.summary());
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
-                for subscription in
-                    subscriber.map_or_else(|| queue.subscriptions(), |name| Vec::from_iter(queue.subscription(name)))
-                {
-                    subscriptions
-                        .push(in_detail(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
+                let listed = subscriber.map_or_else(|| queue.subscriptions(), |name| Vec::from_iter(queue.subscription(name)));
+                for subscription in &listed {
+                    let lag = probe.read(lag_among(&queue, subscription, listed.len())).await.unwrap_or_default();
+                    subscriptions.push(in_detail(subscription, &lag));
                 }
                 warnings.extend(queue_warnings(&self.broker, &queue).await);
                 warnings.extend(self.dead_letter_warning(&queue));

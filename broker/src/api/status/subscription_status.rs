@@ -18,6 +18,8 @@ use crate::wire::{to_i32, to_i64};
 
 /// How many messages may be inspected for one subscription's filtered lag, in a store without topic metadata.
 pub const MAX_INSPECTED: u64 = 100_000;
+/// A report on more subscribers divides the inspections of this many among them, so that it takes about a tenth of a second.
+const FULLY_INSPECTED: u64 = 10;
 const CONCURRENT_PARTITIONS: usize = 32;
 
 /// The default stands for an unknown lag.
@@ -104,8 +106,16 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
     }
 }
 
-/// Also brings the count of expired messages up to date.
+/// The lag of one subscriber in a report on all of them.
 pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
+    lag_among(queue, subscription, queue.subscription_count()).await
+}
+
+/// The lag in a report on this many subscribers. Also brings the count of expired messages up to date.
+pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: usize) -> Result<Lag, Refusal> {
+    // Nothing below waits if the subscriber has caught up, and a report on thousands must not keep the thread.
+    tokio::task::coop::consume_budget().await;
+    let max_inspected = MAX_INSPECTED * FULLY_INSPECTED / FULLY_INSPECTED.max(subscribers as u64);
     subscription.catch_up();
     let mut total = Lag { messages: 0, exact: queue.has_all_workers(subscription), oldest: None };
     // With a filter the partitions share one budget, and so are read in turn.
@@ -113,7 +123,7 @@ pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refu
     // Conditions also spend it on messages that they exclude, so each partition gets a fixed share.
     let shares = if subscription.filter().conditions().is_empty() { 1 } else { subscription.workers().len().max(1) as u64 };
     for workers in subscription.workers().chunks(if is_filtered { 1 } else { CONCURRENT_PARTITIONS }) {
-        let budget = MAX_INSPECTED.saturating_sub(if is_filtered { total.messages } else { 0 }).min(MAX_INSPECTED / shares);
+        let budget = max_inspected.saturating_sub(if is_filtered { total.messages } else { 0 }).min(max_inspected / shares);
         for lag in try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget))).await? {
             total.messages += lag.messages;
             total.exact &= lag.exact;
@@ -127,6 +137,9 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
     let checkpoint = worker.checkpoint();
     if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
         return Ok(Lag { messages: 0, exact: true, oldest: None });
+    }
+    if worker.awaits_survey() {
+        return Ok(Lag::default());
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
     worker.drop_missing(backlog.oldest).await;

@@ -49,7 +49,8 @@ impl Positions {
         check_size(record)?;
         let (partitions, is_unused) =
             (queue.partitions_or_all(&record.partitions), self.records.find(queue, name).await?.is_none());
-        let memory = self.admit(queue, name, &partitions, record.addresses.len())?;
+        let has_filter = !(record.topics.is_empty() && record.options.filter.is_empty());
+        let memory = self.reserve(queue, name, &partitions, record.addresses.len(), has_filter)?;
         let mut created = self.initialize(queue, name, &partitions, position_of).await;
         if created.is_ok() {
             created = self.records.create(queue, name, record).await;
@@ -66,11 +67,23 @@ impl Positions {
 
     /// Checks that a subscriber may start to read these partitions and call more endpoints, and reserves its memory.
     pub fn admit(&self, queue: &Queue, name: &str, partitions: &[i16], endpoints: usize) -> Result<Charge, Refusal> {
+        let has_filter = queue.subscription(name).is_ok_and(|running| running.filter().is_selective());
+        self.reserve(queue, name, partitions, endpoints, has_filter)
+    }
+
+    fn reserve(
+        &self,
+        queue: &Queue,
+        name: &str,
+        partitions: &[i16],
+        endpoints: usize,
+        has_filter: bool,
+    ) -> Result<Charge, Refusal> {
         let size = if let Ok(running) = queue.subscription(name) {
-            Size::workers(partitions.iter().filter(|p| queue.owns(**p) && running.worker(**p).is_none()).count())
+            Size::workers(partitions.iter().filter(|p| queue.owns(**p) && running.worker(**p).is_none()).count(), has_filter)
         } else {
             limit::check_subscribers(queue.subscription_count() + 1)?;
-            Size::SUBSCRIBER + Size::workers(self.broker.router.placement().share_of(partitions.len()))
+            Size::SUBSCRIBER + Size::workers(self.broker.router.placement().share_of(partitions.len()), has_filter)
         };
         self.broker
             .registry

@@ -50,6 +50,25 @@ impl<'a> View<'a> {
         progress
     }
 
+    /// Whether the checkpoint says everything, so that a new state machine that starts there would behave like this one.
+    pub fn is_only_checkpoint(self, now: Instant) -> bool {
+        let Delivery { lanes, cursor, floor, calls, selector, redriven, rescan, .. } = self.0;
+        lanes.len() == 0
+            && calls.count() == 0
+            && self.token().is_none()
+            && rescan.is_none()
+            && redriven.is_none()
+            && floor.inherited.is_none()
+            && cursor.restored.is_none()
+            && !cursor.is_read_to_end
+            && cursor.end == Position { id: floor.checkpoint.id, number: floor.checkpoint.number }
+            && selector.pacer.as_ref().is_none_or(|pacer| !pacer.holds_any(now))
+    }
+
+    pub const fn last_resume(self) -> i64 {
+        self.0.last_resume
+    }
+
     /// Where the next read starts.
     pub const fn read_position(self) -> Position {
         self.0.cursor.end

@@ -141,6 +141,7 @@ impl Simulation {
         unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
         let parts = BrokerParts {
             hold_delivery: false,
+            footprint: crate::memory::Footprint::new(hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All)),
             metadata: MetadataStore::new(Arc::new(incarnation.clone())),
             checkpoints: Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), true, scope.clone())),
             letters: Arc::new(incarnation.clone()),

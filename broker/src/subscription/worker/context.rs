@@ -1,7 +1,7 @@
 //! What the workers of one subscription share.
 
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_metadata::{SubscriptionConfig, SubscriptionOptions};
@@ -10,7 +10,8 @@ use hqueue_storage::store::QueueStore;
 use parking_lot::Mutex;
 
 use super::letter_gate::LetterGate;
-use crate::partition::TopicFilter;
+use crate::memory::Footprint;
+use crate::partition::{CommitWaiters, TopicFilter};
 use crate::subscription::checkpoint::{CheckpointUpdater, Unread};
 use crate::subscription::endpoint::{Dispatcher, EndpointGroup};
 use crate::subscription::flow::{CacheAccount, DeliveryBudget, LookaheadShare};
@@ -30,6 +31,8 @@ pub trait Retention: Debug + Send + Sync {
 pub struct WorkerContext {
     pub filter: Mutex<TopicFilter>,
     pub store: Arc<dyn QueueStore>,
+    pub waiters: Weak<CommitWaiters>,
+    pub footprint: Arc<Footprint>,
     pub retention: Arc<dyn Retention>,
     pub dispatcher: Arc<Dispatcher>,
     pub gate: Arc<Gate>,
@@ -87,6 +90,11 @@ impl WorkerContext {
     /// Whether the partition is ours and has a consumer, which shows that workers can reach this broker.
     pub(super) fn is_reachable(&self, partition: i16) -> bool {
         !self.gate.is_leaving(partition) && self.group().route(partition).is_some()
+    }
+
+    /// Whether [`why_no_calls`](Self::why_no_calls) would find no reason.
+    pub(super) fn may_call(&self, partition: i16) -> bool {
+        self.gate.is_open(partition) && self.group().route(partition).is_some()
     }
 
     pub(super) fn why_no_calls(&self, partition: i16) -> Option<String> {

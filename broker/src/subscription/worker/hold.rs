@@ -105,6 +105,15 @@ impl Hold {
         self.adoptions > 0 || self.searched > 0 || self.until.is_some_and(|until| now < until)
     }
 
+    /// Whether no consumer is a worker, and no job is running or awaited.
+    pub(super) fn is_empty(&self) -> bool {
+        !(self.has_workers || self.is_stored || self.is_due || self.has_new_jobs)
+            && self.adoptions == 0
+            && self.until.is_none()
+            && self.running.is_empty()
+            && self.awaited.is_empty()
+    }
+
     pub(super) const fn is_stored(&self) -> bool {
         self.is_stored
     }

@@ -58,6 +58,10 @@ pub struct Keeper<'a> {
 }
 
 impl Keeping {
+    pub(super) const fn is_idle(&self) -> bool {
+        !self.is_running
+    }
+
     /// Why the record cannot be read or written.
     pub(super) fn failure(&self) -> Option<&str> {
         self.scan_failure.as_ref().or(self.write_failure.as_ref()).map(|failure| failure.reason.as_str())
@@ -140,7 +144,7 @@ async fn run(worker: Arc<SubscriptionWorker>) {
 
 /// Reads the head of the record that the checkpoint names, and its first lanes.
 pub(super) async fn open(worker: &Arc<SubscriptionWorker>) {
-    if worker.state.lock().delivery.view().token().is_none() {
+    if worker.token().is_none() {
         return;
     }
     let load = async {
@@ -161,7 +165,7 @@ pub(super) async fn flush(worker: &Arc<SubscriptionWorker>) {
         !state.checkpoint.is_detached() && state.delivery.upkeep().has_changes()
     };
     worker.refresh_record();
-    if !has_changes() {
+    if worker.is_resting() || !has_changes() {
         return;
     }
     let write = async {

@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, StoreError};
 
 use super::subscription_worker::SubscriptionWorker;
-use crate::partition::{Tally, count_between};
+use crate::partition::{Shortcut, Tally, count_between};
 use crate::subscription::delivery::Split;
 
 impl SubscriptionWorker {
@@ -28,8 +28,13 @@ impl SubscriptionWorker {
         let key = first_number.filter(|_| !filter.hides_messages()).map(|number| (from, number, filter.fingerprint()));
         let earlier = self.tally.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
         let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
-        let mut backlog = tally.extend(&*self.context.store, self.partition(), &filter, MessageId::MAX, max_inspected).await?;
-        *self.tally.lock() = key.map(|key| Box::new((key, tally)));
+        // A map knows nothing of removed dead letters.
+        let shortcut =
+            (!filter.hides_messages()).then(|| Shortcut { guide: self.guide(), first_stored: first_number.unwrap_or(0) });
+        let store = &*self.context.store;
+        let mut backlog =
+            tally.extend(store, self.partition(), &filter, shortcut.as_ref(), MessageId::MAX, max_inspected).await?;
+        *self.tally.lock() = key.filter(|_| !self.is_resting()).map(|key| Box::new((key, tally)));
         // A key with a backlog keeps the checkpoint far behind, but delivery has already counted what it has read since.
         if !backlog.count.exact
             && let Some((read, end)) = self.read_since_checkpoint()

@@ -3,6 +3,7 @@
 mod adoption;
 mod ahead;
 mod buffer;
+mod cell;
 mod commands;
 mod context;
 mod dead_letter;

@@ -224,6 +224,7 @@ impl<'a> BatchReader<'a> {
             from,
             stop,
         )
+        .guided_by(self.worker.guide())
     }
 
     fn report(&self, state: &mut WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {

@@ -66,6 +66,11 @@ impl Reading {
         self.epoch += 1;
     }
 
+    /// Whether everything has been read and reported.
+    pub(super) fn is_idle(&self) -> bool {
+        !(self.has_unread || self.is_reading || self.is_ahead_running) && self.expired_ahead == 0 && self.buffered_bytes() == 0
+    }
+
     pub(super) fn buffered_bytes(&self) -> usize {
         self.buffer.as_ref().map_or(0, |buffer| buffer.bytes())
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use hqueue_metadata::Checkpoint;
+
 use super::state::{Turn, Update};
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::Unwanted;
@@ -12,11 +14,22 @@ impl SubscriptionWorker {
     /// Returns false if the worker has to read the messages after all, because it has not reached them or is busy.
     pub(super) fn skip_unwanted(self: &Arc<Self>, Unwanted { after, last, next_number }: Unwanted) -> bool {
         // A subscriber that is paused or has no endpoint keeps its position, since it may continue with other topics.
-        if self.context.why_no_calls(self.partition()).is_some() {
-            return false;
+        if !self.context.may_call(self.partition()) {
+            return self.state.resting().is_some_and(|resting| resting.checkpoint.current().id >= after);
         }
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
         let urgency = if self.context.unread.is_tracked() { Urgency::Prompt } else { Urgency::Lazy };
+        if let Some(mut resting) = self.state.resting() {
+            let position = resting.checkpoint.current().id;
+            if (after..last).contains(&position)
+                && !resting.is_closed
+                && let Some(urgency) =
+                    resting.checkpoint.advance(Checkpoint { number: Some(next_number), ..Checkpoint::at(last) }, None, urgency)
+            {
+                self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
+            }
+            return position >= after;
+        }
         self.update(|state| {
             let position = state.delivery.view().read_position().id;
             let is_idle = state.turn == Turn::Idle && !state.reading.has_unread && state.hold.adoptions == 0;

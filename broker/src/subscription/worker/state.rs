@@ -34,7 +34,7 @@ pub(super) trait Update {
 }
 
 /// A snapshot of a worker, for `status`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Summary {
     /// The oldest obstacle, and the oldest of those that have failed.
     pub obstacles: Vec<Obstacle>,
@@ -113,6 +113,26 @@ impl WorkerState {
     pub(super) fn handle(&mut self, event: Event<'_>) {
         self.reading.observe(&event);
         self.delivery.handle(event, Instant::now());
+    }
+
+    /// Whether a new state at the same checkpoint would behave like this one.
+    pub(super) fn can_rest(&self) -> bool {
+        let stored = self.checkpoint.current();
+        self.reading.filter.is_selective()
+            && self.turn == Turn::Idle
+            && self.calls.is_empty()
+            && self.pulls.is_none()
+            && !self.was_stalled
+            && self.cached_bytes == 0
+            && self.reading.is_idle()
+            && self.timers.armed.is_none()
+            && self.timers.suspended_until.is_none()
+            && self.hold.is_empty()
+            && self.keeping.is_idle()
+            && !self.letters.is_storing
+            && self.letters.skip.is_none()
+            && self.delivery.view().is_only_checkpoint(Instant::now())
+            && Checkpoint { began: stored.began, version: stored.version, ..self.delivery.view().checkpoint() } == stored
     }
 
     pub(super) fn delay_letters(&mut self) {

@@ -6,20 +6,20 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{Checkpoint, Ordering, Progress, paths};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::Committed;
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
+use super::cell::{StateCell, StateGuard};
 use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::pull_cursor::PullCursor;
 use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
-use crate::partition::{Tally, TopicFilter, Unwanted, Wake};
+use crate::partition::{Finished, Guide, Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
-use crate::subscription::delivery::{Delivery, Event, Start, Token};
-use crate::subscription::flow::Lookahead;
+use crate::subscription::delivery::{Event, Token};
 use crate::subscription::records::RecordHandle;
 use crate::subscription::report::{Mover, What};
 
@@ -31,7 +31,7 @@ type KeyedTally = ((MessageId, u64, u64), Tally);
 pub struct SubscriptionWorker {
     partition: i16,
     pub(super) context: Arc<WorkerContext>,
-    pub(super) state: Mutex<WorkerState>,
+    pub(super) state: StateCell,
     writing: tokio::sync::Mutex<()>,
     pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
     /// Locked while the record is read or written.
@@ -52,12 +52,18 @@ impl Wake for SubscriptionWorker {
     fn on_commit(self: Arc<Self>) {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.reading.has_unread, true) {
+            state.note_wakeup();
             let linger = self.context.options().linger;
             state.timers.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
         } else if state.turn != Turn::Parked {
             return;
         }
         self.schedule(state);
+    }
+
+    fn finished(&self) -> Finished {
+        let checkpoint = self.checkpoint();
+        Finished { id: checkpoint.id, next_number: checkpoint.number }
     }
 }
 
@@ -80,7 +86,7 @@ impl Update for Arc<SubscriptionWorker> {
 
 impl Checkpointed for SubscriptionWorker {
     fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
-        MutexGuard::map(self.state.lock(), |state| &mut state.checkpoint)
+        self.state.checkpoint()
     }
 
     fn write_lock(&self) -> &tokio::sync::Mutex<()> {
@@ -138,15 +144,9 @@ impl Checkpointed for SubscriptionWorker {
 
 impl SubscriptionWorker {
     pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, progress: Progress) -> Self {
-        let filter = context.filter();
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
         let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
-        let can_dead_letter = context.can_dead_letter();
-        let start = Start { checkpoint, progress, filter: filter.fingerprint(), can_dead_letter, seed: fastrand::u64(..) };
-        let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
-        delivery.limit_keys(context.options().key_interval());
-        let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
-        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, lookahead, hold));
+        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold);
         Self {
             partition,
             context,
@@ -188,20 +188,43 @@ impl SubscriptionWorker {
 
     /// The token of the record of waiting messages.
     pub fn token(&self) -> Option<Token> {
-        self.state.lock().delivery.view().token()
+        if self.is_resting() { None } else { self.state.lock().delivery.view().token() }
+    }
+
+    /// Whether it has finished everything that it was woken for, and holds nothing but its checkpoint.
+    pub fn is_resting(&self) -> bool {
+        self.state.resting().is_some()
+    }
+
+    /// Whether a survey is finding its messages, as after a start. Its lag is unknown until then.
+    pub fn awaits_survey(&self) -> bool {
+        self.context.waiters.upgrade().is_some_and(|waiters| waiters.is_held(self.partition, self))
+    }
+
+    /// Moves past recent commits that did not wake it.
+    pub fn catch_up(&self) {
+        self.context.waiters.upgrade().inspect(|waiters| waiters.catch_up(self.partition, self));
+    }
+
+    pub(super) fn guide(&self) -> Guide {
+        Guide::new(self.context.waiters.clone(), self.partition, self)
     }
 
     /// Makes the record follow the wall clock and the read position.
     pub(super) fn refresh_record(&self) {
-        let mut state = self.state.lock();
-        if state.delivery.view().token().is_some() {
-            state.delivery.advance(Instant::now());
-            state.delivery.upkeep().refresh(self.context.store.now().latest_ms);
+        if self.token().is_none() {
+            return;
         }
+        let mut state = self.state.lock();
+        state.delivery.advance(Instant::now());
+        state.delivery.upkeep().refresh(self.context.store.now().latest_ms);
     }
 
     /// The watchdog's visit.
     pub async fn maintain(self: &Arc<Self>) {
+        if self.is_resting() {
+            return;
+        }
         self.refresh_record();
         self.state.lock().delivery.shrink();
         self.drop_expired().await;
@@ -227,7 +250,7 @@ impl SubscriptionWorker {
 
     // Scheduling.
 
-    fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
+    fn schedule(self: &Arc<Self>, mut state: StateGuard<'_>) {
         let (mut endpoint, mut deadline, now) = (None, None, Instant::now());
         state.delivery.advance(now);
         state.account_lanes();
@@ -267,6 +290,10 @@ impl SubscriptionWorker {
 
     /// Checks for work. Needed when calls become possible again.
     pub fn wake(self: &Arc<Self>) {
+        if self.awaits_survey() {
+            return;
+        }
+        self.catch_up();
         let last = self.context.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
         self.update(|state| state.reading.has_unread |= last > Some(state.delivery.view().read_position().id));
     }
@@ -383,6 +410,9 @@ impl SubscriptionWorker {
 
     /// The summary, with the keys if they are wanted.
     pub fn snapshot(&self, lists_keys: bool) -> Summary {
+        if self.is_resting() {
+            return Summary::default();
+        }
         self.state.lock().summary(lists_keys, |id| self.context.retention.time_left(id), Instant::now())
     }
 
@@ -393,13 +423,16 @@ impl SubscriptionWorker {
     }
 
     /// Whether the worker was idle despite having work at both this check and the previous one. `last` is the partition's newest id.
-    pub fn rests_on_work(&self, last: Option<MessageId>) -> bool {
+    pub fn is_stalled(&self, last: Option<MessageId>) -> bool {
+        if self.is_resting() && last <= Some(self.checkpoint().id) {
+            return false;
+        }
         let mut state = self.state.lock();
         let can_read = last > Some(state.delivery.view().read_position().id) && !state.reading.is_reading;
         let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
             && state.timers.armed.is_none()
             && state.delivery.has_work(can_read, Instant::now())
-            && self.context.why_no_calls(self.partition).is_none();
+            && self.context.may_call(self.partition);
         std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled
     }
 }

@@ -77,10 +77,11 @@ impl QueueAlter {
 
     /// Reserves the memory of added partitions, and of the subscribers that will read them.
     fn admit(&self, queue: &Queue, added: i16) -> Result<Charge, Refusal> {
-        let readers = queue.subscriptions().iter().filter(|subscription| subscription.record().partitions.is_empty()).count();
-        let workers = readers * self.broker.router.placement().share_of(added.unsigned_abs().into());
+        let share = self.broker.router.placement().share_of(added.unsigned_abs().into());
+        let readers = queue.subscriptions().into_iter().filter(|subscription| subscription.record().partitions.is_empty());
+        let workers = readers.map(|subscription| Size::workers(share, subscription.filter().is_selective()));
         let what = format!("the growth of queue {}", queue.name);
-        self.broker.registry.footprint.admit(&what, Size::partitions(added) + Size::workers(workers))
+        self.broker.registry.footprint.admit(&what, workers.fold(Size::partitions(added), |sum, size| sum + size))
     }
 
     /// A dry run returns the effect on this broker's messages. Otherwise waits until this broker has applied the changes.

@@ -1,0 +1,165 @@
+//! Where one reader's messages are in a partition, so that reading and counting them costs nothing for the messages of others.
+
+use std::collections::VecDeque;
+
+use hqueue_protocol::id::MessageId;
+
+/// At this many spans, neighbors are merged. A reader then needs at most 3 KiB however far behind it is, and its count stays exact.
+const MAX_SPANS: usize = 64;
+/// Reading this many unwanted messages costs about as much as another read of the store.
+const MIN_GAP: u64 = 64;
+
+/// The last id of a partition, and the running number after it.
+pub(super) type End = (MessageId, u64);
+
+/// Consecutive messages, some of which a reader wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) first: MessageId,
+    pub(super) last: MessageId,
+    /// The running number of the first message.
+    pub(super) number: u64,
+    pub(super) wanted: u32,
+    /// It may cover more than one block.
+    pub(super) is_merged: bool,
+}
+
+/// What a reader finds at a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outlook {
+    /// The messages before this id have to be read to find out.
+    Unknown { until: MessageId },
+    /// Nothing is wanted before this id, which has this running number.
+    Unwanted { until: MessageId, number: u64 },
+    /// The position is inside this span. If it `is_lone`, only its first block is worth reading.
+    Wanted { span: Span, is_lone: bool },
+}
+
+impl Outlook {
+    pub(super) const UNKNOWN: Self = Self::Unknown { until: MessageId::MAX };
+}
+
+/// Every message after `known_after` that the reader wants is inside a span.
+#[derive(Debug)]
+pub(super) struct WantedMap {
+    known_after: MessageId,
+    spans: VecDeque<Span>,
+}
+
+impl WantedMap {
+    pub(super) const fn after(known_after: MessageId) -> Self {
+        Self { known_after, spans: VecDeque::new() }
+    }
+
+    pub(super) const fn known_after(&self) -> MessageId {
+        self.known_after
+    }
+
+    /// No later message is wanted.
+    pub(super) fn last_wanted(&self) -> MessageId {
+        self.spans.back().map_or(self.known_after, |span| span.last)
+    }
+
+    /// Adds a span that follows all others.
+    pub(super) fn push(&mut self, span: Span) {
+        if self.spans.len() >= MAX_SPANS {
+            self.spans = self.spans.make_contiguous().chunks(2).filter_map(merge).collect();
+        }
+        // Most readers have a single span, for a moment.
+        self.spans.reserve_exact(usize::from(self.spans.is_empty()));
+        self.spans.push_back(span);
+    }
+
+    /// Extends the map into the past. `earlier` has to end where this one begins.
+    pub(super) fn prepend(&mut self, earlier: Self) {
+        let later = std::mem::replace(self, earlier);
+        later.spans.into_iter().for_each(|span| self.push(span));
+    }
+
+    /// Moves the start of a map that has no span before `known_after`.
+    pub(super) fn starting_after(self, known_after: MessageId) -> Self {
+        Self { known_after, ..self }
+    }
+
+    /// Drops the spans that end at or before `id`.
+    pub(super) fn forget_to(&mut self, id: MessageId) {
+        while let Some(span) = self.spans.front().filter(|span| span.last <= id) {
+            self.known_after = span.last;
+            self.spans.pop_front();
+        }
+        if self.spans.is_empty() {
+            self.spans = VecDeque::new();
+        }
+    }
+
+    pub(super) fn has_spans(&self) -> bool {
+        !self.spans.is_empty()
+    }
+
+    pub(super) fn outlook(&self, from: MessageId, (last, next_number): End) -> Outlook {
+        if from > last {
+            return Outlook::UNKNOWN;
+        } else if from <= self.known_after {
+            return Outlook::Unknown { until: self.known_after.successor() };
+        }
+        let index = self.spans.partition_point(|span| span.last < from);
+        match self.spans.get(index) {
+            None => Outlook::Unwanted { until: last.successor(), number: next_number },
+            Some(span) if from < span.first => Outlook::Unwanted { until: span.first, number: span.number },
+            Some(span) => {
+                let is_next_far = self.spans.get(index + 1).is_none_or(|next| next.number > span.number + MIN_GAP);
+                Outlook::Wanted { span: *span, is_lone: is_next_far && !span.is_merged }
+            }
+        }
+    }
+}
+
+fn merge(spans: &[Span]) -> Option<Span> {
+    spans.iter().copied().reduce(|earlier, later| Span {
+        last: later.last,
+        wanted: earlier.wanted.saturating_add(later.wanted),
+        is_merged: true,
+        ..earlier
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(number: u64) -> MessageId {
+        MessageId::new(number.cast_signed() + 1, 0)
+    }
+
+    fn single(number: u64) -> Span {
+        Span { first: id(number), last: id(number), number, wanted: 1, is_merged: false }
+    }
+
+    #[test]
+    fn a_map_stays_small_and_loses_no_message() {
+        let mut map = WantedMap::after(id(500_000));
+        let mut earlier = WantedMap::after(MessageId::MIN);
+        (1..500).for_each(|n| earlier.push(single(n * 1000)));
+        (501..1000).for_each(|n| map.push(single(n * 1000)));
+        map.prepend(earlier);
+        assert!(map.spans.len() <= MAX_SPANS);
+        assert_eq!(map.spans.iter().map(|span| span.wanted).sum::<u32>(), 998);
+        for number in (1..1000).filter(|n| *n != 500).map(|n| n * 1000) {
+            assert!(matches!(map.outlook(id(number), (id(1_000_000), 1_000_001)), Outlook::Wanted { .. }), "{number}");
+        }
+    }
+
+    #[test]
+    fn what_was_forgotten_is_unknown_and_not_unwanted() {
+        let end = (id(999), 1000);
+        let mut map = WantedMap::after(MessageId::MIN);
+        map.push(single(100));
+        map.push(single(500));
+        map.forget_to(id(200));
+        assert_eq!(map.outlook(id(50), end), Outlook::Unknown { until: id(100).successor() });
+        assert_eq!(map.outlook(id(101), end), Outlook::Unwanted { until: id(500), number: 500 });
+        assert_eq!(map.outlook(id(500), end), Outlook::Wanted { span: single(500), is_lone: true });
+        assert_eq!(map.outlook(id(501), end), Outlook::Unwanted { until: id(999).successor(), number: 1000 });
+        assert_eq!(map.outlook(id(1000), end), Outlook::UNKNOWN);
+    }
+}

@@ -1,0 +1,151 @@
+//! Holds a worker's state, and frees it while there is nothing in it but the checkpoint.
+//!
+//! A subscriber with a filter often wants messages from only a few partitions, and only now and then. Its workers therefore rest
+//! between messages. Locking the cell rebuilds the state and unlocking frees it again, so other code never sees the difference.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{Checkpoint, Progress};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::time::Instant;
+
+use super::context::WorkerContext;
+use super::hold::Hold;
+use super::state::WorkerState;
+use crate::memory::{Charge, Size};
+use crate::subscription::checkpoint::CheckpointState;
+use crate::subscription::delivery::{Delivery, Start};
+use crate::subscription::flow::Lookahead;
+
+/// A worker that is woken twice within this time is busy, and keeps its state with what it has learned about its consumer.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct StateCell {
+    context: Arc<WorkerContext>,
+    slot: Mutex<Slot>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    awake: Option<Box<Awake>>,
+    /// Valid only while `awake` is `None`.
+    resting: Resting,
+    /// When a commit last woke the worker.
+    woken: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Awake {
+    state: WorkerState,
+    is_busy: bool,
+    _memory: Charge,
+}
+
+/// What outlasts a rest.
+#[derive(Debug)]
+pub(super) struct Resting {
+    pub(super) checkpoint: CheckpointState,
+    pub(super) is_closed: bool,
+    /// A read from before the rest must stay invalid.
+    epoch: u64,
+    last_resume: i64,
+}
+
+/// Exclusive access to a worker's state.
+#[derive(Debug)]
+pub(super) struct StateGuard<'a> {
+    slot: MutexGuard<'a, Slot>,
+    /// Taken from the slot, and returned on drop unless the worker can rest.
+    awake: Option<Box<Awake>>,
+}
+
+impl StateCell {
+    pub(super) fn new(context: Arc<WorkerContext>, checkpoint: Checkpoint, progress: Progress, hold: Hold) -> Self {
+        let awake = Some(awaken(&context, checkpoint, progress, hold));
+        let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume: 0 };
+        Self { context, slot: Mutex::new(Slot { awake, resting, woken: None }) }
+    }
+
+    pub(super) fn lock(&self) -> StateGuard<'_> {
+        let mut slot = self.slot.lock();
+        let awake = slot.awake.take().unwrap_or_else(|| {
+            let resting = &mut slot.resting;
+            let mut awake = awaken(&self.context, resting.checkpoint.current(), Progress::default(), Hold::default());
+            std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
+            awake.state.is_closed = resting.is_closed;
+            awake.state.reading.epoch = resting.epoch;
+            awake.state.delivery.note_resume(resting.last_resume);
+            awake
+        });
+        StateGuard { slot, awake: Some(awake) }
+    }
+
+    /// Locks the cell if the worker rests. Whatever visits all workers uses this to avoid rebuilding their states.
+    pub(super) fn resting(&self) -> Option<MappedMutexGuard<'_, Resting>> {
+        MutexGuard::try_map(self.slot.lock(), |slot| slot.awake.is_none().then_some(&mut slot.resting)).ok()
+    }
+
+    pub(super) fn checkpoint(&self) -> MappedMutexGuard<'_, CheckpointState> {
+        MutexGuard::map(self.slot.lock(), |slot| match &mut slot.awake {
+            Some(awake) => &mut awake.state.checkpoint,
+            None => &mut slot.resting.checkpoint,
+        })
+    }
+}
+
+fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold) -> Box<Awake> {
+    let filter = context.filter();
+    let can_dead_letter = context.can_dead_letter();
+    let start = Start { checkpoint, progress, filter: filter.fingerprint(), can_dead_letter, seed: fastrand::u64(..) };
+    let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
+    delivery.limit_keys(context.options().key_interval());
+    let mut memory = context.footprint.charge();
+    // A worker without a filter never rests, so its subscriber is charged for this all the time.
+    memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
+    let state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)), hold);
+    Box::new(Awake { state, is_busy: false, _memory: memory })
+}
+
+impl StateGuard<'_> {
+    /// Notes that a commit has woken the worker.
+    pub(super) fn note_wakeup(&mut self) {
+        if let Some(awake) = self.awake.as_mut().filter(|awake| awake.state.reading.filter.is_selective()) {
+            let now = Instant::now();
+            awake.is_busy = self.slot.woken.replace(now).is_some_and(|woken| now < woken + BUSY_INTERVAL);
+        }
+    }
+}
+
+impl Drop for StateGuard<'_> {
+    fn drop(&mut self) {
+        let Some(mut awake) = self.awake.take() else { return };
+        if !awake.state.can_rest() || (awake.is_busy && self.slot.woken.is_some_and(|woken| woken.elapsed() < BUSY_INTERVAL)) {
+            self.slot.awake = Some(awake);
+            return;
+        }
+        let resting = &mut self.slot.resting;
+        std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
+        resting.is_closed = awake.state.is_closed;
+        resting.epoch = awake.state.reading.epoch + 1;
+        resting.last_resume = awake.state.delivery.view().last_resume();
+    }
+}
+
+#[expect(clippy::expect_used, reason = "only `drop` takes the state")]
+impl Deref for StateGuard<'_> {
+    type Target = WorkerState;
+
+    fn deref(&self) -> &WorkerState {
+        &self.awake.as_ref().expect("the state is held").state
+    }
+}
+
+#[expect(clippy::expect_used, reason = "only `drop` takes the state")]
+impl DerefMut for StateGuard<'_> {
+    fn deref_mut(&mut self) -> &mut WorkerState {
+        &mut self.awake.as_mut().expect("the state is held").state
+    }
+}

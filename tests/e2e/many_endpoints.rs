@@ -1,0 +1,97 @@
+//! A subscriber for each customer: what each costs follows its own messages.
+
+use hqueue_tests::http::Http;
+use hqueue_tests::webhook::{Receiver, status};
+use hqueue_tests::{Broker, PATIENCE, free_port, wait};
+use serde_json::json;
+
+const CUSTOMERS: usize = 40;
+
+fn add(http: &Http, customer: usize, url: &str) {
+    let name = format!("c{customer}");
+    http.post("queues/q/subscribers", json!({"name": name, "addresses": [url], "match": {"hq-key": name}}));
+}
+
+fn put(http: &Http, key: &str, value: &str) {
+    http.post("queues/q/messages", json!({"key": key, "messages": [{"topic": "t", "value": value}]}));
+}
+
+fn lag(broker: &Broker, name: &str) -> (Option<i64>, Option<bool>) {
+    let status = broker.subscription("q", name).0;
+    (status.lag_messages, status.lag_exact)
+}
+
+#[test]
+fn after_a_crash_the_queue_is_read_once_for_all_and_nothing_is_lost() {
+    const OTHERS_BYTES: u64 = 8_000_000;
+    let mut broker = Broker::with_flags(&["--durability", "async"]);
+    let hook = Receiver::start(|_, _| status("200"));
+    let http = Http::new(&broker);
+    let nobody = format!("http://127.0.0.1:{}/", free_port());
+    broker.create("q", 2);
+    (0..CUSTOMERS).for_each(|customer| add(&http, customer, &nobody));
+    for round in 0..2 {
+        // Half of the customers have no messages.
+        (0..CUSTOMERS / 2).for_each(|customer| put(&http, &format!("c{customer}"), &format!("{customer}/{round}")));
+        (0..40).for_each(|other| put(&http, &format!("other{other}"), &"x".repeat(100_000)));
+    }
+    broker.kill();
+    broker.restart();
+    let http = Http::new(&broker);
+    let is_counted =
+        |customer| lag(&broker, &format!("c{customer}")) == (Some(if customer < CUSTOMERS / 2 { 2 } else { 0 }), Some(true));
+    wait("each lag is exact", PATIENCE, || (0..CUSTOMERS).all(is_counted));
+    for customer in 0..CUSTOMERS {
+        http.send("PATCH", &format!("queues/q/subscribers/c{customer}"), json!({"addresses": [hook.url()]})).ok();
+    }
+    hook.wait_for(CUSTOMERS);
+    let mut expected: Vec<_> =
+        (0..CUSTOMERS / 2).flat_map(|customer| [format!("{customer}/0"), format!("{customer}/1")]).collect();
+    let mut bodies = hook.bodies();
+    expected.sort();
+    bodies.sort();
+    assert_eq!(bodies, expected);
+    let read = broker.figures().read_bytes;
+    assert!(read < 8 * OTHERS_BYTES, "{read} bytes were read, and reading alone takes {CUSTOMERS} times {OTHERS_BYTES}");
+}
+
+#[test]
+fn a_partition_without_messages_for_a_subscriber_costs_it_little_memory() {
+    let broker = Broker::with_flags(&["--memory-limit", "64MiB", "--durability", "async"]);
+    let hook = Receiver::start(|_, _| status("200"));
+    let http = Http::new(&broker);
+    let used = || broker.metrics().sum("hqueue_memory_used_bytes", &["pool=\"footprint\""]);
+    broker.create("q", 32);
+    let of_queue = used();
+    add(&http, 0, &hook.url());
+    (0..100).for_each(|key| put(&http, &format!("c{key}"), "v"));
+    hook.wait_for(1);
+    broker.run(&["pause", "q", "c0"]).text();
+    (1..100).for_each(|key| put(&http, &format!("c{key}"), "v"));
+    assert_eq!(lag(&broker, "c0"), (Some(0), Some(true)));
+    wait("its workers rest", PATIENCE, || used() - of_queue < f64::from(120 << 10));
+    put(&http, "c0", "while paused");
+    broker.run(&["resume", "q", "c0"]).text();
+    hook.wait_for(2);
+    assert_eq!(hook.bodies(), ["v", "while paused"]);
+}
+
+#[test]
+fn a_backward_seek_repeats_messages_and_skips_none() {
+    let broker = Broker::start();
+    let hook = Receiver::start(|_, _| status("200"));
+    let http = Http::new(&broker);
+    let seek = |position| http.post("queues/q/subscribers/c0/seek", json!({"position": position, "backward_only": true}));
+    broker.create("q", 2);
+    add(&http, 0, &hook.url());
+    put(&http, "c0", "delivered");
+    broker.wait_for_no_lag("q", "c0");
+    broker.run(&["pause", "q", "c0"]).text();
+    put(&http, "c0", "waiting");
+    seek("latest");
+    assert_eq!(lag(&broker, "c0").0, Some(1));
+    seek("-1h");
+    broker.run(&["resume", "q", "c0"]).text();
+    hook.wait_for(3);
+    assert_eq!(hook.bodies(), ["delivered", "delivered", "waiting"]);
+}
