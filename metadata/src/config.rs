@@ -15,6 +15,8 @@ use crate::rate::Rate;
 const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
 /// Outlasts a long pause of a worker's runtime, and the time in which a restarted broker's address becomes reachable.
 const DEFAULT_WORKER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Outlasts a deployment or a restart of the endpoint's machine, which nobody has to be told about.
+const DEFAULT_NOTIFY_AFTER: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -31,6 +33,10 @@ pub struct SubscriptionConfig {
     pub webhook_format: Option<WebhookFormat>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destinations: Option<Destinations>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) notify: Option<String>,
+    #[serde(rename = "notify-after", skip_serializing_if = "Option::is_none")]
+    pub(crate) notify_after_ms: Option<u64>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
     pub(crate) max_run_time_ms: Option<u64>,
     #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
@@ -76,6 +82,18 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn is_public_only(&self) -> bool {
         self.destinations == Some(Destinations::Public)
+    }
+
+    /// The queue that gets the events about its outages: the `notify` option.
+    #[must_use]
+    pub fn notify_queue(&self) -> Option<&str> {
+        self.notify.as_deref()
+    }
+
+    /// How long an outage lasts before it is announced: the `notify-after` option.
+    #[must_use]
+    pub fn notify_after(&self) -> Duration {
+        self.notify_after_ms.map_or(DEFAULT_NOTIFY_AFTER, Duration::from_millis)
     }
 
     /// How long a worker may hold a job: the `max-run-time` option.

@@ -11,6 +11,7 @@ mod cluster;
 mod compression;
 mod config;
 mod error;
+mod notifications;
 mod option_table;
 mod options;
 mod passed;
@@ -36,6 +37,7 @@ pub use cluster::{BrokerRecord, LoadRecord, MarkRecord, MemberRecord, OwnerRecor
 pub use compression::Compression;
 pub use config::{Connections, SubscriptionConfig, WebhookFormat};
 pub use error::{FORMAT_VERSION, MetadataError};
+pub use notifications::{Notification, Notifications, Outage};
 pub use option_table::{OPTION_NAMES, OPTIONS, OptionError, OptionSpec};
 pub use options::{OnPoison, Ordering, ProtocolChoice, SubscriptionOptions, TransportChoice};
 pub use passed::{FormerTopics, PassedMessages};

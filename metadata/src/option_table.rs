@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use hqueue_protocol::names::QueueName;
 use hqueue_protocol::text::{is_keyword, keyword, trim};
 use hqueue_protocol::{duration, size};
 use serde_json::Value;
@@ -177,7 +178,37 @@ table! {
     "destinations" WHAT: keywords!(destinations, "any" => Some(Destinations::Any); "public" => Some(Destinations::Public)),
         "Choose which addresses the broker may call. With public, it calls none on its own machine or in a private network, \
          whatever a name resolves to. Use that for URLs that customers choose.";
+    "notify" QUEUE: NOTIFY,
+        "Put an event into this queue when the subscriber is failing, has recovered, or is paused by its webhook. There is one \
+         event of each kind per outage. It needs the grant to put into that queue. An empty name turns the events off.";
+    "notify-after" D: NOTIFY_AFTER,
+        "With --notify, report the subscriber as failing once messages have waited this long and none was accepted. A shorter \
+         time also reports outages that would have ended by themselves.";
 }
+
+/// The empty name removes the option, because every keyword could be the name of a queue.
+const NOTIFY: Values = Values {
+    wanted: "the name of a queue that is not a dead-letter queue",
+    keywords: &[],
+    set: |config, text| {
+        config.notify = match trim(text) {
+            "" => None,
+            name => Some(QueueName::parse_new(name).ok()?.as_str().to_owned()),
+        };
+        Some(())
+    },
+    get: |config| Some(config.notify.clone().unwrap_or_default()),
+};
+
+const NOTIFY_AFTER: Values = Values {
+    wanted: "a duration from 1s to 7d",
+    keywords: &[],
+    set: |config, text| {
+        let time = millis(text).filter(|time| (millis("1s")..=millis("7d")).contains(&Some(*time)))?;
+        time.as_millis().try_into().ok().map(|ms| config.notify_after_ms = Some(ms))
+    },
+    get: |config| Some(duration::format(config.notify_after())),
+};
 
 const MAX_RUN_TIME: Values = Values {
     wanted: "a duration from 1s to 7d",
@@ -307,7 +338,8 @@ impl SubscriptionOptions {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut config = self.to_config();
         // The other options that only `SubscriptionConfig` has are unset.
-        let is_newer = ["max-run-time", "worker-timeout", "rate-per-key"].iter().any(|newer| is_keyword(name, newer));
+        let newer = ["max-run-time", "worker-timeout", "rate-per-key", "notify", "notify-after"];
+        let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
             return Err(OptionError::Unknown(name.to_owned()));
         }
@@ -362,6 +394,8 @@ mod tests {
         let config = SubscriptionConfig {
             webhook_format: Some(WebhookFormat::Raw),
             destinations: Some(Destinations::Any),
+            notify: Some("ops".to_owned()),
+            notify_after_ms: Some(1000),
             max_run_time_ms: Some(1000),
             worker_timeout_ms: Some(5000),
             rate_per_key: Rate::parse("1"),

@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut, Not};
 use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
+use crate::notifications::Notifications;
 use crate::passed::{FormerTopics, PassedMessages};
 use crate::record::{Record, from_json};
 use crate::subscription::SubscriptionRecord;
@@ -34,6 +35,8 @@ pub struct SubscriberRecord {
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
+    #[serde(skip_serializing_if = "Notifications::is_empty")]
+    pub notifications: Notifications,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

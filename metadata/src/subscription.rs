@@ -172,7 +172,10 @@ fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionConfig, D::
         entries.partition(|(name, value)| value.is_string() && name != "exact-rate-messages");
     let mut options = SubscriptionConfig::deserialize(Value::Object(rest)).map_err(Error::custom)?;
     for (name, value) in &strings {
-        match options.set(name, &value.as_str().unwrap_or_default().to_ascii_lowercase()) {
+        let text = value.as_str().unwrap_or_default();
+        // The names of queues are case-sensitive.
+        let text = if name == "notify" { text.to_owned() } else { text.to_ascii_lowercase() };
+        match options.set(name, &text) {
             Ok(()) | Err(OptionError::Unknown(_)) => {}
             Err(error) => return Err(Error::custom(error)),
         }
@@ -208,6 +211,17 @@ mod tests {
             assert_eq!(stored["filter"]["public_destinations"] == true, destinations == "public");
             assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).as_ref(), Ok(&record));
         }
+    }
+
+    #[test]
+    fn the_queue_to_notify_keeps_its_case_and_can_be_removed() {
+        let mut record = SubscriptionRecord::from_payload(br#"{"options": {"Notify": "Ops", "notify_after": "2M"}}"#).unwrap();
+        assert_eq!(record.options.notify_queue(), Some("Ops"));
+        assert_eq!(record.options.notify_after().as_secs(), 120);
+        assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).as_ref(), Ok(&record));
+        assert!(["ops.dlq", "a/b"].iter().all(|name| record.options.set("notify", name).is_err()));
+        record.options.set("notify", "").unwrap();
+        assert_eq!(record.options.notify_queue(), None);
     }
 
     #[test]

@@ -83,6 +83,7 @@ impl Feature {
     #[cfg(feature = "postgres")]
     pub const OUTBOX_FINGERPRINTS: Self = Self::new("relays that identify themselves", Release::V0_1_3);
     pub const NAMED_PUTS: Self = Self::new("named puts and schedules", Release::V0_1_3);
+    pub const NOTIFY: Self = Self::new("the notify option", Release::V0_1_3);
     pub const PUBLIC_DESTINATIONS: Self = Self::new("the destinations option", Release::V0_1_3);
     pub const SKIP_KEY: Self = Self::new("skip --key", Release::V0_1_3);
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
@@ -105,6 +106,7 @@ impl Feature {
             (Self::MAX_RUN_TIME, new.run_time_limit() != old.run_time_limit()),
             (Self::WORKER_TIMEOUT, new.worker_timeout() != old.worker_timeout()),
             (Self::PUBLIC_DESTINATIONS, new.is_public_only() && !old.is_public_only()),
+            (Self::NOTIFY, new.notify_queue().is_some() && old.notify_queue().is_none()),
             (Self::UNLIMITED_CALLS, new.call_limit().is_none() && old.call_limit().is_some()),
         ];
         uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()

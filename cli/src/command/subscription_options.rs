@@ -38,7 +38,7 @@ impl FromArgMatches for Options {
 /// An option that is unset behaves like its first keyword.
 fn default(OptionSpec { values, .. }: &OptionSpec) -> String {
     let set = (values.get)(&SubscriptionConfig::for_new_subscription());
-    set.as_deref().or(values.keywords.first().copied()).unwrap_or_default().to_owned()
+    set.as_deref().or(values.keywords.first().copied()).filter(|text| !text.is_empty()).unwrap_or("\"\"").to_owned()
 }
 
 fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {

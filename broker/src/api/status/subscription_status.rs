@@ -99,7 +99,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         keys: None,
         blocked_partitions: None,
         connections: status.connections().try_into().ok(),
-        options: Some(subscription.options().texts()),
+        options: Some(subscription.options().texts().into_iter().filter(|(_, text)| !text.is_empty()).collect()),
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
         addresses: Some(record.addresses),
         partitions: Some(record.partitions),
