@@ -1,6 +1,6 @@
 //! `hqueue apply`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -65,8 +65,15 @@ impl Apply {
         let applier =
             Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]), is_dry_run: self.dry_run };
 
-        let plans = stream::iter(&queues).map(|(name, queue)| applier.call(name, queue, None));
+        let plans = stream::iter(&queues).map(|(name, queue)| applier.call(name, queue, &queue.definition, None));
         let plans: Vec<Applied> = plans.buffered(CONCURRENT_QUEUES).try_collect().await?;
+        let is_known = |name: &String| queues.contains_key(name) || existing.iter().any(|queue| queue.name == *name);
+        if let Some(name) = plans.iter().flat_map(|plan| &plan.changes).filter_map(notify_target).find(|name| !is_known(name)) {
+            return Err(Failure::Usage(format!(
+                "{}: there is no queue {name:?} to notify, in the file or on the broker",
+                file.name
+            )));
+        }
         for (name, plan) in queues.keys().zip(&plans) {
             plan.notices.iter().for_each(|notice| note(format_args!("queue {name}: {notice}")));
         }
@@ -108,11 +115,12 @@ impl Applier<'_> {
     /// After a failure, the queues in progress are finished and no other is started.
     async fn execute(&self, queues: &BTreeMap<String, QueueEntry>, plans: &[Applied]) -> Result<(), Failure> {
         let changed: Vec<_> = queues.iter().zip(plans).filter(|(_, plan)| !plan.changes.is_empty()).collect();
+        self.create_notified(&changed).await?;
         let total = changed.len();
         let (bar, failure) = (&progress::messages(Some(total as u64), "queues"), &Mutex::new(None));
         stream::iter(changed.into_iter().take_while(|_| failure.lock().is_none()))
             .for_each_concurrent(CONCURRENT_QUEUES, |((name, queue), plan)| async move {
-                match self.call(name, queue, Some(plan)).await {
+                match self.call(name, queue, &queue.definition, Some(plan)).await {
                     Ok(_) => bar.inc(1),
                     Err(error) => _ = failure.lock().get_or_insert(error),
                 }
@@ -124,8 +132,28 @@ impl Applier<'_> {
         Err(Failure::failed(format!("{failure}\n{applied} of {total} queues are done; repeat the command to apply the rest")))
     }
 
-    /// Without an `accepted` plan, this is a dry run.
-    async fn call(&self, name: &str, queue: &QueueEntry, accepted: Option<&Applied>) -> Result<Applied, Failure> {
+    /// Creates the new queues that `notify` options name, because those have to exist first. Their own subscribers are added later,
+    /// so two queues can notify each other.
+    async fn create_notified(&self, changed: &[((&String, &QueueEntry), &Applied)]) -> Result<(), Failure> {
+        let notified: BTreeSet<String> = changed.iter().flat_map(|(_, plan)| &plan.changes).filter_map(notify_target).collect();
+        for ((name, queue), plan) in changed {
+            if notified.contains(*name) && plan.changes.iter().any(creates_queue) {
+                let Definition { settings, schedules, .. } = &queue.definition;
+                let alone = Definition { settings: settings.clone(), schedules: schedules.clone(), ..Definition::default() };
+                self.call(name, queue, &alone, Some(plan)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies `definition`, which is all or part of the queue's. Without an `accepted` plan, this is a dry run.
+    async fn call(
+        &self,
+        name: &str,
+        queue: &QueueEntry,
+        definition: &Definition,
+        accepted: Option<&Applied>,
+    ) -> Result<Applied, Failure> {
         let idle = self.idle.lock().pop();
         let admin = match idle {
             Some(admin) => admin,
@@ -135,10 +163,10 @@ impl Applier<'_> {
         let mut confirmed = changes.iter().any(|change| !change.consequences.is_empty());
         let mut all = Applied::default();
         let mut earlier_schedules = 0;
-        let mut parts = parts(&queue.definition);
+        let mut parts = parts(definition);
         if changes.iter().any(|change| change.schedule.is_some()) && disable_last(&mut parts) {
             // Disabling a queue that an earlier part has just created needs no confirmation.
-            confirmed |= changes.iter().any(|change| change.new && change.subscriber.is_none() && change.schedule.is_none());
+            confirmed |= changes.iter().any(creates_queue);
         }
         for (index, part) in parts.into_iter().enumerate() {
             let definition = serde_json::to_string(&part)?;
@@ -180,6 +208,15 @@ impl Applier<'_> {
         self.idle.lock().push(admin);
         Ok(all)
     }
+}
+
+/// The queue that a subscriber starts to notify.
+fn notify_target(change: &Change) -> Option<String> {
+    text(&change.settings.get("notify")?.new).ok().filter(|name| !name.is_empty())
+}
+
+const fn creates_queue(change: &Change) -> bool {
+    change.new && change.subscriber.is_none() && change.schedule.is_none()
 }
 
 /// Splits the subscribers and then the schedules into at least one part.

@@ -15,7 +15,7 @@ use super::audit::{Audit, AuditCounters};
 use super::limiter::Limiter;
 use super::role::{Credential, Role};
 use super::rules::Rule;
-use super::{Caller, Holder};
+use super::{Caller, Holder, RequestContext};
 use crate::refusal::Refusal;
 
 /// The delay of a rejection, once its address has failed too often. A valid token is never delayed, so one misconfigured client
@@ -127,6 +127,13 @@ impl AccessControl {
             Some(subscriber) => Rule::Subscriber(Action::Consume, &holder.queue, subscriber),
             None => Rule::Queue(Action::Consume, &holder.queue),
         })
+    }
+
+    /// Fails unless the request's principal may put into the queue.
+    pub fn check_producer(&self, context: RequestContext, queue: &str) -> Result<(), Refusal> {
+        let (Some(id), Some(security)) = (context.principal(), self.security()) else { return Ok(()) };
+        let role = security.policy().by_id(id).cloned().map_or(Role::Unknown("the principal was removed"), Role::Principal);
+        role.check(Rule::Queue(Action::Produce, queue.as_bytes()))
     }
 
     fn caller(&self, peer: SocketAddr, credential: Credential) -> Caller {

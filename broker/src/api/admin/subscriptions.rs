@@ -5,7 +5,7 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{OPTION_NAMES, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
@@ -54,11 +54,16 @@ impl SubscriptionAdmin {
     }
 
     /// Adds a subscriber. Checkpoints without a record, such as those of an interrupted attempt, are kept.
-    pub async fn add(&self, _: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
-        self.create(args, false).await
+    pub async fn add(&self, context: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
+        self.create(context, args, false).await
     }
 
-    pub(super) async fn create(&self, args: rpc::AddSubscriberArgs, paused: bool) -> Result<(), Refusal> {
+    pub(super) async fn create(
+        &self,
+        context: RequestContext,
+        args: rpc::AddSubscriberArgs,
+        paused: bool,
+    ) -> Result<(), Refusal> {
         let (queue, spec) = (self.broker.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
         limit::check_filter(spec.topics.as_deref())?;
@@ -73,6 +78,7 @@ impl SubscriptionAdmin {
         let mut options = spec.options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         apply_options(&mut record, &options).map_err(Refusal::invalid)?;
+        self.records.check_notify(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
         let mut features = Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options);
         features.extend(spec.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
         features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
@@ -165,6 +171,7 @@ impl SubscriptionAdmin {
         let old_options = next.options.clone();
         next.options.filter = filter;
         apply_options(&mut next, &options).map_err(unchanged)?;
+        self.records.check_notify(context, &queue, &old_options, &next.options).await?;
         let mut features = Feature::of_options(&old_options, &next.options);
         features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
         features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
@@ -178,6 +185,10 @@ impl SubscriptionAdmin {
             record.passed.take_if(|_| confirms_filter);
             if let Some(topics) = &topics {
                 record.set_operator_topics(topics.clone());
+            }
+            // Unsent events follow a change of the target, but do not outlive the option.
+            if next.options.notify_queue().is_none() {
+                record.notifications = Notifications::default();
             }
             apply_options(record, &options).map_err(unchanged)
         };

@@ -7,6 +7,7 @@ use hqueue_metadata::{SubscriberRecord, SubscriptionConfig, SubscriptionRecord, 
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
+use crate::api::RequestContext;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, apply_options};
@@ -104,20 +105,25 @@ impl Enrollment {
     }
 
     /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.
-    pub async fn enroll(&self, queue: &Queue, locked: &Locked<'_>, wanted: &Wanted) -> Result<Enrolled, Refusal> {
+    pub async fn enroll(
+        &self,
+        context: RequestContext,
+        queue: &Queue,
+        locked: &Locked<'_>,
+        wanted: &Wanted,
+    ) -> Result<Enrolled, Refusal> {
         match &locked.stored {
             Some(stored) => self.extend(queue, stored, wanted).await,
-            None => self.create(queue, wanted).await,
+            None => self.create(context, queue, wanted).await,
         }
     }
 
-    async fn create(&self, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
+    async fn create(&self, context: RequestContext, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
         let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
         apply_options(&mut record, &wanted.options).map_err(Refusal::invalid)?;
-        self.router
-            .placement()
-            .require(&Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options))
-            .await?;
+        let defaults = SubscriptionConfig::for_new_subscription();
+        self.records.check_notify(context, queue, &defaults, &record.options).await?;
+        self.router.placement().require(&Feature::of_options(&defaults, &record.options)).await?;
         let _memory =
             self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
         Ok(Enrolled { options: record.subscription.options, warnings: None })

@@ -101,7 +101,7 @@ impl Registrations {
             partitions.len(),
             &wanted.record.topics,
         )?;
-        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
         let registration = Arc::new(Registration {
             id,
             _memory: memory,
@@ -131,11 +131,11 @@ impl Registrations {
     }
 
     /// Does the part of [`subscribe`](Self::subscribe) that a consumer with its own ZooKeeper session needs.
-    pub async fn prepare(&self, _: RequestContext, args: rpc::PrepareSubscriberArgs) -> Result<TPrepared, Refusal> {
+    pub async fn prepare(&self, context: RequestContext, args: rpc::PrepareSubscriberArgs) -> Result<TPrepared, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let mut wanted = Wanted::parse(&queue, args.registration)?;
         let locked = self.enrollment.lock(&queue, &mut wanted).await?;
-        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
         Ok(TPrepared::new(wanted.member_topics(), wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
     }
 

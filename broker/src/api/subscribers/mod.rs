@@ -2,6 +2,7 @@
 
 pub mod filters;
 pub mod narrowing;
+pub mod notify_target;
 pub mod positions;
 pub mod subscriber_records;
 pub mod widening;

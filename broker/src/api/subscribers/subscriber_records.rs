@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
-use hqueue_metadata::{OptionError, SubscriberRecord, SubscriptionRecord, paths};
+use hqueue_metadata::{OptionError, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::{MutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::api::CONCURRENT_REQUESTS;
+use super::notify_target::NotifyTarget;
 use crate::api::context::Context;
+use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::cluster::Cluster;
 use crate::refusal::Refusal;
@@ -84,6 +85,18 @@ impl SubscriberRecords {
     pub fn check_endpoint(&self, address: &str) -> Result<(), Refusal> {
         hqueue_metadata::check_endpoint(address).map_err(Refusal::invalid)?;
         self.allow.check_name(address).map_err(|denied| Refusal::invalid(format!("cannot push to {address}: {denied}")))
+    }
+
+    /// Checks that the request may change a subscriber's options from `old` to `new`.
+    pub async fn check_notify(
+        &self,
+        context: RequestContext,
+        queue: &Queue,
+        old: &SubscriptionConfig,
+        new: &SubscriptionConfig,
+    ) -> Result<(), Refusal> {
+        let Some(target) = NotifyTarget::of_change(old, new) else { return Ok(()) };
+        target.check(&self.broker, context, queue.name.as_str()).await
     }
 
     pub async fn lock<'a>(&'a self, queue: &'a Queue, name: &str) -> Result<SubscriberLock<'a>, Refusal> {

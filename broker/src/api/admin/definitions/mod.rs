@@ -150,6 +150,9 @@ impl Definitions<'_> {
         for (subscriber, settings) in definition.subscribers {
             let planned = self.plan_subscriber(open.as_deref(), queue.record.partitions, &subscriber, settings).await;
             let mut plan = planned.map_err(|error| error.in_subscriber(&subscriber))?;
+            let checked = self.check_notify(context, &name, &plan, args.dry_run).await;
+            let notice = checked.map_err(|error| error.in_subscriber(&subscriber))?;
+            report.notices.extend(notice.filter(|notice| !report.notices.contains(notice)));
             report.kept.extend(kept(&name, Some(subscriber.clone()), std::mem::take(&mut plan.kept)));
             if plan.is_new
                 && let Some(other) = existing.iter().find(|other| other.eq_ignore_ascii_case(&subscriber))
@@ -191,6 +194,22 @@ impl Definitions<'_> {
             self.plan_schedules(context, &name, &queue, declared).await?.into_iter().unzip::<_, _, _, Vec<_>>();
         report.changes.extend(changes);
         Ok((Plan { queue, subscribers, schedules }, report))
+    }
+
+    /// In a dry run, a missing target is only a notice, because the same file may define it.
+    async fn check_notify(
+        self,
+        context: RequestContext,
+        queue: &str,
+        plan: &SubscriberPlan,
+        is_dry_run: bool,
+    ) -> Result<Option<String>, PlanError> {
+        let Some(target) = plan.notify_target() else { return Ok(None) };
+        target.check_allowed(&self.subscriptions.broker, context, queue)?;
+        match target.absence(&self.subscriptions.broker).await? {
+            Some(absence) if !is_dry_run => Err(PlanError::invalid("notify", absence)),
+            absence => Ok(absence),
+        }
     }
 
     async fn plan_schedules(
@@ -293,7 +312,7 @@ impl Definitions<'_> {
         let (admin, pause) = (self.subscriptions, plan.pause());
         if plan.is_new {
             let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec: plan.spec(name) };
-            return caller.run(args, |_, args| admin.create(args, pause == Some(true))).await;
+            return caller.run(args, |context, args| admin.create(context, args, pause == Some(true))).await;
         }
         if pause == Some(true) {
             let args = rpc::PauseSubscriberArgs { queue_name: queue.into(), subscriber: name.into() };

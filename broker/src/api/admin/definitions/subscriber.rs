@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::settings::{Given, PlanError, bytes, bytes_value, differences, list, number, settings, table, text};
 use crate::api::admin::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::subscribers::filters;
+use crate::api::subscribers::notify_target::NotifyTarget;
 use crate::api::subscribers::positions::parse_position;
 use crate::cluster::Feature;
 use crate::memory::limit;
@@ -54,7 +55,9 @@ impl Subscriber {
             // An option that is unset behaves like its first keyword.
             let text =
                 (option.values.get)(&record.options).or_else(|| option.values.keywords.first().map(|word| (*word).to_owned()))?;
-            Some((option.name, text.parse::<i64>().map_or_else(|_| json!(text), Value::from)))
+            // A queue can have a name such as 007.
+            let number = text.parse::<i64>().ok().filter(|number| number.to_string() == text);
+            Some((option.name, number.map_or_else(|| json!(text), Value::from)))
         });
         settings(options.chain([
             ("addresses", json!(record.addresses)),
@@ -208,6 +211,10 @@ impl SubscriberPlan {
         features.extend(self.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
         features.extend(self.headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
         features
+    }
+
+    pub(super) fn notify_target(&self) -> Option<NotifyTarget<'_>> {
+        NotifyTarget::of_change(&self.old.record.options, &self.new.record.options)
     }
 
     /// Whether it sets what registered processes choose for themselves.

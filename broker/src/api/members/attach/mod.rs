@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use self::attachment::{Attachment, concurrency};
 use self::share::Share;
 use super::enrollment::{Enrollment, Wanted};
-use crate::api::access::Caller;
+use crate::api::access::{Caller, RequestContext};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
 use crate::memory::Reservation;
@@ -57,7 +57,13 @@ impl Attachments {
     }
 
     /// On success, the connection becomes a stream after the reply.
-    pub async fn attach(&self, caller: Caller, session: &Session, mut args: rpc::AttachArgs) -> Result<TAttached, Refusal> {
+    pub async fn attach(
+        &self,
+        context: RequestContext,
+        caller: Caller,
+        session: &Session,
+        mut args: rpc::AttachArgs,
+    ) -> Result<TAttached, Refusal> {
         let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;
         let lease = Lease::new(&**metadata.coordinator());
         let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
@@ -87,7 +93,7 @@ impl Attachments {
             share.partitions().len(),
             &wanted.record.topics,
         )?;
-        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
         link.worker().inspect(|worker| worker.set_timeout(enrolled.options.worker_timeout()));
         let connections = concurrency(&endpoint, &enrolled.options);
 
