@@ -10,6 +10,7 @@ mod consume;
 mod context;
 mod leases;
 mod members;
+mod notify;
 mod outbox_report;
 mod produce;
 mod status;
@@ -48,6 +49,8 @@ pub use self::context::{BrokerIdentity, Context};
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
 use self::members::registrations::Registrations;
+pub use self::notify::Notifier;
+use self::notify::Surveys;
 #[cfg(feature = "postgres")]
 pub use self::outbox_report::OutboxReport;
 pub use self::outbox_report::{OutboxReports, RelayState};
@@ -105,6 +108,7 @@ pub struct Api {
     cluster: ClusterAdmin,
     status: Status,
     greeter: Greeter,
+    surveys: Surveys,
 }
 
 impl Api {
@@ -160,6 +164,7 @@ impl Api {
             backups: Backups::new(broker(), memory.budget(Use::Backups)),
             cluster: ClusterAdmin::new(broker()),
             greeter: Greeter::new(broker()),
+            surveys: Surveys::new(broker()),
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
             key_skips: KeySkips::new(broker(), records()),
@@ -273,6 +278,10 @@ impl Api {
 
     pub fn greeter(&self) -> &Greeter {
         &self.greeter
+    }
+
+    pub fn surveys(&self) -> &Surveys {
+        &self.surveys
     }
 
     pub fn status(&self) -> &Status {

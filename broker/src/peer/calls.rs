@@ -3,6 +3,7 @@
 //! The exception is `cluster::Greet`, which is part of opening a connection to a peer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use hqueue_metadata::{FormerTopics, PassedMessages};
 use hqueue_protocol::generated::TDelayedPut;
@@ -53,6 +54,7 @@ questions! {
     ReadEvidence = "readEvidence" -> Option<Evidence>;
     ReadHistory = "readHistory" -> Vec<Sample>;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
+    ReadSighting = "readSighting" -> Sighting;
     ReadUsage = "readUsage" -> Usage;
     /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
     SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
@@ -181,6 +183,22 @@ pub struct PartitionLag {
     pub is_estimate: bool,
     /// The age of the oldest unconsumed message.
     pub age_ms: u64,
+}
+
+/// Asks whether a subscriber that seems to be failing is so in the other broker's partitions too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadSighting {
+    pub queue: String,
+    pub subscriber: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Sighting {
+    /// The time since a message was last accepted.
+    pub accepted_ago: Option<Duration>,
+    pub has_waiting: bool,
+    /// The number of the queue's partitions that this answer covers.
+    pub partitions: usize,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

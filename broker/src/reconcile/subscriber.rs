@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
+use hqueue_metadata::{Notifications, Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until};
@@ -20,7 +20,7 @@ use crate::memory::{Charge, Size};
 use crate::partition::TopicFilter;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, Subscription, Takes};
+use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, SubscriberKey, Subscription, Takes};
 use crate::time::Moment;
 use crate::webhook::{Secrets, WebhookTarget};
 
@@ -116,6 +116,7 @@ impl<'a> Subscriber<'a> {
         let passed = stored.as_ref().and_then(|stored| stored.passed.as_ref());
         let passed = passed.map(|passed| (passed_warning(&self.queue, &self.name, passed), Moment(passed.until)));
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
+        let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
         let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
         let fixed = match &record {
@@ -152,6 +153,9 @@ impl<'a> Subscriber<'a> {
         let subscription = self.subscription_for(&record);
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
+        if let Some(notifications) = notifications {
+            self.apply_notifications(&subscription, notifications);
+        }
         subscription.resume(ResumeVia::Record, last_resume);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
@@ -179,6 +183,20 @@ impl<'a> Subscriber<'a> {
             self.parent.metadata.update(&paths::subscriber(self.queue.name.as_str(), &self.name), store).await?;
         }
         applied
+    }
+
+    fn apply_notifications(&self, subscription: &Subscription, stored: Notifications) {
+        let trouble = &subscription.reporter().trouble;
+        if subscription.options().notify_queue().is_none() {
+            return trouble.disable();
+        }
+        let key = SubscriberKey { queue: self.queue.name.as_str().into(), subscriber: Arc::clone(&self.name) };
+        // A worker that was waiting for an endpoint before the option was set reports that when it is woken.
+        let is_new = trouble.observed().is_none();
+        trouble.enable(key, &self.parent.subscriptions.watchlists, stored);
+        if is_new {
+            subscription.wake_all();
+        }
     }
 
     /// Sets the subscription's topics. Returns the topics to retain in the record, and a warning for the status.

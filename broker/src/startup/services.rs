@@ -11,7 +11,7 @@ use hqueue_storage::admin::StoreAdmin;
 
 use super::listeners::Listeners;
 use super::secure_start::secure_server;
-use crate::api::{AccessControl, Api, BrokerIdentity, Context};
+use crate::api::{AccessControl, Api, BrokerIdentity, Context, Notifier};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{ClockKeeper, Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
@@ -20,7 +20,7 @@ use crate::memory::{MemoryBudgets, Use};
 use crate::peer::{OtherOwners, Router};
 use crate::placement::Placement;
 use crate::reconcile::Reconciler;
-use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network, Reservations};
+use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network, Reservations, Watchlists};
 use crate::tasks::TaskScope;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
@@ -45,6 +45,7 @@ pub struct Services {
     pub api: Arc<Api>,
     pub reconciler: Arc<Reconciler>,
     pub calls: Arc<CallLog>,
+    notifier: Arc<Notifier>,
 }
 
 impl Services {
@@ -68,6 +69,7 @@ impl Services {
         let allow = push.allow.clone().unwrap_or_default();
         let attached = Arc::<AttachedConsumers>::default();
         let calls = Arc::new(CallLog::new(memory.plan.max(Use::FailedAttempts)));
+        let watchlists = Arc::<Watchlists>::default();
         let subscriptions = BrokerParts {
             footprint: Arc::clone(&memory.footprint),
             metadata: metadata.clone(),
@@ -79,6 +81,7 @@ impl Services {
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
             reservations: Reservations::start(Arc::clone(metadata.coordinator()), scope),
+            watchlists: Arc::clone(&watchlists),
             hold_delivery,
             scope: scope.clone(),
         };
@@ -107,7 +110,8 @@ impl Services {
             scope: scope.clone(),
         });
         let api = Arc::new(Api::new(&context, memory, allow, attached));
-        Ok(Self { context, api, reconciler, calls })
+        let notifier = Notifier::start(&api, &context, watchlists);
+        Ok(Self { context, api, reconciler, calls, notifier })
     }
 
     /// Builds the server of the Thrift port.
@@ -139,6 +143,7 @@ impl Services {
         deadline.abort();
         listeners.ended().await;
         checkpoints.flush().await;
+        self.notifier.finish().await;
         store.close().await;
         metadata.coordinator().close().await;
     }

@@ -12,7 +12,7 @@ use super::flow::{CacheAccount, DeliveryBudget, LookaheadShare, TransitTurn, Win
 use super::gate::Gate;
 use super::letter::SharedDeadLetterBox;
 use super::records::RecordTable;
-use super::report::{CallLog, Reporter};
+use super::report::{CallLog, Reporter, Watchlists};
 use super::transport::{AttachedConsumers, Transports};
 use super::worker::{LetterGate, Retention, WorkerContext};
 use crate::cluster::Ownership;
@@ -32,6 +32,7 @@ pub struct BrokerParts {
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,
     pub reservations: Arc<Reservations>,
+    pub watchlists: Arc<Watchlists>,
     pub hold_delivery: bool,
     /// Set in a cluster.
     pub owners: Option<Arc<dyn Owners>>,

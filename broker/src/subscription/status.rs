@@ -99,7 +99,8 @@ impl Status<'_> {
         let partitions = self.summaries();
         let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, partitions);
         let reporter = &self.context.reporter;
-        let notices = [reporter.stored_notice.get(), reporter.passed_notice.get(), reporter.pull_notice.get()];
+        let notices =
+            [reporter.stored_notice.get(), reporter.passed_notice.get(), reporter.pull_notice.get(), reporter.trouble.warning()];
         let notices = notices.into_iter().flatten();
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();

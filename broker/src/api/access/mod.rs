@@ -43,6 +43,12 @@ impl RequestContext {
         self.principal.map_or_else(|| Tenant::anonymous(Some(self.peer), queue), |id| Tenant::principal(id, self.peer))
     }
 
+    /// For the events of the `notify` option, whose grant is checked when the option is set. Puts keep their order per peer, so the
+    /// address differs from that of the outbox relay.
+    pub(super) fn for_notifications() -> Self {
+        Self { origin: Origin::Client, peer: ([0, 0, 0, 0], 1).into(), principal: None }
+    }
+
     #[cfg(test)]
     pub fn for_tests() -> Self {
         Self { origin: Origin::Client, peer: ([127, 0, 0, 1], 1).into(), principal: None }

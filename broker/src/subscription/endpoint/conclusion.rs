@@ -22,6 +22,12 @@ pub async fn conclude(
 ) {
     let (group, partition) = (&context.group, source.partition());
     context.reporter.counters.record_call(outcome, ticket.trial.started.elapsed());
+    if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
+        context.reporter.trouble.on_accepted();
+    }
+    if let Some(error) = outcome.error().filter(|_| outcome.is_trouble()) {
+        context.reporter.trouble.on_failed(error);
+    }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
     if matches!(outcome, Outcome::Consumed(_)) {
         group.on_consumed(endpoint, ticket);

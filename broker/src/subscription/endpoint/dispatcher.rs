@@ -25,7 +25,15 @@ impl Dispatcher {
     /// Adds a source to the ready queue of its endpoint, unless it has none or is suspended. The caller then has to release its own
     /// lock and [`dispatch`](Self::dispatch).
     pub fn enqueue(&self, source: Arc<dyn Source>) -> Option<Arc<Endpoint>> {
-        self.context.gate.is_open(source.partition()).then(|| self.context.group.enqueue(source))?
+        let SenderContext { gate, group, reporter, .. } = &self.context;
+        let endpoint = gate.is_open(source.partition()).then(|| group.enqueue(source))?;
+        match &endpoint {
+            None => reporter.trouble.on_failed("the subscriber has no endpoint"),
+            // Its next ping may be an hour away.
+            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_failed(&reporter.last_logged_error()),
+            Some(_) => {}
+        }
+        endpoint
     }
 
     /// Starts a sender or opens a connection, if ready sources need one.
@@ -136,6 +144,9 @@ impl Dispatcher {
         // Another endpoint's backoff may have ended in the meantime.
         group.reroute();
         let waiting = endpoint.scheduler().ready.clone();
+        if !waiting.is_empty() {
+            reporter.trouble.on_failed(&error.reason);
+        }
         waiting.into_iter().for_each(|source| source.notify(Event::Evict));
         let _ = timeout(backoff, retry_now).await;
     }

@@ -1,17 +1,22 @@
 //! Pauses a subscription at the request of its endpoint.
 
-use hqueue_metadata::{MetadataError, MetadataStore, SubscriptionRecord, WebhookUrl, paths};
+use hqueue_metadata::{MetadataError, MetadataStore, SubscriberRecord, WebhookUrl, paths};
 
 use super::server::Endpoint;
 use crate::subscription::report::Reporter;
+use crate::time::Moment;
 
 /// Pauses it on every broker, unless it has moved to another address.
 pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str) {
     let (queue, subscriber) = (&reporter.queue, &reporter.name);
     let is_ours = |address: &String| WebhookUrl::parse(address).is_ok_and(|url| url.to_string() == *endpoint.address);
-    let pause = |record: &mut SubscriptionRecord| {
+    let pause = |record: &mut SubscriberRecord| {
         if !endpoint.closed.is_cancelled() && record.addresses.iter().any(is_ours) {
-            (record.paused, record.pause_reason) = (true, Some(reason.to_owned()));
+            if !record.paused && record.options.notify_queue().is_some() {
+                record.notifications.pause(Moment::now().0, reason);
+            }
+            record.paused = true;
+            record.pause_reason = Some(reason.to_owned());
         }
         Ok::<_, MetadataError>(())
     };

@@ -13,6 +13,8 @@ mod failures;
 mod fair_log;
 mod reporter;
 mod standing;
+mod trouble;
+mod watchlist;
 
 pub use attempt::{Attempt, AttemptFilter, AttemptOutcome};
 pub use call::{Call, CallResult};
@@ -20,3 +22,5 @@ pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use reporter::Reporter;
 pub use standing::{InFlightCall, Standing};
+pub use trouble::Observed;
+pub use watchlist::{SubscriberKey, Watchlist, Watchlists};

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::call_log::Calls;
 use super::counters::Counters;
+use super::trouble::Trouble;
 use crate::time::Moment;
 use crate::webhook::without_excerpt;
 
@@ -42,6 +43,7 @@ pub struct Reporter {
     pub name: String,
     pub counters: Counters,
     pub calls: Calls,
+    pub trouble: Trouble,
     last_error: Mutex<Option<LastError>>,
     /// The warning in the subscriber's record.
     pub stored_notice: Notice,
@@ -60,6 +62,7 @@ impl Reporter {
             name,
             counters: Counters::default(),
             calls,
+            trouble: Trouble::default(),
             last_error: Mutex::default(),
             stored_notice: Notice::default(),
             passed_notice: Notice::default(),

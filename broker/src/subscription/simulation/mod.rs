@@ -153,6 +153,7 @@ impl Simulation {
             },
             attached: Arc::default(),
             reservations: super::Reservations::start(Arc::new(incarnation.clone()), &scope),
+            watchlists: Arc::default(),
             owners: None,
             scope: scope.clone(),
         };

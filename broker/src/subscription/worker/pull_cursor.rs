@@ -26,6 +26,7 @@ impl PullCursor<'_> {
             if is_moved {
                 let delivered = state.pulls.get_or_insert_default().committed(id);
                 worker.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
+                worker.context.reporter.trouble.on_accepted();
                 worker.move_to(state, Checkpoint::at(id), Mover::Commit);
             }
             (state.checkpoint.commit(id), is_moved)
