@@ -21,6 +21,7 @@ mod member_topics;
 mod missing_data;
 mod mixed_versions;
 mod nodes_by_hand;
+mod notify;
 mod processes_of_one_name;
 mod producers;
 mod pull;

@@ -110,6 +110,7 @@ fn the_first_release_blocks_newer_features_until_it_has_left() {
 #[test]
 fn the_second_release_blocks_only_what_is_newer() {
     let (cluster, answers_like_it) = (cluster(), Broker::start());
+    cluster.brokers[0].create("ops", 1);
     join(&cluster, &answers_like_it.address());
     for line in SECOND_RELEASE {
         run(&cluster.brokers[0], line).text();
@@ -119,6 +120,7 @@ fn the_second_release_blocks_only_what_is_newer() {
         run(&cluster.brokers[0], line).refused(1, &["named puts", "upgrade broker old"]);
     }
     run(&cluster.brokers[0], "set_subscriber q s --destinations public").refused(1, &["destinations", "upgrade broker old"]);
+    run(&cluster.brokers[0], "set_subscriber q s --notify ops").refused(1, &["notify", "upgrade broker old"]);
     assert_eq!(run(&cluster.brokers[0], "definitions q").err, "");
     for line in [LONG_BACKOFF, "add_subscriber q late --retry-min 2h --retry-max 2h"] {
         run(&cluster.brokers[0], line).refused(1, &["a backoff of more than 1h", "upgrade broker old", "runs 0.1.0"]);

@@ -53,6 +53,7 @@ mod memory_limit;
 mod metrics;
 mod monitoring;
 mod names_and_values;
+mod notify;
 mod operator_settings;
 mod pause_and_seek;
 mod positions;
