@@ -49,8 +49,8 @@ pub use self::context::{BrokerIdentity, Context};
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
 use self::members::registrations::Registrations;
+use self::notify::Censuses;
 pub use self::notify::Notifier;
-use self::notify::Surveys;
 #[cfg(feature = "postgres")]
 pub use self::outbox_report::OutboxReport;
 pub use self::outbox_report::{OutboxReports, RelayState};
@@ -108,7 +108,7 @@ pub struct Api {
     cluster: ClusterAdmin,
     status: Status,
     greeter: Greeter,
-    surveys: Surveys,
+    censuses: Censuses,
 }
 
 impl Api {
@@ -164,7 +164,7 @@ impl Api {
             backups: Backups::new(broker(), memory.budget(Use::Backups)),
             cluster: ClusterAdmin::new(broker()),
             greeter: Greeter::new(broker()),
-            surveys: Surveys::new(broker()),
+            censuses: Censuses::new(broker()),
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
             key_skips: KeySkips::new(broker(), records()),
@@ -280,8 +280,8 @@ impl Api {
         &self.greeter
     }
 
-    pub fn surveys(&self) -> &Surveys {
-        &self.surveys
+    pub fn censuses(&self) -> &Censuses {
+        &self.censuses
     }
 
     pub fn status(&self) -> &Status {

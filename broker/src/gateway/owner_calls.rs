@@ -52,7 +52,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadEvidence => subscriptions.evidence_local,
         calls::ReadHistory => figures.history_local,
         calls::ReadLag => figures.lag_local,
-        calls::ReadSighting => surveys.sighting_local,
+        calls::ReadSighting => censuses.sighting_local,
         calls::ReadUsage => figures.usage_local,
         calls::SkipOwnedKey => key_skips.skip_local,
     }

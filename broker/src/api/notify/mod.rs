@@ -12,18 +12,18 @@
 //! has two tasks, so a target that is stuck does not delay the recording of outages. They sleep until a subscriber is added to their
 //! list. Neither is on the path of a delivery.
 
+mod census;
 mod recorder;
 mod rounds;
 mod rule;
 mod sender;
-mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::census::Censuses;
 use self::recorder::Recorder;
 use self::sender::Sender;
-pub use self::survey::Surveys;
 use super::{Api, Context};
 use crate::subscription::Watchlists;
 

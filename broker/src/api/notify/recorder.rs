@@ -7,9 +7,9 @@ use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::{Notifications, SubscriberRecord, paths};
 use tokio::time::Instant;
 
+use super::census::{Censuses, sighting};
 use super::rounds::{CONCURRENT_VISITS, Visitor, find};
 use super::rule::{self, Action, Facts, StoredOutage};
-use super::survey::{Surveys, sighting};
 use crate::api::Context;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
@@ -19,7 +19,7 @@ use crate::time::Moment;
 #[derive(Debug)]
 pub(super) struct Recorder {
     broker: Arc<Context>,
-    surveys: Surveys,
+    censuses: Censuses,
 }
 
 /// One subscriber at one moment.
@@ -46,8 +46,8 @@ impl Visitor for Recorder {
                 own.map(|own| if own.has_waiting { Action::Confirm } else { Action::Dismiss })
             }
             Action::Ask => {
-                let survey = self.surveys.take(&case.queue, &case.subscription, case.seen.stored.outage.is_some()).await;
-                survey.map(|survey| rule::surveyed(case.facts, survey))
+                let census = self.censuses.take(&case.queue, &case.subscription, case.seen.stored.outage.is_some()).await;
+                census.map(|census| rule::after_census(case.facts, census))
             }
             action => Ok(action),
         };
@@ -65,7 +65,7 @@ impl Visitor for Recorder {
 
 impl Recorder {
     pub(super) fn new(broker: Arc<Context>) -> Self {
-        Self { surveys: Surveys::new(Arc::clone(&broker)), broker }
+        Self { censuses: Censuses::new(Arc::clone(&broker)), broker }
     }
 
     pub(super) async fn record_recoveries(&self) {

@@ -38,7 +38,7 @@ pub(super) struct StoredOutage {
 
 /// What the owners of the queue's partitions have seen together.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Survey {
+pub(super) struct Census {
     pub(super) accepted_ago: Option<Duration>,
     pub(super) has_waiting: bool,
     /// Every partition is covered.
@@ -53,7 +53,7 @@ pub(super) enum Action {
     Wait,
     /// The failures count if messages wait on this broker, and are dismissed otherwise.
     Confirm,
-    /// The decision needs a [`Survey`].
+    /// The decision needs a [`Census`].
     Ask,
     /// A message was accepted during the stored outage.
     Recover,
@@ -95,15 +95,15 @@ pub(super) fn alone(facts: Facts) -> Action {
     }
 }
 
-/// The decision after [`Action::Ask`]. The survey must be taken after the facts, so that its times are not too short for them.
-pub(super) fn surveyed(facts: Facts, survey: Survey) -> Action {
+/// The decision after [`Action::Ask`]. The census must be taken after the facts, so that its times are not too short for them.
+pub(super) fn after_census(facts: Facts, census: Census) -> Action {
     let store = |lasted| Action::Store { lasted, is_due: lasted >= facts.notify_after };
     match (facts.outage, facts.failing_for) {
-        (Some(outage), _) if outage.includes(survey.accepted_ago) => Action::Recover,
-        (Some(outage), _) if survey.has_waiting => store(outage.age()),
+        (Some(outage), _) if outage.includes(census.accepted_ago) => Action::Recover,
+        (Some(outage), _) if census.has_waiting => store(outage.age()),
         // The waiting messages may be in a partition that is between owners.
-        (Some(_), _) if !survey.is_complete => Action::Wait,
-        (None, Some(failing_for)) if survey.has_waiting => match survey.accepted_ago {
+        (Some(_), _) if !census.is_complete => Action::Wait,
+        (None, Some(failing_for)) if census.has_waiting => match census.accepted_ago {
             Some(ago) if ago < first_step(facts.notify_after) => Action::Shorten(ago),
             ago => store(ago.map_or(failing_for, |ago| ago.min(failing_for))),
         },
@@ -129,7 +129,7 @@ mod tests {
         is_confirmed: true,
         accepted_ago: None,
     };
-    const WAITING: Survey = Survey { accepted_ago: None, has_waiting: true, is_complete: true };
+    const WAITING: Census = Census { accepted_ago: None, has_waiting: true, is_complete: true };
 
     const fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -143,8 +143,8 @@ mod tests {
         Facts { outage: Some(StoredOutage { lasted: secs(lasted), read_ago: secs(read_ago), is_announced }), ..IDLE }
     }
 
-    fn accepted(seconds: u64) -> Survey {
-        Survey { accepted_ago: Some(secs(seconds)), ..WAITING }
+    fn accepted(seconds: u64) -> Census {
+        Census { accepted_ago: Some(secs(seconds)), ..WAITING }
     }
 
     #[test]
@@ -160,16 +160,16 @@ mod tests {
     #[test]
     fn a_stored_outage_continues_without_further_failures() {
         assert_eq!([stored(10, 99, false), stored(10, 100, false), stored(310, 90, false)].map(alone), [Wait, Ask, Ask]);
-        assert_eq!(surveyed(stored(10, 100, false), WAITING), Store { lasted: secs(110), is_due: false });
-        assert_eq!(surveyed(stored(310, 90, false), WAITING), Store { lasted: secs(400), is_due: true });
+        assert_eq!(after_census(stored(10, 100, false), WAITING), Store { lasted: secs(110), is_due: false });
+        assert_eq!(after_census(stored(310, 90, false), WAITING), Store { lasted: secs(400), is_due: true });
     }
 
     #[test]
     fn a_message_that_any_broker_delivers_restarts_the_time() {
-        assert_eq!(surveyed(failing(500), accepted(3)), Shorten(secs(3)));
-        assert_eq!(surveyed(failing(500), accepted(50)), Store { lasted: secs(50), is_due: false });
-        assert_eq!(surveyed(failing(20), accepted(50)), Store { lasted: secs(20), is_due: false });
-        assert_eq!(surveyed(stored(310, 90, false), accepted(300)), Recover);
+        assert_eq!(after_census(failing(500), accepted(3)), Shorten(secs(3)));
+        assert_eq!(after_census(failing(500), accepted(50)), Store { lasted: secs(50), is_due: false });
+        assert_eq!(after_census(failing(20), accepted(50)), Store { lasted: secs(20), is_due: false });
+        assert_eq!(after_census(stored(310, 90, false), accepted(300)), Recover);
     }
 
     #[test]
@@ -186,9 +186,9 @@ mod tests {
 
     #[test]
     fn an_outage_needs_waiting_messages_and_outlasts_a_failover() {
-        let empty = Survey { has_waiting: false, ..WAITING };
-        assert_eq!([failing(500), stored(310, 90, false)].map(|facts| surveyed(facts, empty)), [Dismiss, Dismiss]);
-        assert_eq!(surveyed(stored(310, 90, false), Survey { is_complete: false, ..empty }), Wait);
+        let empty = Census { has_waiting: false, ..WAITING };
+        assert_eq!([failing(500), stored(310, 90, false)].map(|facts| after_census(facts, empty)), [Dismiss, Dismiss]);
+        assert_eq!(after_census(stored(310, 90, false), Census { is_complete: false, ..empty }), Wait);
     }
 
     #[test]

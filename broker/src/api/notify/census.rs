@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::rule::Survey;
+use super::rule::Census;
 use crate::api::status::subscription_status::lag;
 use crate::api::{Context, RequestContext};
 use crate::catalog::Queue;
@@ -23,13 +23,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const SILENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub struct Surveys {
+pub struct Censuses {
     broker: Arc<Context>,
     /// When brokers timed out.
     silent: Mutex<BTreeMap<Arc<str>, Instant>>,
 }
 
-impl Surveys {
+impl Censuses {
     pub fn new(broker: Arc<Context>) -> Self {
         Self { broker, silent: Mutex::default() }
     }
@@ -44,7 +44,7 @@ impl Surveys {
     ///
     /// A broker that does not answer cannot prevent an event, because it may be down for good. If it is delivering, it ends the outage
     /// itself once it reads the record.
-    pub(super) async fn take(&self, queue: &Queue, subscription: &Subscription, has_outage: bool) -> Result<Survey, Refusal> {
+    pub(super) async fn take(&self, queue: &Queue, subscription: &Subscription, has_outage: bool) -> Result<Census, Refusal> {
         let own = sighting(queue, subscription).await?;
         let mut sightings = vec![own];
         if has_outage || own.has_waiting {
@@ -53,7 +53,7 @@ impl Surveys {
             sightings.extend(answers.into_iter().flatten());
         }
         let partitions: usize = sightings.iter().map(|sighting| sighting.partitions).sum();
-        Ok(Survey {
+        Ok(Census {
             accepted_ago: sightings.iter().filter_map(|sighting| sighting.accepted_ago).chain(accepted_ago(subscription)).min(),
             has_waiting: sightings.iter().any(|sighting| sighting.has_waiting),
             is_complete: partitions >= usize::from(queue.partitions().unsigned_abs()),
@@ -80,7 +80,8 @@ impl Surveys {
 
 /// What this broker has seen.
 pub(super) async fn sighting(queue: &Queue, subscription: &Subscription) -> Result<Sighting, Refusal> {
-    let is_served = queue.has_all_workers(subscription);
+    // A worker that awaits a survey does not know yet whether messages wait for it.
+    let is_served = queue.has_all_workers(subscription) && !subscription.workers().iter().any(|worker| worker.awaits_survey());
     let partitions = (0..queue.partitions()).filter(|partition| is_served && queue.owns(*partition)).count();
     let counted = timeout(ANSWER_TIMEOUT, lag(queue, subscription)).await;
     let has_waiting = counted.map_err(|_| Refusal::busy("the store did not answer in time"))??.messages > 0;
