@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hqueue_protocol::generated::{TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus};
+use hqueue_protocol::generated::{
+    TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus, TSubscriptionStatus,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::options;
@@ -101,6 +103,36 @@ pub struct QueueStatus {
     /// How many of the delayed messages are schedules.
     #[serde(skip_serializing_if = "Option::is_none")]
     schedules: Option<i64>,
+    /// Present if the request has a `limit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    totals: Option<SubscriberTotals>,
+}
+
+/// The sums over all subscribers of a list, including those that a `limit` has left out.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SubscriberTotals {
+    subscribers: u64,
+    lag_messages: i64,
+    /// That of the subscriber which is furthest behind.
+    lag_seconds: f64,
+}
+
+impl SubscriberTotals {
+    pub fn of<'a>(subscribers: impl Iterator<Item = &'a TSubscriptionStatus>) -> Self {
+        subscribers.fold(Self::default(), |totals, status| Self {
+            subscribers: totals.subscribers + 1,
+            lag_messages: totals.lag_messages.saturating_add(status.lag_messages.unwrap_or_default()),
+            lag_seconds: totals.lag_seconds.max(status.lag_seconds.map_or(0.0, f64::from)),
+        })
+    }
+}
+
+impl QueueStatus {
+    #[must_use]
+    pub fn with_totals(self, totals: Option<SubscriberTotals>) -> Self {
+        Self { totals, ..self }
+    }
 }
 
 impl From<TQueueStatus> for QueueStatus {
@@ -115,6 +147,7 @@ impl From<TQueueStatus> for QueueStatus {
             delayed_messages: queue.delayed_messages.filter(|count| *count > 0),
             delayed_bytes: queue.delayed_bytes.filter(|bytes| *bytes > 0),
             schedules: queue.schedules.filter(|count| *count > 0),
+            totals: None,
         }
     }
 }

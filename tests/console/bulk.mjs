@@ -39,3 +39,28 @@ consoleTest("subscribers of several queues are found, resumed and redriven toget
   await page.getByRole("option", { name: "b / mail-us" }).click();
   await ui.seesTitle("mail-us");
 });
+
+consoleTest(
+  "a queue with many subscribers lists those in trouble, and the filter finds the rest",
+  async ({ broker, page, ui }) => {
+    await broker.createQueue("many");
+    const names = Array.from({ length: 130 }, (_, n) => `customer-${1000 + n}`);
+    for (const name of names) await broker.subscribe("many", name, { topics: [name] });
+    await broker.post("/queues/many/messages", { messages: [{ topic: "customer-1120", value: "late" }] });
+    const { subscriptions, totals } = await broker.get("/queues/many/status?limit=1");
+    assert.deepEqual(
+      [subscriptions.map(({ name }) => name), totals.subscribers, totals.lag_messages],
+      [["customer-1120"], 130, 1],
+    );
+
+    await ui.open("/queues/many");
+    await ui.sees(/These are 100 of 130 subscribers/);
+    await page.getByLabel("Filter subscribers").fill("-1129");
+    await ui.seesNames(["customer-1129"]);
+    await page.getByLabel("Filter subscribers").fill("");
+    await ui.click("List all");
+    await ui.sees(/of 130$/);
+    await page.getByLabel("Select all that match").check();
+    await page.getByRole("button", { name: "Resume 130 selected" }).waitFor();
+  },
+);

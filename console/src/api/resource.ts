@@ -15,12 +15,13 @@ export const refresh = () => void dispatchEvent(new Event(REFRESH));
 
 /**
  * Loads a value when `key` changes, on `refresh()`, and every `intervalMs` unless that is null.
- * `key` must cover everything that `load` depends on; a null key loads nothing.
+ * `key` must cover everything that `load` depends on; a null key loads nothing. A new key is loaded after `delayMs`.
  */
 export function useLoader<T>(
   key: string | null,
   load: (signal: AbortSignal) => Promise<T>,
   intervalMs: number | null,
+  delayMs = 0,
 ): Resource<T> {
   const [state, setState] = useState<Resource<T> & { key?: string }>({});
   useEffect(() => {
@@ -48,7 +49,8 @@ export function useLoader<T>(
     const poll = () => {
       if (intervalMs !== null && !document.hidden) void run();
     };
-    void run();
+    if (delayMs) timer = setTimeout(run, delayMs);
+    else void run();
     addEventListener(REFRESH, run);
     document.addEventListener("visibilitychange", poll);
     return () => {
@@ -60,5 +62,5 @@ export function useLoader<T>(
   return state.key === key ? state : {};
 }
 
-export const useResource = <T>(path: string | null, intervalMs: number | null = POLL_MS) =>
-  useLoader(path, () => get<T>(path ?? ""), intervalMs);
+export const useResource = <T>(path: string | null, intervalMs: number | null = POLL_MS, delayMs = 0) =>
+  useLoader(path, () => get<T>(path ?? ""), intervalMs, delayMs);

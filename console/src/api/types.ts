@@ -719,6 +719,7 @@ export interface components {
     schemas: {
         AllSubscribers: {
             subscribers: components["schemas"]["ListedSubscriber"][];
+            totals: components["schemas"]["SubscriberTotals"];
             /** @description Queues whose subscribers could not be listed. */
             unavailable: string[];
         };
@@ -1451,6 +1452,7 @@ export interface components {
             schedules?: number | null;
             state: string;
             subscriptions: components["schemas"]["Subscription"][];
+            totals?: null | components["schemas"]["SubscriberTotals"];
             warnings?: string[];
         };
         QueueSummary: {
@@ -1523,6 +1525,8 @@ export interface components {
             name: string;
         };
         Seek: {
+            /** @description Skip nothing: a partition with an unfinished message before the position starts again at that message. */
+            backward_only?: boolean;
             /** @description The default is all. */
             partitions?: number[] | null;
             /** @example -10m */
@@ -1623,6 +1627,18 @@ export interface components {
         };
         SubscriberList: {
             subscribers: components["schemas"]["Subscription"][];
+        };
+        /** @description The sums over all subscribers of a list, including those that a `limit` has left out. */
+        SubscriberTotals: {
+            /** Format: int64 */
+            lag_messages: number;
+            /**
+             * Format: double
+             * @description That of the subscriber which is furthest behind.
+             */
+            lag_seconds: number;
+            /** Format: int64 */
+            subscribers: number;
         };
         /** @description A subscriber's status. Counters start at zero when a broker starts. */
         Subscription: {
@@ -1758,6 +1774,7 @@ export type SkippedKey = components['schemas']['SkippedKey'];
 export type SubscriberChanges = components['schemas']['SubscriberChanges'];
 export type SubscriberDetails = components['schemas']['SubscriberDetails'];
 export type SubscriberList = components['schemas']['SubscriberList'];
+export type SubscriberTotals = components['schemas']['SubscriberTotals'];
 export type Subscription = components['schemas']['Subscription'];
 export type Usage = components['schemas']['Usage'];
 export type $defs = Record<string, never>;
@@ -2745,7 +2762,10 @@ export interface operations {
     };
     queue_status: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The most subscribers to list. Those that are not active come first, and then those with the largest lag. */
+                limit?: number;
+            };
             header?: never;
             path: {
                 queue: string;
@@ -3478,7 +3498,14 @@ export interface operations {
     };
     all_subscribers: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description List only the subscribers of this queue. */
+                queue?: string;
+                /** @description Words, each of which must be a subscriber's state, or part of its name. Without `queue`, the queue's name counts too. */
+                filter?: string;
+                /** @description The most subscribers to list. Those that are not active come first, and then those with the largest lag. */
+                limit?: number;
+            };
             header?: never;
             path?: never;
             cookie?: never;

@@ -10,6 +10,7 @@ import { Publish } from "../messages/Publish";
 import { useCluster } from "../overview/cluster";
 import { TrafficCharts } from "../overview/TrafficCharts";
 import { oldestText } from "../subscriber/diagnosis";
+import { LISTED } from "../subscriber/SubscriberList";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
@@ -25,21 +26,26 @@ const SETTINGS_POLL_MS = 10_000;
 export function QueuePage({ name, tab, params }: { name: string; tab?: string; params: URLSearchParams }) {
   const may = useGrants(name);
   const description = useResource<QueueDescription>(queuePath(name), SETTINGS_POLL_MS);
-  const status = useResource<QueueStatus>(may("monitor") ? `${queuePath(name)}/status` : null);
+  const status = useResource<QueueStatus>(may("monitor") ? `${queuePath(name)}/status?limit=${LISTED}` : null);
   const row = useCluster().data?.queues.find((queue) => queue.name === name);
   const withStatus = (render: (status: QueueStatus) => ComponentChildren) => (
     <Restricted action="monitor" queue={name}>
       <Loaded from={status}>{render}</Loaded>
     </Restricted>
   );
-  const subscribers = ({ subscriptions }: QueueStatus) => (
+  const subscribers = ({ subscriptions, totals }: QueueStatus) => (
     <>
-      <Subscribers queue={name} rows={subscriptions} deadLetters={new Map(Object.entries(row?.dead_letters ?? {}))} />
+      <Subscribers
+        queue={name}
+        rows={subscriptions}
+        total={totals?.subscribers ?? 0}
+        deadLetters={new Map(Object.entries(row?.dead_letters ?? {}))}
+      />
       {row && <TrafficCharts queue={name} live={row.traffic} />}
     </>
   );
   const tabs = (queue: QueueDescription): Tab[] => [
-    { id: "subscribers", label: "Subscribers", count: status.data?.subscriptions.length, content: withStatus(subscribers) },
+    { id: "subscribers", label: "Subscribers", count: status.data?.totals?.subscribers, content: withStatus(subscribers) },
     {
       id: "messages",
       label: "Messages",
@@ -94,7 +100,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
   );
 }
 
-const Totals = ({ queue, partitions, subscriptions }: QueueStatus & { queue: QueueDescription }) => (
+const Totals = ({ queue, partitions, totals }: QueueStatus & { queue: QueueDescription }) => (
   <div class="stats">
     <Stat label="Messages" value={count(sum(partitions, (partition) => partition.messages))} />
     <Stat
@@ -102,11 +108,7 @@ const Totals = ({ queue, partitions, subscriptions }: QueueStatus & { queue: Que
       value={bytes(sum(partitions, (partition) => partition.bytes))}
       note={queue.max_bytes ? `of ${bytes(queue.max_bytes)}` : undefined}
     />
-    <Stat
-      label="Lag"
-      value={count(sum(subscriptions, (subscriber) => subscriber.lag_messages))}
-      note={oldestText(subscriptions)}
-    />
+    <Stat label="Lag" value={count(totals?.lag_messages ?? 0)} note={oldestText(totals ? [totals] : [])} />
     <Stat
       label="Partitions online"
       value={`${count(partitions.filter(({ state }) => state === "online").length)} of ${count(partitions.length)}`}

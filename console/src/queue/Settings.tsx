@@ -42,7 +42,7 @@ export function Settings({ queue }: { queue: QueueDescription }) {
 }
 
 function TruncateEffect({ queue }: { queue: string }): VNode {
-  const schedules = useResource<QueueStatus>(`${queuePath(queue)}/status`).data?.schedules;
+  const schedules = useResource<QueueStatus>(`${queuePath(queue)}/status?limit=0`).data?.schedules;
   return (
     <>
       {TRUNCATE} {!!schedules && <strong>This deletes {plural(schedules, "schedule")}.</strong>}

@@ -7,15 +7,17 @@ import { openDialog } from "../ui/overlays";
 export function Subscribers({
   queue,
   rows,
+  total,
   deadLetters,
 }: {
   queue: string;
   rows: Subscription[];
+  total: number;
   deadLetters: Map<string, number>;
 }) {
   const add = useGrants(queue)("admin") && (
     <button onClick={() => openDialog(<AddSubscriber queue={queue} />)}>Add subscriber</button>
   );
   const listed = rows.map((row) => ({ ...row, queue, dead_letters: deadLetters.get(row.name) ?? 0 }));
-  return <SubscriberList title="Subscribers" rows={listed} actions={add} />;
+  return <SubscriberList title="Subscribers" rows={listed} total={total} queue={queue} actions={add} />;
 }

@@ -1,17 +1,24 @@
 import type { ComponentChildren } from "preact";
 import { useContext, useState } from "preact/hooks";
 import { allows, Grants } from "../api/grants";
-import type { ListedSubscriber } from "../api/types";
+import { useResource } from "../api/resource";
+import type { AllSubscribers, ListedSubscriber } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { Badge } from "../ui/Badge";
 import { Card } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
 import { useSelection } from "../ui/selection";
-import { Empty } from "../ui/states";
+import { Empty, ErrorNotice, Notice } from "../ui/states";
 import { numberColumn, Table, type Column } from "../ui/Table";
 import { fullName, RedriveMany, ResumeMany } from "./BulkActions";
 import { diagnose, lagText } from "./diagnosis";
+
+/** How many subscribers a page polls. The broker sends those in trouble first, and the filter finds the others. */
+export const LISTED = 100;
+export const LIST_POLL_MS = 5000;
+/** A search waits for a pause in typing, because the broker has to look at every subscriber. */
+const TYPING_MS = 300;
 
 const COLUMNS: Column<ListedSubscriber>[] = [
   {
@@ -57,12 +64,22 @@ const QUEUE: Column<ListedSubscriber> = {
 interface Props {
   title: string;
   rows: ListedSubscriber[];
-  showsQueue?: boolean;
+  /** How many subscribers there are, of which `rows` may be only a part. */
+  total: number;
+  /** Absent for the subscribers of all queues. */
+  queue?: string;
   actions?: ComponentChildren;
 }
 
-export function SubscriberList({ title, rows, showsQueue, actions }: Props) {
+export function SubscriberList({ title, rows: firstRows, total, queue, actions }: Props) {
   const [filter, setFilter] = useState("");
+  const [wantsAll, setWantsAll] = useState(false);
+  const query = new URLSearchParams({ filter, ...(queue && { queue }), ...(!wantsAll && { limit: String(LISTED) }) });
+  const needsMore = total > firstRows.length && (filter.trim() !== "" || wantsAll);
+  const more = useResource<AllSubscribers>(needsMore ? `/subscribers?${query.toString()}` : null, LIST_POLL_MS, TYPING_MS);
+  const rows = more.data?.subscribers ?? firstRows;
+  const matching = more.data?.totals.subscribers ?? (needsMore ? 0 : total);
+  const showsQueue = queue === undefined;
   const words = filter.toLowerCase().split(/\s+/);
   const shown = rows.filter((row) => {
     const name = (showsQueue ? fullName(row) : row.name).toLowerCase();
@@ -95,8 +112,8 @@ export function SubscriberList({ title, rows, showsQueue, actions }: Props) {
       {actions}
     </>
   );
-  const empty = rows.length ? (
-    <Empty icon="search" title="No subscriber matches" />
+  const empty = total ? (
+    <Empty icon="search" title={needsMore && !more.data ? "Searching" : "No subscriber matches"} />
   ) : (
     <Empty title="No subscribers">
       <p>A subscriber has a queue's messages pushed to its consumer or webhook.</p>
@@ -104,6 +121,13 @@ export function SubscriberList({ title, rows, showsQueue, actions }: Props) {
   );
   return (
     <Card title={title} actions={controls}>
+      <ErrorNotice error={more.error} />
+      {matching > rows.length && (
+        <Notice tone="neutral">
+          These are {count(rows.length)} of {count(matching)} subscribers: those that are not active, and then those with the
+          largest lag. <button onClick={() => setWantsAll(true)}>List all</button>
+        </Notice>
+      )}
       <Table rows={shown} rowKey={fullName} columns={columns} empty={empty} />
     </Card>
   );

@@ -26,6 +26,8 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   linger: { hint: "How long a message waits for a batch." },
   "webhook-format": { hint: "One value per request, or JSON batches.", choices: ["raw", "json"] },
   destinations: { hint: "With public, no private address is called.", choices: ["any", "public"] },
+  notify: { hint: "The queue for outage events; empty is none." },
+  "notify-after": { hint: "How long an outage lasts before its event." },
   transport: { hint: "Thrift transport.", choices: ["auto", "buffered", "framed"] },
   protocol: { hint: "Thrift protocol.", choices: ["auto", "binary", "compact"] },
 };
@@ -37,6 +39,8 @@ interface Props {
 /** The broker omits these options while they have their default values. */
 export const optionsOf = ({ addresses, options }: SubscriberDetails): Props["options"] => ({
   "rate-per-key": "0",
+  notify: "",
+  "notify-after": "15m",
   ...(addresses.length > 0 && { destinations: "any" }),
   ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
   ...options,
@@ -65,7 +69,7 @@ export const OptionFields = ({ options }: Props) => (
         label={name}
         name={name}
         initial={options[name]}
-        required
+        required={name !== "notify"}
         hint={KNOWN[name]?.hint}
         choices={KNOWN[name]?.choices?.map((choice) => [choice, choice])}
       />

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use futures_util::stream::{self, StreamExt};
-use hqueue_json::{BalancerState, ClusterStatus, Decommissioned, Overview, Subscription};
+use hqueue_json::{BalancerState, ClusterStatus, Decommissioned, Overview, SubscriberTotals, Subscription};
 use hqueue_protocol::generated::{TQueueSummary, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::extract::QueuePath;
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, Result, call};
 use super::invalid_body::Example;
+use super::listing::{matches, shorten};
 use crate::time::Moment;
 
 /// How many queues are asked for their subscribers at once.
@@ -70,6 +71,21 @@ struct AllSubscribers {
     subscribers: Vec<ListedSubscriber>,
     /// Queues whose subscribers could not be listed.
     unavailable: Vec<String>,
+    totals: SubscriberTotals,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct SubscribersQuery {
+    /// List only the subscribers of this queue.
+    queue: Option<String>,
+    /// Words, each of which must be a subscriber's state, or part of its name. Without `queue`, the queue's name counts too.
+    #[serde(default)]
+    filter: String,
+    /// The most subscribers to list. Those that are not active come first, and then those with the largest lag.
+    limit: Option<u32>,
 }
 
 /// A subscriber's status without `checkpoints`, `keys` and `blocked_partitions`.
@@ -84,36 +100,55 @@ struct ListedSubscriber {
 }
 
 /// List the subscribers of all queues that the caller may monitor
-#[cfg_attr(test, utoipa::path(get, path = "/subscribers", responses((status = 200, body = AllSubscribers))))]
-async fn all_subscribers(client: Client, _: NoQuery) -> Result<Json<AllSubscribers>> {
+#[cfg_attr(test, utoipa::path(get, path = "/subscribers", params(SubscribersQuery), responses((status = 200, body = AllSubscribers))))]
+async fn all_subscribers(client: Client, Query(query): Query<SubscribersQuery>) -> Result<Json<AllSubscribers>> {
     let mut queues = call!(client.status.cluster(rpc::ClusterStatusArgs {}))?.queues.unwrap_or_default();
     // A queue that is not open reports no subscribers, although it may have some.
     queues.retain(|queue| queue.subscriptions > Some(0) || queue.offline == queue.partitions);
+    queues.retain(|queue| query.queue.as_ref().is_none_or(|name| *name == text(queue.name.as_deref())));
     let client = &client;
     let list = |queue: TQueueSummary| async move {
-        let name = String::from_utf8_lossy(queue.name.as_deref().unwrap_or_default()).into_owned();
+        let name = text(queue.name.as_deref());
         subscribers_of(client, &name, &queue).await.map_err(|_| name)
     };
     let mut results = stream::iter(queues).map(list).buffered(CONCURRENT_QUEUES);
-    let mut all = AllSubscribers { subscribers: Vec::new(), unavailable: Vec::new() };
+    let mut rows = Vec::new();
+    let mut unavailable = Vec::new();
     while let Some(result) = results.next().await {
         match result {
-            Ok(subscribers) => all.subscribers.extend(subscribers),
-            Err(queue) => all.unavailable.push(queue),
+            Ok(subscribers) => rows.extend(subscribers),
+            Err(queue) => unavailable.push(queue),
         }
     }
-    Ok(Json(all))
+    rows.retain(|Row { queue, status, .. }| {
+        let name = text(status.name.as_deref());
+        matches(&query.filter, &if query.queue.is_some() { name } else { format!("{queue} / {name}") }, status)
+    });
+    let totals = shorten(&mut rows, query.limit.map_or(usize::MAX, |limit| limit as usize), |row| &row.status);
+    let listed = |Row { queue, dead_letters, status }| ListedSubscriber { queue, dead_letters, status: status.into() };
+    Ok(Json(AllSubscribers { subscribers: rows.into_iter().map(listed).collect(), unavailable, totals }))
 }
 
-async fn subscribers_of(client: &Client, queue: &str, summary: &TQueueSummary) -> Result<Vec<ListedSubscriber>> {
+/// A [`ListedSubscriber`] before its conversion.
+struct Row {
+    queue: String,
+    dead_letters: i64,
+    status: TSubscriptionStatus,
+}
+
+async fn subscribers_of(client: &Client, queue: &str, summary: &TQueueSummary) -> Result<Vec<Row>> {
     let subscribers = call!(client.status.subscribers(rpc::ListSubscribersArgs { queue_name: queue.into() }))?;
-    let listed = |status: TSubscriptionStatus| {
-        let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
-        let dead_letters = summary.dead_letters.as_ref().and_then(|counts| counts.get(&*name)).copied().unwrap_or_default();
-        let status = TSubscriptionStatus { checkpoints: None, keys: None, blocked_partitions: None, ..status }.into();
-        ListedSubscriber { queue: queue.to_owned(), dead_letters, status }
+    let row = |status: TSubscriptionStatus| {
+        let name = text(status.name.as_deref());
+        let dead_letters = summary.dead_letters.as_ref().and_then(|counts| counts.get(&name)).copied().unwrap_or_default();
+        let status = TSubscriptionStatus { checkpoints: None, keys: None, blocked_partitions: None, ..status };
+        Row { queue: queue.to_owned(), dead_letters, status }
     };
-    Ok(subscribers.into_iter().map(listed).collect())
+    Ok(subscribers.into_iter().map(row).collect())
+}
+
+fn text(name: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
 }
 
 /// Show whether the balancer is on (PostgreSQL or HBase)

@@ -26,6 +26,7 @@ mod extract;
 mod figures;
 mod invalid_body;
 mod letter_search;
+mod listing;
 mod messages;
 mod naming;
 #[cfg(test)]

@@ -5,9 +5,10 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use hqueue_json::{Locations, NewQueue, OfflinePartition, QueueChanges, QueueDescription, QueueList, QueueStatus};
 use hqueue_protocol::rpc;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
+use super::listing::shorten;
 use crate::http::problem::Problem;
 
 routes! {
@@ -102,11 +103,31 @@ async fn truncate_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery,
     Ok(StatusCode::NO_CONTENT)
 }
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct StatusQuery {
+    /// The most subscribers to list. Those that are not active come first, and then those with the largest lag.
+    limit: Option<u32>,
+}
+
 /// Show a queue's partitions and subscribers
-#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/status", params(QueuePath), responses((status = 200, body = QueueStatus))))]
-async fn queue_status(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<QueueStatus>> {
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/queues/{queue}/status",
+    params(QueuePath, StatusQuery),
+    responses((status = 200, body = QueueStatus))
+))]
+async fn queue_status(
+    client: Client,
+    Path(path): Path<QueuePath>,
+    Query(query): Query<StatusQuery>,
+) -> Result<Json<QueueStatus>> {
     let args = rpc::QueueStatusArgs { queue_name: path.queue.into() };
-    Ok(Json(call!(client.status.queue(args))?.into()))
+    let mut status = call!(client.status.queue(args))?;
+    let totals = query.limit.map(|limit| shorten(status.subscriptions.get_or_insert_default(), limit as usize, |row| row));
+    Ok(Json(QueueStatus::from(status).with_totals(totals)))
 }
 
 /// Show which broker owns each partition
