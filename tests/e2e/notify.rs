@@ -68,6 +68,20 @@ fn an_outage_has_one_event_of_each_kind_across_a_crash() {
 }
 
 #[test]
+fn an_endpoint_that_comes_late_and_is_busy_is_not_failing() {
+    let broker = start();
+    let busy = Receiver::start(|_, _| status("429"));
+    let (failing, _) = endpoint();
+    // The messages wait from the start, before the reconciler has set the endpoints.
+    broker.put("q", 0, &["v"]);
+    for (name, url, after) in [("busy", busy.url(), "2s"), ("failing", failing.url(), "3s")] {
+        let options = ["--from", "earliest", "--notify", "Ops", "--notify-after", after];
+        broker.run(&[&["add_subscriber", "q", name, "--address", &url][..], &options].concat()).text();
+    }
+    assert_eq!(field(&events(&broker, 1), "subscriber"), ["failing"]);
+}
+
+#[test]
 fn only_subscribers_in_trouble_are_announced() {
     let broker = start();
     let nobody = format!("http://127.0.0.1:{}/", free_port());

@@ -26,7 +26,9 @@ pub async fn conclude(
         context.reporter.trouble.on_accepted();
     }
     if let Some(error) = outcome.error().filter(|_| outcome.is_trouble()) {
-        context.reporter.trouble.on_failed(error);
+        context.reporter.trouble.on_call_failed(error);
+    } else if matches!(outcome, Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Rejected(_)) {
+        context.reporter.trouble.on_answered();
     }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
     if matches!(outcome, Outcome::Consumed(_)) {

@@ -28,9 +28,9 @@ impl Dispatcher {
         let SenderContext { gate, group, reporter, .. } = &self.context;
         let endpoint = gate.is_open(source.partition()).then(|| group.enqueue(source))?;
         match &endpoint {
-            None => reporter.trouble.on_failed("the subscriber has no endpoint"),
+            None => reporter.trouble.on_unreachable("the subscriber has no endpoint"),
             // Its next ping may be an hour away.
-            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_failed(&reporter.last_logged_error()),
+            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_unreachable(&reporter.last_logged_error()),
             Some(_) => {}
         }
         endpoint
@@ -145,7 +145,7 @@ impl Dispatcher {
         group.reroute();
         let waiting = endpoint.scheduler().ready.clone();
         if !waiting.is_empty() {
-            reporter.trouble.on_failed(&error.reason);
+            reporter.trouble.on_unreachable(&error.reason);
         }
         waiting.into_iter().for_each(|source| source.notify(Event::Evict));
         let _ = timeout(backoff, retry_now).await;

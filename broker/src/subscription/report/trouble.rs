@@ -45,6 +45,8 @@ pub struct Observed {
 pub struct Streak {
     pub since: Instant,
     pub failures: u64,
+    /// A call has failed during it, as opposed to there being no endpoint to call.
+    has_failed_call: bool,
     /// Messages were found to be waiting during it.
     pub is_confirmed: bool,
     /// The latest error, without a response body.
@@ -88,8 +90,23 @@ impl Trouble {
         self.0.lock().as_ref().map(|state| state.seen.clone())
     }
 
-    /// A call has failed, or there is something to send and no endpoint that can be reached.
-    pub fn on_failed(&self, error: &str) {
+    pub fn on_call_failed(&self, error: &str) {
+        self.extend_streak(error, true);
+    }
+
+    /// There is something to send, and no endpoint that can be reached.
+    pub fn on_unreachable(&self, error: &str) {
+        self.extend_streak(error, false);
+    }
+
+    /// The endpoint was busy, or has deferred or rejected a message. That shows only that it can be reached.
+    pub fn on_answered(&self) {
+        if let Some(state) = &mut *self.0.lock() {
+            state.seen.streak.take_if(|streak| !streak.has_failed_call);
+        }
+    }
+
+    fn extend_streak(&self, error: &str, is_call: bool) {
         let Some(state) = &mut *self.0.lock() else { return };
         if state.seen.streak.is_none() {
             state.lists.troubled.add(&state.key);
@@ -97,10 +114,12 @@ impl Trouble {
         let streak = state.seen.streak.get_or_insert_with(|| Streak {
             since: Instant::now(),
             failures: 0,
+            has_failed_call: false,
             is_confirmed: false,
             error: String::new(),
         });
         streak.failures += 1;
+        streak.has_failed_call |= is_call;
         streak.error = sanitized(without_excerpt(error), MAX_ERROR_BYTES);
     }
 
