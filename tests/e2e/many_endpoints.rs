@@ -77,6 +77,29 @@ fn a_partition_without_messages_for_a_subscriber_costs_it_little_memory() {
 }
 
 #[test]
+fn only_its_own_messages_count_as_expired_and_each_counts_once() {
+    let broker = Broker::start();
+    let hook = Receiver::start(|_, _| status("200"));
+    let http = Http::new(&broker);
+    let expired = |name| broker.subscription("q", name).0.expired_messages;
+    broker.create_with_ttl("q", 1, 2);
+    for customer in 0..2 {
+        add(&http, customer, &hook.url());
+        broker.run(&["pause", "q", &format!("c{customer}")]).text();
+    }
+    for key in ["other", "c0", "other", "other", "c0", "other"] {
+        put(&http, key, "expires");
+    }
+    wait("they expire", PATIENCE, || broker.scan("q", 0).is_empty() && expired("c0") == Some(2));
+    for name in ["c0", "c1"] {
+        broker.run(&["resume", "q", name]).text();
+        put(&http, name, "arrives");
+    }
+    hook.wait_for(2);
+    assert_eq!(["c0", "c1"].map(expired), [Some(2), Some(0)]);
+}
+
+#[test]
 fn a_backward_seek_repeats_messages_and_skips_none() {
     let broker = Broker::start();
     let hook = Receiver::start(|_, _| status("200"));

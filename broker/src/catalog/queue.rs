@@ -331,7 +331,7 @@ impl Queue {
             return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
         }
         if worker.awaits_survey() {
-            return Ok(Backlog::new(Count { messages: 0, exact: false }, None));
+            return Ok(worker.known_backlog());
         }
         if !filter.conditions().is_empty() {
             let first_number = self.number_after(partition, from.predecessor()).await.ok().flatten();

@@ -15,6 +15,10 @@ use super::filter::TopicFilter;
 const MAX_TERMS: usize = 16;
 /// Waking a reader costs about as much as this many lookups.
 const LOOKUPS_PER_READER: usize = 16;
+/// With this many readers, examining a message once for all is far cheaper than each doing so, however large its block is.
+pub(super) const MANY_READERS: usize = 16;
+/// A message may then take this many lookups, which covers its headers and several readers that want it.
+const LOOKUPS_PER_MESSAGE: usize = 32;
 /// A term with this many readers counts as crowded as any other.
 const CROWDED: usize = 32;
 
@@ -84,7 +88,9 @@ impl Interests {
             }
             return Some(counts);
         }
-        let mut budget = (LOOKUPS_PER_READER * self.filters.len()).checked_sub(block.count as usize)?;
+        let messages = block.count as usize;
+        let for_messages = if self.filters.len() >= MANY_READERS { LOOKUPS_PER_MESSAGE * messages } else { 0 };
+        let mut budget = (LOOKUPS_PER_READER * self.filters.len() + for_messages).checked_sub(messages)?;
         for message in block.parts.iter().flat_map(|part| part.messages()) {
             budget = budget.checked_sub(self.of_message(&message.ok()?, &mut found))?;
             found.iter().for_each(|id| *counts.entry(*id).or_default() += 1);

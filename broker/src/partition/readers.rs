@@ -8,7 +8,7 @@ use hqueue_storage::store::Block;
 
 use super::filter::TopicFilter;
 use super::interests::Interests;
-use super::wanted::{End, Outlook, Span, WantedMap};
+use super::wanted::{End, Span, WantedMap};
 
 /// A reader of a partition. These methods are called under the partition's lock, often on the committing thread, and must not block.
 pub trait Wake: std::fmt::Debug + Send + Sync {
@@ -61,8 +61,10 @@ impl Address {
 pub(super) struct Selective {
     pub(super) reader: Arc<dyn Wake>,
     pub(super) map: WantedMap,
-    /// It is not woken until a survey has extended its map back to its checkpoint.
-    pub(super) is_held: bool,
+    /// A survey is extending its map back to its checkpoint.
+    pub(super) is_surveyed: bool,
+    /// It is not woken until that survey releases it.
+    is_held: bool,
 }
 
 impl Selective {
@@ -107,7 +109,7 @@ impl Readers {
         if filter.is_selective() {
             let map = WantedMap::after(self.end.map_or(MessageId::MAX, |(last, _)| last));
             self.interests.insert(self.last_id, filter.clone());
-            self.selective.insert(self.last_id, Selective { reader, map, is_held: false });
+            self.selective.insert(self.last_id, Selective { reader, map, is_surveyed: false, is_held: false });
         } else {
             self.unfiltered.insert(self.last_id, reader);
         }
@@ -134,6 +136,7 @@ impl Readers {
             entry.catch_up(former);
             entry.map = WantedMap::after(end.map_or(MessageId::MAX, |(last, _)| last));
             entry.is_held = false;
+            entry.is_surveyed = false;
             Arc::clone(&entry.reader).on_commit();
         }
     }
@@ -159,7 +162,14 @@ impl Readers {
         for (id, &wanted) in &counts {
             let Some(entry) = self.selective.get_mut(id) else { continue };
             entry.catch_up(former);
-            entry.map.push(Span { first: block.first, last: block.last, number: block.number, wanted, is_merged: false });
+            entry.map.push(Span {
+                first: block.first,
+                last: block.last,
+                number: block.number,
+                next_number: end.1,
+                wanted,
+                is_merged: false,
+            });
             if !entry.is_held {
                 Arc::clone(&entry.reader).on_commit();
             }
@@ -187,12 +197,17 @@ impl Readers {
             && entry.reader.finished().id < entry.map.known_after()
         {
             entry.is_held = true;
+            entry.is_surveyed = true;
             self.unsurveyed.push(*id);
         }
     }
 
     pub(super) fn is_held(&self, address: Address) -> bool {
         self.ids.get(&address).and_then(|id| self.selective.get(id)).is_some_and(|entry| entry.is_held)
+    }
+
+    pub(super) fn is_surveyed(&self, address: Address) -> bool {
+        self.ids.get(&address).and_then(|id| self.selective.get(id)).is_some_and(|entry| entry.is_surveyed)
     }
 
     pub(super) fn take_unsurveyed(&mut self) -> Vec<u64> {
@@ -203,10 +218,10 @@ impl Readers {
         self.selective.get_mut(&id).zip(self.interests.filter(id))
     }
 
-    /// What the reader's map says about a position, if the map is for this filter.
-    pub(super) fn outlook(&self, address: Address, filter: &TopicFilter, from: MessageId) -> Option<Outlook> {
+    /// The reader's map and where it ends, if the map is for this filter.
+    pub(super) fn map(&self, address: Address, filter: &TopicFilter) -> Option<(&WantedMap, End)> {
         let id = self.ids.get(&address).filter(|id| self.interests.filter(**id) == Some(filter))?;
-        Some(self.selective.get(id)?.map.outlook(from, self.end?))
+        Some((&self.selective.get(id)?.map, self.end?))
     }
 
     pub(super) fn interrupt(&self) {

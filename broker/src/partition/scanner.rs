@@ -206,7 +206,8 @@ impl MessageScanner {
             match self.guide.as_ref().map(|guide| guide.outlook(&self.filter, self.cursor.from)) {
                 Some(Outlook::Unwanted { until, number }) => {
                     self.cursor = Cursor::at(until);
-                    self.expected = Some(number);
+                    // A higher number means that the messages up to it have expired, and are counted already.
+                    self.expected = self.expected.max(Some(number));
                 }
                 // A read always returns its first block.
                 Some(Outlook::Wanted { is_lone: true, .. }) => return 1,
@@ -305,7 +306,8 @@ impl MessageScanner {
         self.reported -= reported;
         let expired = (gap - reported).min(number.saturating_sub(self.store.truncated_below(self.partition)));
         if expired > 0 {
-            self.missing.expired += expired;
+            let wanted = self.guide.as_ref().map_or(gap, |guide| guide.count(&self.filter, from, number - gap..number));
+            self.missing.expired += expired.min(wanted);
             self.missing.expired_to = Some(number);
         }
     }

@@ -14,13 +14,13 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::filter::TopicFilter;
-use super::interests::Interests;
+use super::interests::{Interests, MANY_READERS};
 use super::readers::{Finished, Readers};
 use super::waiters::{CommitWaiters, READERS_PER_LOCK};
 use super::wanted::{Span, WantedMap};
 
 /// Fewer workers read alone. Their first messages then need not wait, and the work is at most this many times a survey's.
-const MIN_WORKERS: usize = 16;
+const MIN_WORKERS: usize = MANY_READERS;
 /// How long a survey may hold its workers, for each of them. A few dozen with large backlogs are not delayed noticeably, while
 /// thousands wait for as long as reading alone would take them at best.
 const PATIENCE_PER_WORKER: Duration = Duration::from_millis(10);
@@ -119,7 +119,7 @@ impl Survey {
         {
             self.extend_maps(after, beginning).await;
         }
-        self.release().await;
+        self.release(|_| false).await;
     }
 
     /// The ids after the first and up to the second. The window begins at a checkpoint, so it serves at least one member.
@@ -151,9 +151,8 @@ impl Survey {
                 }
             }
             if self.is_holding && self.began.elapsed() > PATIENCE_PER_WORKER * u32::try_from(self.members.len()).ok()? {
-                self.release().await;
-                // The maps still make the lag of the others cheap to count. The store can count exact topics itself.
-                self.members.retain(|_, member| !member.filter.conditions().is_empty());
+                // The maps still make the lag cheap to count, but the store can count exact topics itself.
+                self.release(|member| !member.filter.conditions().is_empty()).await;
             }
             if read.at_end || self.members.len() < MIN_WORKERS {
                 return None;
@@ -172,7 +171,14 @@ impl Survey {
             for id in &ids {
                 let is_unmapped = |member: &&mut Member| member.finished.id < message.id && message.id <= member.known_after;
                 if let Some(member) = self.members.get_mut(id).filter(is_unmapped) {
-                    member.found.push(Span { first: message.id, last: message.id, number, wanted: 1, is_merged: false });
+                    member.found.push(Span {
+                        first: message.id,
+                        last: message.id,
+                        number,
+                        next_number: number + 1,
+                        wanted: 1,
+                        is_merged: false,
+                    });
                 }
             }
         }
@@ -197,18 +203,23 @@ impl Survey {
             if member.finished.id < after && !is_intact && entry.map.known_after() == member.known_after {
                 members.insert(id, member);
             } else {
+                entry.is_surveyed = false;
                 entry.release(end);
             }
         })
         .await;
     }
 
-    async fn release(&mut self) {
+    /// Lets all members read for themselves, and goes on only for those that it `keeps`.
+    async fn release(&mut self, keeps: fn(&Member) -> bool) {
         self.is_holding = false;
         let ids: Vec<u64> = self.members.keys().copied().collect();
-        self.visit(&ids, |_, id, readers| {
+        self.visit(&ids, |members, id, readers| {
             let end = readers.end();
-            readers.selective(id).into_iter().for_each(|(entry, _)| entry.release(end));
+            let Some((member, (entry, _))) = members.remove(&id).zip(readers.selective(id)) else { return };
+            entry.is_surveyed &= keeps(&member);
+            entry.release(end);
+            members.extend(entry.is_surveyed.then_some((id, member)));
         })
         .await;
     }

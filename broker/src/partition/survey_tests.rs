@@ -148,6 +148,15 @@ async fn a_worker_that_may_have_lost_messages_to_expiry_reads_for_itself() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_put_for_others_wakes_nobody() {
+    let partition = Partition::new(3).await;
+    let first = Finished { id: MessageId::MIN, next_number: Some(0) };
+    let workers: Vec<_> = (100..120).map(|customer| partition.start(customer, first)).collect();
+    partition.waiters.published(0, &commit(&*partition.store, &vec![(b"t".to_vec(), vec![0]); 5000]).await);
+    assert!(workers.iter().all(|worker| !worker.is_woken.load(Relaxed)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_few_workers_are_released_without_a_survey() {
     let mut partition = Partition::new(2).await;
     partition.put(20).await;

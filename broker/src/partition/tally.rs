@@ -89,13 +89,8 @@ impl Tally {
                     self.oldest.get_or_insert(span.first);
                     self.next = span.last.successor();
                 }
-                Outlook::Wanted { span, .. } => {
-                    let is_gone = |next| matches!(next, Outlook::Unwanted { number, .. } if number <= *first_stored);
-                    if !is_gone(guide.outlook(filter, span.last.successor())) {
-                        return span.last.successor().min(stop);
-                    }
-                    self.next = span.last.successor().min(stop);
-                }
+                Outlook::Wanted { span, .. } if span.next_number <= *first_stored => self.next = span.last.successor().min(stop),
+                Outlook::Wanted { span, .. } => return span.last.successor().min(stop),
             }
         }
         stop

@@ -3,6 +3,7 @@
 //! The other readers still have to get past it, or their checkpoints would hold back retention and count its expiry as a loss. A sweep
 //! tells each of them which range it can skip without reading. Sweeps become rarer as readers are added, which bounds their cost.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::sync::Notify;
 
 use super::filter::TopicFilter;
 use super::readers::{Address, Readers, Wake};
-use super::wanted::Outlook;
+use super::wanted::{End, Outlook, WantedMap};
 use crate::tasks::TaskScope;
 
 /// The delay of a sweep for each reader with a filter, over all partitions of the queue.
@@ -69,10 +70,7 @@ impl CommitWaiters {
     /// Adds a subscriber's worker. While many start together, those with a filter are [held](Self::is_held) for a survey.
     pub fn add_worker(&self, partition: i16, worker: &Arc<impl Wake + 'static>, filter: &TopicFilter, store: &dyn QueueStore) {
         self.add(partition, worker, filter);
-        if !filter.is_selective() {
-            return;
-        }
-        // Without this, the first commit would have to wake every worker.
+        // Without this, the first commit would have to wake every worker. A new subscriber gets its filter only after it has started.
         let end = store.committed(partition).ok().map(|end| (end.last.unwrap_or(MessageId::MIN), end.next_number));
         self.with(partition, |readers| {
             if readers.end().is_none() && end.is_some() {
@@ -96,7 +94,12 @@ impl CommitWaiters {
         self.with(partition, |readers| readers.catch_up(Address::of(reader)));
     }
 
-    /// Whether a survey is finding the reader's messages. It should not look for them itself, and is woken when that ends.
+    /// Whether a survey is finding the reader's messages. Counting them meanwhile would repeat that work for each reader.
+    pub fn is_surveyed(&self, partition: i16, reader: &impl Wake) -> bool {
+        self.with(partition, |readers| readers.is_surveyed(Address::of(reader))) == Some(true)
+    }
+
+    /// Whether the reader should wait for its survey, which will wake it.
     pub fn is_held(&self, partition: i16, reader: &impl Wake) -> bool {
         self.with(partition, |readers| readers.is_held(Address::of(reader))) == Some(true)
     }
@@ -172,9 +175,19 @@ impl Guide {
     }
 
     pub(super) fn outlook(&self, filter: &TopicFilter, from: MessageId) -> Outlook {
-        let look =
-            |waiters: Arc<CommitWaiters>| waiters.with(self.partition, |readers| readers.outlook(self.address, filter, from))?;
-        filter.is_selective().then(|| look(self.waiters.upgrade()?)).flatten().unwrap_or(Outlook::UNKNOWN)
+        self.with_map(filter, |map, end| map.outlook(from, end)).unwrap_or(Outlook::UNKNOWN)
+    }
+
+    /// How many of the messages with these running numbers the filter may have selected. They are at or after `from`, and need not
+    /// be stored any more. Where the map does not tell, that is all of them.
+    pub fn count(&self, filter: &TopicFilter, from: MessageId, numbers: Range<u64>) -> u64 {
+        let all = numbers.end.saturating_sub(numbers.start);
+        self.with_map(filter, |map, end| map.count(from, numbers, end)).flatten().unwrap_or(all)
+    }
+
+    fn with_map<T>(&self, filter: &TopicFilter, view: impl FnOnce(&WantedMap, End) -> T) -> Option<T> {
+        let waiters = filter.is_selective().then(|| self.waiters.upgrade())??;
+        waiters.with(self.partition, |readers| readers.map(self.address, filter).map(|(map, end)| view(map, end)))?
     }
 }
 

@@ -1,10 +1,11 @@
 //! Where one reader's messages are in a partition, so that reading and counting them costs nothing for the messages of others.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use hqueue_protocol::id::MessageId;
 
-/// At this many spans, neighbors are merged. A reader then needs at most 3 KiB however far behind it is, and its count stays exact.
+/// At this many spans, neighbors are merged. A reader then needs less than 4 KiB however far behind it is, and its count stays exact.
 const MAX_SPANS: usize = 64;
 /// Reading this many unwanted messages costs about as much as another read of the store.
 const MIN_GAP: u64 = 64;
@@ -17,8 +18,9 @@ pub(super) type End = (MessageId, u64);
 pub(super) struct Span {
     pub(super) first: MessageId,
     pub(super) last: MessageId,
-    /// The running number of the first message.
+    /// The running numbers of the first message, and of the one after the last.
     pub(super) number: u64,
+    pub(super) next_number: u64,
     pub(super) wanted: u32,
     /// It may cover more than one block.
     pub(super) is_merged: bool,
@@ -96,6 +98,18 @@ impl WantedMap {
         !self.spans.is_empty()
     }
 
+    /// How many messages with these running numbers are wanted, if the map covers them. None of them is before `from`.
+    ///
+    /// A span that is partly among them counts in proportion, so that adjacent ranges add up to the exact number.
+    pub(super) fn count(&self, from: MessageId, numbers: Range<u64>, (_, next_number): End) -> Option<u64> {
+        let before = |span: &Span, number: u64| {
+            let passed = number.clamp(span.number, span.next_number) - span.number;
+            u64::from(span.wanted).saturating_mul(passed) / (span.next_number - span.number).max(1)
+        };
+        let count = |span| before(span, numbers.end).saturating_sub(before(span, numbers.start));
+        (from > self.known_after && numbers.end <= next_number).then(|| self.spans.iter().map(count).sum())
+    }
+
     pub(super) fn outlook(&self, from: MessageId, (last, next_number): End) -> Outlook {
         if from > last {
             return Outlook::UNKNOWN;
@@ -117,6 +131,7 @@ impl WantedMap {
 fn merge(spans: &[Span]) -> Option<Span> {
     spans.iter().copied().reduce(|earlier, later| Span {
         last: later.last,
+        next_number: later.next_number,
         wanted: earlier.wanted.saturating_add(later.wanted),
         is_merged: true,
         ..earlier
@@ -132,7 +147,7 @@ mod tests {
     }
 
     fn single(number: u64) -> Span {
-        Span { first: id(number), last: id(number), number, wanted: 1, is_merged: false }
+        Span { first: id(number), last: id(number), number, next_number: number + 1, wanted: 1, is_merged: false }
     }
 
     #[test]
@@ -144,6 +159,8 @@ mod tests {
         map.prepend(earlier);
         assert!(map.spans.len() <= MAX_SPANS);
         assert_eq!(map.spans.iter().map(|span| span.wanted).sum::<u32>(), 998);
+        let count = |numbers| map.count(id(0), numbers, (id(1_000_000), 1_000_001)).unwrap();
+        assert_eq!(count(0..123_456) + count(123_456..1_000_000), 998);
         for number in (1..1000).filter(|n| *n != 500).map(|n| n * 1000) {
             assert!(matches!(map.outlook(id(number), (id(1_000_000), 1_000_001)), Outlook::Wanted { .. }), "{number}");
         }

@@ -139,7 +139,8 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
         return Ok(Lag { messages: 0, exact: true, oldest: None });
     }
     if worker.awaits_survey() {
-        return Ok(Lag::default());
+        let known = worker.known_backlog();
+        return Ok(Lag { messages: known.count.messages, exact: false, oldest: known.oldest.map(|id| Moment(id.timestamp)) });
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
     worker.drop_missing(backlog.oldest).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::{Backlog, StoreError};
+use hqueue_storage::store::{Backlog, Count, StoreError};
 
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Shortcut, Tally, count_between};
@@ -13,6 +13,17 @@ impl SubscriptionWorker {
     /// How many messages after the checkpoint are finished. Some of them may no longer be stored.
     pub fn finished_out_of_order(&self) -> u64 {
         self.state.lock().delivery.view().finished()
+    }
+
+    /// The unfinished messages that it has read, which are at least part of its backlog.
+    pub fn known_backlog(&self) -> Backlog {
+        let mut backlog = Backlog::new(Count { messages: 0, exact: false }, None);
+        if !self.is_resting() {
+            let state = self.state.lock();
+            backlog.count.messages = state.delivery.view().unfinished();
+            backlog.oldest = state.delivery.view().oldest();
+        }
+        backlog
     }
 
     /// How a position divides the unfinished messages that have been read.

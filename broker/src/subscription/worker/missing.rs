@@ -55,7 +55,10 @@ impl SubscriptionWorker {
     /// Counts the unread messages that have expired, given the running number of the first stored message after `read`.
     pub fn count_expired(self: &Arc<Self>, read: Position, first_stored: u64) {
         let truncated = self.context.store.truncated_below(self.partition());
-        let expired = read.number.map_or(0, |number| first_stored.saturating_sub(number.max(truncated)));
+        let Some(gone) = read.number.map(|number| number.max(truncated)..first_stored).filter(|gone| !gone.is_empty()) else {
+            return;
+        };
+        let expired = self.guide().count(&self.filter(), read.id.successor(), gone);
         if expired == 0 {
             return;
         }

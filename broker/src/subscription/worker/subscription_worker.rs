@@ -196,9 +196,9 @@ impl SubscriptionWorker {
         self.state.resting().is_some()
     }
 
-    /// Whether a survey is finding its messages, as after a start. Its lag is unknown until then.
+    /// Whether a survey is finding its messages, as after a start. Only those that it has read are known until then.
     pub fn awaits_survey(&self) -> bool {
-        self.context.waiters.upgrade().is_some_and(|waiters| waiters.is_held(self.partition, self))
+        self.context.waiters.upgrade().is_some_and(|waiters| waiters.is_surveyed(self.partition, self))
     }
 
     /// Moves past recent commits that did not wake it.
@@ -290,7 +290,7 @@ impl SubscriptionWorker {
 
     /// Checks for work. Needed when calls become possible again.
     pub fn wake(self: &Arc<Self>) {
-        if self.awaits_survey() {
+        if self.context.waiters.upgrade().is_some_and(|waiters| waiters.is_held(self.partition, &**self)) {
             return;
         }
         self.catch_up();
