@@ -102,10 +102,20 @@ struct Beginning {
 impl Survey {
     async fn run(mut self, ids: Vec<u64>) {
         self.visit(&ids, |members, id, readers| {
+            let end = readers.end();
             let Some((entry, filter)) = readers.selective(id) else { return };
+            let finished = entry.reader.finished();
             let known_after = entry.map.known_after();
-            let found = WantedMap::after(MessageId::MIN);
-            members.insert(id, Member { filter: filter.clone(), finished: entry.reader.finished(), known_after, found });
+            // A worker that something else has woken may have caught up since it was held.
+            if finished.id < known_after {
+                members.insert(
+                    id,
+                    Member { filter: filter.clone(), finished, known_after, found: WantedMap::after(MessageId::MIN) },
+                );
+            } else {
+                entry.is_surveyed = false;
+                entry.release(end);
+            }
         })
         .await;
         let mut interests = Interests::default();
@@ -200,7 +210,7 @@ impl Survey {
                 entry.map.prepend(found.starting_after(start));
                 member.known_after = start;
             }
-            if member.finished.id < after && !is_intact && entry.map.known_after() == member.known_after {
+            if member.finished.id < after.min(member.known_after) && entry.map.known_after() == member.known_after {
                 members.insert(id, member);
             } else {
                 entry.is_surveyed = false;

@@ -19,6 +19,7 @@ struct Worker {
     finished: Finished,
     filter: TopicFilter,
     is_woken: AtomicBool,
+    has_caught_up: AtomicBool,
 }
 
 impl Wake for Worker {
@@ -31,7 +32,7 @@ impl Wake for Worker {
     }
 
     fn finished(&self) -> Finished {
-        self.finished
+        if self.has_caught_up.load(Relaxed) { Finished { id: MessageId::MAX, next_number: None } } else { self.finished }
     }
 }
 
@@ -68,7 +69,7 @@ impl Partition {
 
     fn start(&self, customer: u8, finished: Finished) -> Arc<Worker> {
         let filter = TopicFilter::new(Vec::new(), Filter::default().header("h", [customer]));
-        let worker = Arc::new(Worker { finished, filter, is_woken: false.into() });
+        let worker = Arc::new(Worker { finished, filter, is_woken: false.into(), has_caught_up: false.into() });
         self.waiters.add_worker(0, &worker, &worker.filter, &*self.store);
         worker.is_woken.store(false, Relaxed);
         worker
@@ -145,6 +146,19 @@ async fn a_worker_that_may_have_lost_messages_to_expiry_reads_for_itself() {
         assert_eq!(outlook, Outlook::Unknown { until: partition.blocks[0].first });
         assert!(worker.is_woken.load(Relaxed));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_has_caught_up_does_not_end_the_survey_of_the_others() {
+    let mut partition = Partition::new(4).await;
+    partition.put(20).await;
+    let start = JointStart::new(&partition.waiters, &partition.store, &[0], 20);
+    let first = Finished { id: MessageId::MIN, next_number: Some(0) };
+    let workers: Vec<_> = (100..120).map(|customer| partition.start(customer, first)).collect();
+    workers[0].has_caught_up.store(true, Relaxed);
+    drop(start);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(workers[1..].iter().all(|worker| !worker.is_woken.load(Relaxed) && !partition.waiters.is_surveyed(0, &**worker)));
 }
 
 #[tokio::test(start_paused = true)]
