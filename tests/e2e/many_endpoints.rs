@@ -87,6 +87,7 @@ fn only_its_own_messages_count_as_expired_and_each_counts_once() {
         add(&http, customer, &hook.url());
         broker.run(&["pause", "q", &format!("c{customer}")]).text();
     }
+    http.post("queues/q/subscribers", json!({"name": "pulls", "match": {"hq-key": "nobody"}}));
     for key in ["other", "c0", "other", "other", "c0", "other"] {
         put(&http, key, "expires");
     }
@@ -96,7 +97,8 @@ fn only_its_own_messages_count_as_expired_and_each_counts_once() {
         put(&http, name, "arrives");
     }
     hook.wait_for(2);
-    assert_eq!(["c0", "c1"].map(expired), [Some(2), Some(0)]);
+    http.get("queues/q/subscribers/pulls/messages");
+    assert_eq!(["c0", "c1", "pulls"].map(expired), [Some(2), Some(0), Some(0)]);
 }
 
 #[test]

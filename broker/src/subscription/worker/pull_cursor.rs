@@ -54,7 +54,9 @@ impl PullCursor<'_> {
 
     /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.
     pub fn count_unread(&self, from: Checkpoint, missing: MissingCounts) {
-        self.renumber(from, missing.expired_to, missing.expired);
+        let numbers = from.number.zip(missing.expired_to).map(|(first, end)| first..end);
+        let wanted = numbers.map(|numbers| self.0.guide().count(&self.0.filter(), from.id.successor(), numbers));
+        self.renumber(from, missing.expired_to, missing.expired.min(wanted.unwrap_or(u64::MAX)));
     }
 
     fn renumber(&self, expected: Checkpoint, number: Option<u64>, expired: u64) {
