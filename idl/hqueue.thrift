@@ -274,7 +274,10 @@ struct TRegistration {
    * starts at its first message, whatever the start positions say.
    */
   12: optional string queueID,
-  /** The options of a new subscriber, as in TSubscriberSpec. Ignored if the subscriber exists, and by brokers before 0.1.2. */
+  /**
+   * The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
+   * stored ones is a warning in the reply and in the status. Ignored by brokers before 0.1.2.
+   */
   13: optional map<string, string> options,
   /**
    * Makes an attached consumer a worker, whose pushes last as long as its heartbeats do, up to max-run-time. The id is random, has at most
@@ -376,7 +379,9 @@ struct TPushResult {
    * The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started. Nothing has failed.
    * Above 0, the push now consists of the kept messages alone, and needs another result.
    */
-  6: optional i32 kept
+  6: optional i32 kept,
+  /** With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes. */
+  7: optional string trace
 }
 
 /** What a broker sends on a stream. A frame without fields is a heartbeat. */
@@ -664,7 +669,9 @@ struct TCallDetails {
   /** The batch's attempt number. A call that did not count as an attempt repeats the previous number. */
   3: i32 attempt,
   /** The human-readable result for this message. */
-  4: string result
+  4: string result,
+  /** As in TAttempt. */
+  5: optional string trace
 }
 
 /** The delivery status of a message for one subscription. */
@@ -700,7 +707,7 @@ struct TMessageStanding {
   11: optional i64 waitMs,
   /** Its id in <queue>.dlq. */
   12: optional TMessageID letterID,
-  /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that the broker still has in memory. */
+  /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has. */
   13: list<TCallDetails> calls
 }
 
@@ -710,8 +717,8 @@ struct TExplanation {
   2: i16 partition,
   3: TMessageID id,
   /**
-   * stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). New values
-   * may be added.
+   * stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). For a
+   * handle also delayed (the put is pending) and cancelled (or replaced), which have no id. New values may be added.
    */
   4: string state,
   /** A human-readable summary. */
@@ -719,7 +726,9 @@ struct TExplanation {
   /** Absent: the message is not stored. */
   6: optional binary topic,
   /** Sorted by name. */
-  7: list<TMessageStanding> subscriptions
+  7: list<TMessageStanding> subscriptions,
+  /** With the state delayed: when the put is due, in milliseconds since 1970. */
+  8: optional i64 deliverAtMs
 }
 
 struct TAttemptQuery {
@@ -729,7 +738,9 @@ struct TAttemptQuery {
   /** A message id (1700000000000:12), or the webhook-id of a request. */
   3: optional string id,
   /** 1 to 1,000. The default is 100. */
-  4: optional i32 limit
+  4: optional i32 limit,
+  /** Only the attempts that name this topic. */
+  5: optional binary topic
 }
 
 /** One call to a subscriber. */
@@ -753,7 +764,11 @@ struct TAttempt {
   /** The webhook-id of the first request. */
   12: optional string webhookID,
   /** A redrive or a resend made the call. */
-  13: bool redelivery
+  13: bool redelivery,
+  /** The topic of the first message, if the attempt did not succeed. */
+  14: optional binary topic,
+  /** The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume. */
+  15: optional string trace
 }
 
 struct TAttempts {
@@ -763,6 +778,41 @@ struct TAttempts {
   2: bool more,
   /** Brokers whose attempts are missing. */
   3: list<string> warnings
+}
+
+/** A message that a subscriber is working on, or that waits for its next attempt. */
+struct TJob {
+  1: i16 partition,
+  2: TMessageID id,
+  /** Absent: the message is no longer stored. */
+  3: optional binary topic,
+  /** Left out if the message has none, and for a caller that may not consume. */
+  4: optional binary key,
+  /** The number of the attempt that is running or comes next, from 1. */
+  5: i32 attempt,
+  /** Running: the endpoint that has it, and for how many milliseconds. */
+  6: optional string worker,
+  7: optional i64 runningMs,
+  /** Waiting: when it is due, in milliseconds since 1970. Absent if it is blocked. */
+  8: optional i64 dueMs,
+  /** Waiting: retrying (it has failed), deferred (by the subscriber) or blocked (it is out of attempts). New values may be added. */
+  9: optional string reason,
+  /** Waiting: the error of its last attempt, if that is still known. */
+  10: optional string error,
+  /** How many messages the call has, or how many wait with this one because they are ordered after it. It includes this one. */
+  11: i64 messages
+}
+
+struct TJobs {
+  /** The longest running come first. */
+  1: list<TJob> running,
+  /** Those that are due next come first. Messages that have not been tried yet are not listed. */
+  2: list<TJob> waiting,
+  /** The limit has cut that list short. */
+  3: bool moreRunning,
+  4: bool moreWaiting,
+  /** Brokers whose jobs are missing. */
+  5: list<string> warnings
 }
 
 struct TResent {
@@ -1119,7 +1169,14 @@ service HQueueAdminService {
    * Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
    * not have key ordering. With dryRun they are only counted.
    */
-  TSkippedKey skipKey(1: Text queueName, 2: Text subscriber, 3: Text key, 4: bool dryRun) throws (1: HQueueError error)
+  TSkippedKey skipKey(1: Text queueName, 2: Text subscriber, 3: Text key, 4: bool dryRun) throws (1: HQueueError error),
+  /** Lists up to `limit` (1 to 1,000) of a subscriber's running messages, and as many that wait for another attempt. */
+  TJobs listJobs(1: Text queueName, 2: Text subscriber, 3: i32 limit) throws (1: HQueueError error),
+  /**
+   * Like explainMessage, for the handle of a delayed put. Once the put is released, this explains its first message, or with HANDLE.N
+   * message N.
+   */
+  TExplanation explainDelayed(1: Text queueName, 2: string handle, 3: Text subscriber) throws (1: HQueueError error)
 }
 
 /**

@@ -1924,7 +1924,8 @@ pub struct TRegistration {
   /// The queueID from the reply to this consumer's previous registration. If the queue has been created again since then, a new subscriber
   /// starts at its first message, whatever the start positions say.
   pub queue_i_d: Option<String>,
-  /// The options of a new subscriber, as in TSubscriberSpec. Ignored if the subscriber exists, and by brokers before 0.1.2.
+  /// The options of a new subscriber, as in TSubscriberSpec. If the subscriber exists they are only validated, and a difference from the
+  /// stored ones is a warning in the reply and in the status. Ignored by brokers before 0.1.2.
   pub options: Option<BTreeMap<String, String>>,
   /// Makes an attached consumer a worker, whose pushes last as long as its heartbeats do, up to max-run-time. The id is random, has at most
   /// 64 letters, digits and dashes, and is the same on all of the worker's streams.
@@ -2945,10 +2946,12 @@ pub struct TPushResult {
   /// The worker keeps this many messages after the consumed ones, and gives back the rest, which it has not started. Nothing has failed.
   /// Above 0, the push now consists of the kept messages alone, and needs another result.
   pub kept: Option<i32>,
+  /// With FAILED or REJECTED: a stack trace, for the list of attempts. The broker keeps the first and the last 2,048 bytes.
+  pub trace: Option<String>,
 }
 
 impl TPushResult {
-  pub fn new<F1, F2, F3, F4, F5, F6>(push_i_d: F1, consumed: F2, failure: F3, reason: F4, retry_after_ms: F5, kept: F6) -> TPushResult where F1: Into<Option<i64>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(push_i_d: F1, consumed: F2, failure: F3, reason: F4, retry_after_ms: F5, kept: F6, trace: F7) -> TPushResult where F1: Into<Option<i64>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<String>> {
     TPushResult {
       push_i_d: push_i_d.into(),
       consumed: consumed.into(),
@@ -2956,6 +2959,7 @@ impl TPushResult {
       reason: reason.into(),
       retry_after_ms: retry_after_ms.into(),
       kept: kept.into(),
+      trace: trace.into(),
     }
   }
 }
@@ -2969,6 +2973,7 @@ impl TSerializable for TPushResult {
     let mut f_4: Option<String> = None;
     let mut f_5: Option<i64> = None;
     let mut f_6: Option<i32> = None;
+    let mut f_7: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3000,6 +3005,10 @@ impl TSerializable for TPushResult {
           let val = i_prot.read_i32()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3014,6 +3023,7 @@ impl TSerializable for TPushResult {
       reason: f_4,
       retry_after_ms: f_5,
       kept: f_6,
+      trace: f_7,
     };
     Ok(ret)
   }
@@ -3050,6 +3060,11 @@ impl TSerializable for TPushResult {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.trace {
+      o_prot.write_field_begin(&TFieldIdentifier::new("trace", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3064,6 +3079,7 @@ impl Default for TPushResult {
       reason: Some("".to_owned()),
       retry_after_ms: Some(0),
       kept: Some(0),
+      trace: Some("".to_owned()),
     }
   }
 }
@@ -4788,15 +4804,18 @@ pub struct TCallDetails {
   pub attempt: Option<i32>,
   /// The human-readable result for this message.
   pub result: Option<String>,
+  /// As in TAttempt.
+  pub trace: Option<String>,
 }
 
 impl TCallDetails {
-  pub fn new<F1, F2, F3, F4>(time: F1, endpoint: F2, attempt: F3, result: F4) -> TCallDetails where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i32>>, F4: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5>(time: F1, endpoint: F2, attempt: F3, result: F4, trace: F5) -> TCallDetails where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<String>> {
     TCallDetails {
       time: time.into(),
       endpoint: endpoint.into(),
       attempt: attempt.into(),
       result: result.into(),
+      trace: trace.into(),
     }
   }
 }
@@ -4808,6 +4827,7 @@ impl TSerializable for TCallDetails {
     let mut f_2: Option<String> = Some("".to_owned());
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<String> = Some("".to_owned());
+    let mut f_5: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -4831,6 +4851,10 @@ impl TSerializable for TCallDetails {
           let val = i_prot.read_string()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -4843,6 +4867,7 @@ impl TSerializable for TCallDetails {
       endpoint: f_2,
       attempt: f_3,
       result: f_4,
+      trace: f_5,
     };
     Ok(ret)
   }
@@ -4869,6 +4894,11 @@ impl TSerializable for TCallDetails {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.trace {
+      o_prot.write_field_begin(&TFieldIdentifier::new("trace", TType::String, 5))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4881,6 +4911,7 @@ impl Default for TCallDetails {
       endpoint: Some("".to_owned()),
       attempt: Some(0),
       result: Some("".to_owned()),
+      trace: Some("".to_owned()),
     }
   }
 }
@@ -4919,7 +4950,7 @@ pub struct TMessageStanding {
   pub wait_ms: Option<i64>,
   /// Its id in <queue>.dlq.
   pub letter_i_d: Option<TMessageID>,
-  /// Up to 20 of the most recent calls that included it, oldest first. Limited to those that the broker still has in memory.
+  /// Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has.
   pub calls: Option<Vec<TCallDetails>>,
 }
 
@@ -5155,8 +5186,8 @@ pub struct TExplanation {
   pub queue_name: Option<Text>,
   pub partition: Option<i16>,
   pub id: Option<TMessageID>,
-  /// stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). New values
-  /// may be added.
+  /// stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). For a
+  /// handle also delayed (the put is pending) and cancelled (or replaced), which have no id. New values may be added.
   pub state: Option<String>,
   /// A human-readable summary.
   pub text: Option<String>,
@@ -5164,10 +5195,12 @@ pub struct TExplanation {
   pub topic: Option<Vec<u8>>,
   /// Sorted by name.
   pub subscriptions: Option<Vec<TMessageStanding>>,
+  /// With the state delayed: when the put is due, in milliseconds since 1970.
+  pub deliver_at_ms: Option<i64>,
 }
 
 impl TExplanation {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(queue_name: F1, partition: F2, id: F3, state: F4, text: F5, topic: F6, subscriptions: F7) -> TExplanation where F1: Into<Option<Text>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<Vec<TMessageStanding>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(queue_name: F1, partition: F2, id: F3, state: F4, text: F5, topic: F6, subscriptions: F7, deliver_at_ms: F8) -> TExplanation where F1: Into<Option<Text>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<Vec<TMessageStanding>>>, F8: Into<Option<i64>> {
     TExplanation {
       queue_name: queue_name.into(),
       partition: partition.into(),
@@ -5176,6 +5209,7 @@ impl TExplanation {
       text: text.into(),
       topic: topic.into(),
       subscriptions: subscriptions.into(),
+      deliver_at_ms: deliver_at_ms.into(),
     }
   }
 }
@@ -5190,6 +5224,7 @@ impl TSerializable for TExplanation {
     let mut f_5: Option<String> = Some("".to_owned());
     let mut f_6: Option<Vec<u8>> = None;
     let mut f_7: Option<Vec<TMessageStanding>> = Some(Vec::new());
+    let mut f_8: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5231,6 +5266,10 @@ impl TSerializable for TExplanation {
           i_prot.read_list_end()?;
           f_7 = Some(val);
         },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5246,6 +5285,7 @@ impl TSerializable for TExplanation {
       text: f_5,
       topic: f_6,
       subscriptions: f_7,
+      deliver_at_ms: f_8,
     };
     Ok(ret)
   }
@@ -5291,6 +5331,11 @@ impl TSerializable for TExplanation {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.deliver_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deliverAtMs", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5306,6 +5351,7 @@ impl Default for TExplanation {
       text: Some("".to_owned()),
       topic: Some(Vec::new()),
       subscriptions: Some(Vec::new()),
+      deliver_at_ms: Some(0),
     }
   }
 }
@@ -5323,15 +5369,18 @@ pub struct TAttemptQuery {
   pub id: Option<String>,
   /// 1 to 1,000. The default is 100.
   pub limit: Option<i32>,
+  /// Only the attempts that name this topic.
+  pub topic: Option<Vec<u8>>,
 }
 
 impl TAttemptQuery {
-  pub fn new<F1, F2, F3, F4>(outcomes: F1, partition: F2, id: F3, limit: F4) -> TAttemptQuery where F1: Into<Option<Vec<String>>>, F2: Into<Option<i16>>, F3: Into<Option<String>>, F4: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5>(outcomes: F1, partition: F2, id: F3, limit: F4, topic: F5) -> TAttemptQuery where F1: Into<Option<Vec<String>>>, F2: Into<Option<i16>>, F3: Into<Option<String>>, F4: Into<Option<i32>>, F5: Into<Option<Vec<u8>>> {
     TAttemptQuery {
       outcomes: outcomes.into(),
       partition: partition.into(),
       id: id.into(),
       limit: limit.into(),
+      topic: topic.into(),
     }
   }
 }
@@ -5343,6 +5392,7 @@ impl TSerializable for TAttemptQuery {
     let mut f_2: Option<i16> = None;
     let mut f_3: Option<String> = None;
     let mut f_4: Option<i32> = None;
+    let mut f_5: Option<Vec<u8>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5372,6 +5422,10 @@ impl TSerializable for TAttemptQuery {
           let val = i_prot.read_i32()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_bytes()?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5384,6 +5438,7 @@ impl TSerializable for TAttemptQuery {
       partition: f_2,
       id: f_3,
       limit: f_4,
+      topic: f_5,
     };
     Ok(ret)
   }
@@ -5414,6 +5469,11 @@ impl TSerializable for TAttemptQuery {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 5))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5426,6 +5486,7 @@ impl Default for TAttemptQuery {
       partition: Some(0),
       id: Some("".to_owned()),
       limit: Some(0),
+      topic: Some(Vec::new()),
     }
   }
 }
@@ -5457,10 +5518,14 @@ pub struct TAttempt {
   pub webhook_i_d: Option<String>,
   /// A redrive or a resend made the call.
   pub redelivery: Option<bool>,
+  /// The topic of the first message, if the attempt did not succeed.
+  pub topic: Option<Vec<u8>>,
+  /// The stack trace that the consumer sent. Only the newest failures keep theirs. It is left out for a caller that may not consume.
+  pub trace: Option<String>,
 }
 
 impl TAttempt {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(time_ms: F1, partition: F2, first: F3, last: F4, messages: F5, attempt: F6, endpoint: F7, outcome: F8, status: F9, duration_ms: F10, error: F11, webhook_i_d: F12, redelivery: F13) -> TAttempt where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<TMessageID>>, F5: Into<Option<i32>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(time_ms: F1, partition: F2, first: F3, last: F4, messages: F5, attempt: F6, endpoint: F7, outcome: F8, status: F9, duration_ms: F10, error: F11, webhook_i_d: F12, redelivery: F13, topic: F14, trace: F15) -> TAttempt where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<TMessageID>>, F5: Into<Option<i32>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<bool>>, F14: Into<Option<Vec<u8>>>, F15: Into<Option<String>> {
     TAttempt {
       time_ms: time_ms.into(),
       partition: partition.into(),
@@ -5475,6 +5540,8 @@ impl TAttempt {
       error: error.into(),
       webhook_i_d: webhook_i_d.into(),
       redelivery: redelivery.into(),
+      topic: topic.into(),
+      trace: trace.into(),
     }
   }
 }
@@ -5495,6 +5562,8 @@ impl TSerializable for TAttempt {
     let mut f_11: Option<String> = None;
     let mut f_12: Option<String> = None;
     let mut f_13: Option<bool> = Some(false);
+    let mut f_14: Option<Vec<u8>> = None;
+    let mut f_15: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5554,6 +5623,14 @@ impl TSerializable for TAttempt {
           let val = i_prot.read_bool()?;
           f_13 = Some(val);
         },
+        14 => {
+          let val = i_prot.read_bytes()?;
+          f_14 = Some(val);
+        },
+        15 => {
+          let val = i_prot.read_string()?;
+          f_15 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5575,6 +5652,8 @@ impl TSerializable for TAttempt {
       error: f_11,
       webhook_i_d: f_12,
       redelivery: f_13,
+      topic: f_14,
+      trace: f_15,
     };
     Ok(ret)
   }
@@ -5646,6 +5725,16 @@ impl TSerializable for TAttempt {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 14))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.trace {
+      o_prot.write_field_begin(&TFieldIdentifier::new("trace", TType::String, 15))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5667,6 +5756,8 @@ impl Default for TAttempt {
       error: Some("".to_owned()),
       webhook_i_d: Some("".to_owned()),
       redelivery: Some(false),
+      topic: Some(Vec::new()),
+      trace: Some("".to_owned()),
     }
   }
 }
@@ -5782,6 +5873,375 @@ impl Default for TAttempts {
     TAttempts{
       attempts: Some(Vec::new()),
       more: Some(false),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TJob
+//
+
+/// A message that a subscriber is working on, or that waits for its next attempt.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJob {
+  pub partition: Option<i16>,
+  pub id: Option<TMessageID>,
+  /// Absent: the message is no longer stored.
+  pub topic: Option<Vec<u8>>,
+  /// Left out if the message has none, and for a caller that may not consume.
+  pub key: Option<Vec<u8>>,
+  /// The number of the attempt that is running or comes next, from 1.
+  pub attempt: Option<i32>,
+  /// Running: the endpoint that has it, and for how many milliseconds.
+  pub worker: Option<String>,
+  pub running_ms: Option<i64>,
+  /// Waiting: when it is due, in milliseconds since 1970. Absent if it is blocked.
+  pub due_ms: Option<i64>,
+  /// Waiting: retrying (it has failed), deferred (by the subscriber) or blocked (it is out of attempts). New values may be added.
+  pub reason: Option<String>,
+  /// Waiting: the error of its last attempt, if that is still known.
+  pub error: Option<String>,
+  /// How many messages the call has, or how many wait with this one because they are ordered after it. It includes this one.
+  pub messages: Option<i64>,
+}
+
+impl TJob {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(partition: F1, id: F2, topic: F3, key: F4, attempt: F5, worker: F6, running_ms: F7, due_ms: F8, reason: F9, error: F10, messages: F11) -> TJob where F1: Into<Option<i16>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>> {
+    TJob {
+      partition: partition.into(),
+      id: id.into(),
+      topic: topic.into(),
+      key: key.into(),
+      attempt: attempt.into(),
+      worker: worker.into(),
+      running_ms: running_ms.into(),
+      due_ms: due_ms.into(),
+      reason: reason.into(),
+      error: error.into(),
+      messages: messages.into(),
+    }
+  }
+}
+
+impl TSerializable for TJob {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJob> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i16> = Some(0);
+    let mut f_2: Option<TMessageID> = None;
+    let mut f_3: Option<Vec<u8>> = None;
+    let mut f_4: Option<Vec<u8>> = None;
+    let mut f_5: Option<i32> = Some(0);
+    let mut f_6: Option<String> = None;
+    let mut f_7: Option<i64> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<String> = None;
+    let mut f_10: Option<String> = None;
+    let mut f_11: Option<i64> = Some(0);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i16()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bytes()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i32()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_string()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_string()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_i64()?;
+          f_11 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJob {
+      partition: f_1,
+      id: f_2,
+      topic: f_3,
+      key: f_4,
+      attempt: f_5,
+      worker: f_6,
+      running_ms: f_7,
+      due_ms: f_8,
+      reason: f_9,
+      error: f_10,
+      messages: f_11,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJob");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partition", TType::I16, 1))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.id {
+      o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::Struct, 2))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 3))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 4))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempt", TType::I32, 5))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.worker {
+      o_prot.write_field_begin(&TFieldIdentifier::new("worker", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("runningMs", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.due_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dueMs", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 9))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 10))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 11))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJob {
+  fn default() -> Self {
+    TJob{
+      partition: Some(0),
+      id: None,
+      topic: Some(Vec::new()),
+      key: Some(Vec::new()),
+      attempt: Some(0),
+      worker: Some("".to_owned()),
+      running_ms: Some(0),
+      due_ms: Some(0),
+      reason: Some("".to_owned()),
+      error: Some("".to_owned()),
+      messages: Some(0),
+    }
+  }
+}
+
+//
+// TJobs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobs {
+  /// The longest running come first.
+  pub running: Option<Vec<TJob>>,
+  /// Those that are due next come first. Messages that have not been tried yet are not listed.
+  pub waiting: Option<Vec<TJob>>,
+  /// The limit has cut that list short.
+  pub more_running: Option<bool>,
+  pub more_waiting: Option<bool>,
+  /// Brokers whose jobs are missing.
+  pub warnings: Option<Vec<String>>,
+}
+
+impl TJobs {
+  pub fn new<F1, F2, F3, F4, F5>(running: F1, waiting: F2, more_running: F3, more_waiting: F4, warnings: F5) -> TJobs where F1: Into<Option<Vec<TJob>>>, F2: Into<Option<Vec<TJob>>>, F3: Into<Option<bool>>, F4: Into<Option<bool>>, F5: Into<Option<Vec<String>>> {
+    TJobs {
+      running: running.into(),
+      waiting: waiting.into(),
+      more_running: more_running.into(),
+      more_waiting: more_waiting.into(),
+      warnings: warnings.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TJob>> = Some(Vec::new());
+    let mut f_2: Option<Vec<TJob>> = Some(Vec::new());
+    let mut f_3: Option<bool> = Some(false);
+    let mut f_4: Option<bool> = Some(false);
+    let mut f_5: Option<Vec<String>> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_50 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_50);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_51 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_52 = i_prot.read_string()?;
+            val.push(list_elem_52);
+          }
+          i_prot.read_list_end()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobs {
+      running: f_1,
+      waiting: f_2,
+      more_running: f_3,
+      more_waiting: f_4,
+      warnings: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobs");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.waiting {
+      o_prot.write_field_begin(&TFieldIdentifier::new("waiting", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.more_running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("moreRunning", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.more_waiting {
+      o_prot.write_field_begin(&TFieldIdentifier::new("moreWaiting", TType::Bool, 4))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 5))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobs {
+  fn default() -> Self {
+    TJobs{
+      running: Some(Vec::new()),
+      waiting: Some(Vec::new()),
+      more_running: Some(false),
+      more_waiting: Some(false),
       warnings: Some(Vec::new()),
     }
   }
@@ -6428,8 +6888,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = i_prot.read_string()?;
-            val.push(list_elem_50);
+            let list_elem_53 = i_prot.read_string()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6438,8 +6898,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = i_prot.read_bytes()?;
-            val.push(list_elem_51);
+            let list_elem_54 = i_prot.read_bytes()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6492,8 +6952,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_55 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -6502,8 +6962,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_string()?;
-            val.push(list_elem_53);
+            let list_elem_56 = i_prot.read_string()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -6512,8 +6972,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_bytes()?;
-            val.push(list_elem_54);
+            let list_elem_57 = i_prot.read_bytes()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -6526,9 +6986,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_55 = i_prot.read_string()?;
-            let map_val_56 = i_prot.read_string()?;
-            val.insert(map_key_55, map_val_56);
+            let map_key_58 = i_prot.read_string()?;
+            let map_val_59 = i_prot.read_string()?;
+            val.insert(map_key_58, map_val_59);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -6541,8 +7001,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_string()?;
-            val.push(list_elem_57);
+            let list_elem_60 = i_prot.read_string()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -6551,8 +7011,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_61 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -6561,8 +7021,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_59);
+            let list_elem_62 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -6575,8 +7035,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_bytes()?;
-            val.push(list_elem_60);
+            let list_elem_63 = i_prot.read_bytes()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -6585,8 +7045,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = i_prot.read_i16()?;
-            val.push(list_elem_61);
+            let list_elem_64 = i_prot.read_i16()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -7088,8 +7548,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_65 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7098,8 +7558,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_66 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7108,8 +7568,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_string()?;
-            val.push(list_elem_64);
+            let list_elem_67 = i_prot.read_string()?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7126,9 +7586,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_65 = i_prot.read_string()?;
-            let map_val_66 = i_prot.read_i64()?;
-            val.insert(map_key_65, map_val_66);
+            let map_key_68 = i_prot.read_string()?;
+            let map_val_69 = i_prot.read_i64()?;
+            val.insert(map_key_68, map_val_69);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -7137,9 +7597,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_67 = i_prot.read_string()?;
-            let map_val_68 = i_prot.read_i64()?;
-            val.insert(map_key_67, map_val_68);
+            let map_key_70 = i_prot.read_string()?;
+            let map_val_71 = i_prot.read_i64()?;
+            val.insert(map_key_70, map_val_71);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7515,8 +7975,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_69);
+            let list_elem_72 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -7525,9 +7985,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_70 = i_prot.read_string()?;
-            let map_val_71 = i_prot.read_i64()?;
-            val.insert(map_key_70, map_val_71);
+            let map_key_73 = i_prot.read_string()?;
+            let map_val_74 = i_prot.read_i64()?;
+            val.insert(map_key_73, map_val_74);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7863,8 +8323,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_75 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7873,8 +8333,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_76 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7887,8 +8347,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = i_prot.read_string()?;
-            val.push(list_elem_74);
+            let list_elem_77 = i_prot.read_string()?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7901,15 +8361,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_75 = i_prot.read_string()?;
+            let map_key_78 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_76: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_79: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_77 = i_prot.read_string()?;
-              map_val_76.push(list_elem_77);
+              let list_elem_80 = i_prot.read_string()?;
+              map_val_79.push(list_elem_80);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_75, map_val_76);
+            val.insert(map_key_78, map_val_79);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -7918,8 +8378,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_81 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -8160,9 +8620,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_79 = i_prot.read_string()?;
-            let map_val_80 = i_prot.read_string()?;
-            val.insert(map_key_79, map_val_80);
+            let map_key_82 = i_prot.read_string()?;
+            let map_val_83 = i_prot.read_string()?;
+            val.insert(map_key_82, map_val_83);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -8361,8 +8821,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = i_prot.read_i16()?;
-            val.push(list_elem_81);
+            let list_elem_84 = i_prot.read_i16()?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8610,8 +9070,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = i_prot.read_string()?;
-            val.push(list_elem_82);
+            let list_elem_85 = i_prot.read_string()?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8620,8 +9080,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = i_prot.read_bytes()?;
-            val.push(list_elem_83);
+            let list_elem_86 = i_prot.read_bytes()?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8630,9 +9090,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_84 = i_prot.read_string()?;
-            let map_val_85 = i_prot.read_string()?;
-            val.insert(map_key_84, map_val_85);
+            let map_key_87 = i_prot.read_string()?;
+            let map_val_88 = i_prot.read_string()?;
+            val.insert(map_key_87, map_val_88);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -8641,8 +9101,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = i_prot.read_string()?;
-            val.push(list_elem_86);
+            let list_elem_89 = i_prot.read_string()?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8984,8 +9444,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_90 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8994,8 +9454,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_91 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9265,8 +9725,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -13263,8 +13723,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_93 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13557,8 +14017,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13814,8 +14274,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14004,8 +14464,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = i_prot.read_bytes()?;
-            val.push(list_elem_93);
+            let list_elem_96 = i_prot.read_bytes()?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14139,8 +14599,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = i_prot.read_bytes()?;
-            val.push(list_elem_94);
+            let list_elem_97 = i_prot.read_bytes()?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14220,8 +14680,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_98 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -15538,8 +15998,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_99 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15897,8 +16357,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_100 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -15978,8 +16438,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_101 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17074,8 +17534,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_102 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17231,8 +17691,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_103 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17362,6 +17822,11 @@ pub trait THQueueAdminServiceSyncClient {
   /// Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
   /// not have key ordering. With dryRun they are only counted.
   fn skip_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TSkippedKey>;
+  /// Lists up to `limit` (1 to 1,000) of a subscriber's running messages, and as many that wait for another attempt.
+  fn list_jobs(&mut self, queue_name: Text, subscriber: Text, limit: i32) -> thrift::Result<TJobs>;
+  /// Like explainMessage, for the handle of a delayed put. Once the put is released, this explains its first message, or with HANDLE.N
+  /// message N.
+  fn explain_delayed(&mut self, queue_name: Text, handle: String, subscriber: Text) -> thrift::Result<TExplanation>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -18468,6 +18933,60 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn list_jobs(&mut self, queue_name: Text, subscriber: Text, limit: i32) -> thrift::Result<TJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceListJobsArgs { queue_name, subscriber, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceListJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn explain_delayed(&mut self, queue_name: Text, handle: String, subscriber: Text) -> thrift::Result<TExplanation> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceExplainDelayedArgs { queue_name, handle, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("explainDelayed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceExplainDelayedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -18556,6 +19075,11 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Dead-letters all unfinished messages that a key has now, in every partition that the subscriber reads. WRONG_STATE: the subscriber does
   /// not have key ordering. With dryRun they are only counted.
   fn handle_skip_key(&self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TSkippedKey>;
+  /// Lists up to `limit` (1 to 1,000) of a subscriber's running messages, and as many that wait for another attempt.
+  fn handle_list_jobs(&self, queue_name: Text, subscriber: Text, limit: i32) -> thrift::Result<TJobs>;
+  /// Like explainMessage, for the handle of a delayed put. Once the put is released, this explains its first message, or with HANDLE.N
+  /// message N.
+  fn handle_explain_delayed(&self, queue_name: Text, handle: String, subscriber: Text) -> thrift::Result<TExplanation>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -18687,6 +19211,12 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_skip_key(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_skip_key(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_list_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_explain_delayed(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_explain_delayed(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -21093,6 +21623,126 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_list_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceListJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_jobs(args.queue_name, args.subscriber, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceListJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceListJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_explain_delayed<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceExplainDelayedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_explain_delayed(args.queue_name, args.handle, args.subscriber) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceExplainDelayedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceExplainDelayedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("explainDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -21219,6 +21869,12 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "skipKey" => {
         self.process_skip_key(message_ident.sequence_number, i_prot, o_prot)
       },
+      "listJobs" => {
+        self.process_list_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "explainDelayed" => {
+        self.process_explain_delayed(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -21324,8 +21980,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = i_prot.read_string()?;
-            val.push(list_elem_101);
+            let list_elem_104 = i_prot.read_string()?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21447,8 +22103,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_105 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22299,9 +22955,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_103 = i_prot.read_string()?;
-            let map_val_104 = i_prot.read_string()?;
-            val.insert(map_key_103, map_val_104);
+            let map_key_106 = i_prot.read_string()?;
+            let map_val_107 = i_prot.read_string()?;
+            val.insert(map_key_106, map_val_107);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -22673,8 +23329,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = i_prot.read_i16()?;
-            val.push(list_elem_105);
+            let list_elem_108 = i_prot.read_i16()?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -22814,8 +23470,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_109 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -22971,8 +23627,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -23340,8 +23996,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_111 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24203,8 +24859,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_112 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24564,8 +25220,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_113 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24825,8 +25481,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = i_prot.read_string()?;
-            val.push(list_elem_111);
+            let list_elem_114 = i_prot.read_string()?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25446,8 +26102,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = i_prot.read_i16()?;
-            val.push(list_elem_112);
+            let list_elem_115 = i_prot.read_i16()?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -25915,8 +26571,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_116 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -26250,8 +26906,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_117 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -26336,8 +26992,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26523,6 +27179,300 @@ impl HQueueAdminServiceSkipKeyResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipKeyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  limit: i32,
+}
+
+impl HQueueAdminServiceListJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceListJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceListJobsArgs.limit", &f_3)?;
+    let ret = HQueueAdminServiceListJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 3))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListJobsResult {
+  result_value: Option<TJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceListJobsResult {
+  fn ok_or(self) -> thrift::Result<TJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceListJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceListJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceListJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceExplainDelayedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceExplainDelayedArgs {
+  queue_name: Text,
+  handle: String,
+  subscriber: Text,
+}
+
+impl HQueueAdminServiceExplainDelayedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainDelayedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceExplainDelayedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceExplainDelayedArgs.handle", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceExplainDelayedArgs.subscriber", &f_3)?;
+    let ret = HQueueAdminServiceExplainDelayedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      handle: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("explainDelayed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("handle", TType::String, 2))?;
+    o_prot.write_string(&self.handle)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 3))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceExplainDelayedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceExplainDelayedResult {
+  result_value: Option<TExplanation>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceExplainDelayedResult {
+  fn ok_or(self) -> thrift::Result<TExplanation> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceExplainDelayed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainDelayedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TExplanation> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TExplanation::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceExplainDelayedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceExplainDelayedResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -28960,8 +29910,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_119 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -29198,8 +30148,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_120 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29285,8 +30235,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = i_prot.read_i16()?;
-            val.push(list_elem_118);
+            let list_elem_121 = i_prot.read_i16()?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -29376,8 +30326,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = i_prot.read_i16()?;
-            val.push(list_elem_119);
+            let list_elem_122 = i_prot.read_i16()?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29461,8 +30411,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_123 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

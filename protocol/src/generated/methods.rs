@@ -76,6 +76,8 @@ methods! {
     SkipMessage = "skipMessage" SkipMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: expected_id: String, 5: dry_run: bool) -> TMessageID;
     LocateDeadLetters = "locateDeadLetters" LocateDeadLettersArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
     SkipKey = "skipKey" SkipKeyArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: key: Vec<u8>, 4: dry_run: bool) -> TSkippedKey;
+    ListJobs = "listJobs" ListJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: limit: i32) -> TJobs;
+    ExplainDelayed = "explainDelayed" ExplainDelayedArgs(1: queue_name: Vec<u8>, 2: handle: String, 3: subscriber: Vec<u8>) -> TExplanation;
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

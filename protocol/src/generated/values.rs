@@ -27,6 +27,7 @@ structs! {
     TExplanation,
     TAttemptQuery,
     TAttempts,
+    TJobs,
     TResent,
     TSkippedKey,
     TSubscriptionStatus,

@@ -151,6 +151,7 @@ final class FieldIds {
   static final int PUSH_RESULT_REASON = 4;
   static final int PUSH_RESULT_RETRY_AFTER_MS = 5;
   static final int PUSH_RESULT_KEPT = 6;
+  static final int PUSH_RESULT_TRACE = 7;
 
   // TBrokerFrame
   static final int BROKER_FRAME_PUSHES = 1;
@@ -245,6 +246,7 @@ final class FieldIds {
   static final int CALL_DETAILS_ENDPOINT = 2;
   static final int CALL_DETAILS_ATTEMPT = 3;
   static final int CALL_DETAILS_RESULT = 4;
+  static final int CALL_DETAILS_TRACE = 5;
 
   // TMessageStanding
   static final int MESSAGE_STANDING_SUBSCRIBER = 1;
@@ -269,12 +271,14 @@ final class FieldIds {
   static final int EXPLANATION_TEXT = 5;
   static final int EXPLANATION_TOPIC = 6;
   static final int EXPLANATION_SUBSCRIPTIONS = 7;
+  static final int EXPLANATION_DELIVER_AT_MS = 8;
 
   // TAttemptQuery
   static final int ATTEMPT_QUERY_OUTCOMES = 1;
   static final int ATTEMPT_QUERY_PARTITION = 2;
   static final int ATTEMPT_QUERY_ID = 3;
   static final int ATTEMPT_QUERY_LIMIT = 4;
+  static final int ATTEMPT_QUERY_TOPIC = 5;
 
   // TAttempt
   static final int ATTEMPT_TIME_MS = 1;
@@ -290,11 +294,33 @@ final class FieldIds {
   static final int ATTEMPT_ERROR = 11;
   static final int ATTEMPT_WEBHOOK_ID = 12;
   static final int ATTEMPT_REDELIVERY = 13;
+  static final int ATTEMPT_TOPIC = 14;
+  static final int ATTEMPT_TRACE = 15;
 
   // TAttempts
   static final int ATTEMPTS_ATTEMPTS = 1;
   static final int ATTEMPTS_MORE = 2;
   static final int ATTEMPTS_WARNINGS = 3;
+
+  // TJob
+  static final int JOB_PARTITION = 1;
+  static final int JOB_ID = 2;
+  static final int JOB_TOPIC = 3;
+  static final int JOB_KEY = 4;
+  static final int JOB_ATTEMPT = 5;
+  static final int JOB_WORKER = 6;
+  static final int JOB_RUNNING_MS = 7;
+  static final int JOB_DUE_MS = 8;
+  static final int JOB_REASON = 9;
+  static final int JOB_ERROR = 10;
+  static final int JOB_MESSAGES = 11;
+
+  // TJobs
+  static final int JOBS_RUNNING = 1;
+  static final int JOBS_WAITING = 2;
+  static final int JOBS_MORE_RUNNING = 3;
+  static final int JOBS_MORE_WAITING = 4;
+  static final int JOBS_WARNINGS = 5;
 
   // TResent
   static final int RESENT_ACCEPTED = 1;
@@ -749,6 +775,16 @@ final class FieldIds {
   static final int SKIP_KEY_ARGS_SUBSCRIBER = 2;
   static final int SKIP_KEY_ARGS_KEY = 3;
   static final int SKIP_KEY_ARGS_DRY_RUN = 4;
+
+  // The arguments of listJobs
+  static final int LIST_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int LIST_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int LIST_JOBS_ARGS_LIMIT = 3;
+
+  // The arguments of explainDelayed
+  static final int EXPLAIN_DELAYED_ARGS_QUEUE_NAME = 1;
+  static final int EXPLAIN_DELAYED_ARGS_HANDLE = 2;
+  static final int EXPLAIN_DELAYED_ARGS_SUBSCRIBER = 3;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
