@@ -193,8 +193,33 @@ class Standing(Struct):
 
 
 class Explanation(Struct):
+    partition = 0
+    id: Id | None = None
+    state = ""
+    text = ""
     standings: Sequence[Standing] = ()
-    thrift_spec = _spec(standings=(_fields.EXPLANATION_SUBSCRIPTIONS, list_of(struct(Standing))))
+    deliver_at_ms: int | None = None
+    thrift_spec = _spec(
+        partition=(_fields.EXPLANATION_PARTITION, I16),
+        id=(_fields.EXPLANATION_ID, struct(Id)),
+        state=(_fields.EXPLANATION_STATE, TEXT),
+        text=(_fields.EXPLANATION_TEXT, TEXT),
+        standings=(_fields.EXPLANATION_SUBSCRIPTIONS, list_of(struct(Standing))),
+        deliver_at_ms=(_fields.EXPLANATION_DELIVER_AT_MS, I64),
+    )
+
+
+class DelayedPut(Struct):
+    handle = ""
+    topic = b""
+    name: str | None = None
+    key = b""
+    thrift_spec = _spec(
+        handle=(_fields.DELAYED_PUT_HANDLE, TEXT),
+        topic=(_fields.DELAYED_PUT_TOPIC, BINARY),
+        name=(_fields.DELAYED_PUT_NAME, TEXT),
+        key=(_fields.DELAYED_PUT_KEY, BINARY),
+    )
 
 
 class Pushed(Struct):

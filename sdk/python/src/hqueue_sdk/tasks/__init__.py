@@ -1,0 +1,8 @@
+"""Background jobs as functions with JSON arguments. Start with `Tasks`. docs/jobs.md has the rules that all SDKs share."""
+
+from ._listener import current_message
+from ._recording import Cancelled, Enqueued, Recording
+from ._task import Enqueuer, Task
+from ._tasks import Tasks
+
+__all__ = ["Cancelled", "Enqueued", "Enqueuer", "Recording", "Task", "Tasks", "current_message"]

@@ -1,0 +1,68 @@
+"""Runs a worker's async tasks on one event loop, so that they can share connection pools."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import threading
+from collections.abc import Awaitable
+
+from .._job import current_job
+
+_CHECK_SECONDS = 0.25
+"""How often a job is checked for having been given up. It must end within a second after that, or it counts as hung."""
+
+
+class AsyncRunner:
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def wait(self, work: Awaitable[object]) -> None:
+        """Awaits `work` with the calling thread's context variables. It is cancelled if the broker gives the job up."""
+        error = asyncio.run_coroutine_threadsafe(_supervise(work), self._started_loop()).result()
+        if error is not None:
+            raise error
+
+    def close(self) -> None:
+        """Cancels the tasks that are left, without waiting for them."""
+        with self._lock:
+            if self._loop is not None:
+                self._loop.call_soon_threadsafe(self._closed.set)
+                self._loop = None
+
+    def _started_loop(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self._loop is None:
+                started: concurrent.futures.Future[asyncio.AbstractEventLoop] = concurrent.futures.Future()
+                self._closed = asyncio.Event()
+                threading.Thread(target=_serve, args=(started, self._closed), name="hqueue-async-tasks", daemon=True).start()
+                self._loop = started.result()
+            return self._loop
+
+
+def _serve(started: concurrent.futures.Future[asyncio.AbstractEventLoop], closed: asyncio.Event) -> None:
+    async def main() -> None:
+        started.set_result(asyncio.get_running_loop())
+        await closed.wait()
+
+    try:
+        asyncio.run(main())
+    except Exception as error:  # noqa: BLE001 - the job that needs the loop fails with it
+        with contextlib.suppress(concurrent.futures.InvalidStateError):
+            started.set_exception(error)
+
+
+async def _supervise(work: Awaitable[object]) -> BaseException | None:
+    task = asyncio.ensure_future(_error_of(work))
+    while not task.done() and not current_job().is_abandoned:
+        await asyncio.wait([task], timeout=_CHECK_SECONDS)
+    task.cancel()
+    return await task
+
+
+async def _error_of(work: Awaitable[object]) -> BaseException | None:
+    try:
+        await work
+    except BaseException as error:  # noqa: BLE001 - SystemExit would end the loop for all other jobs
+        return error
+    return None

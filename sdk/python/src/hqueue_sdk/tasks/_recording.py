@@ -1,0 +1,79 @@
+"""Takes the place of the broker in an application's unit tests."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from datetime import datetime, timedelta
+from typing import Any
+
+from .. import _encode
+from .._message import Data, MessageId, Receipt, ReplacingReceipt, to_bytes
+from .._named import IfPending
+from ._request import Request
+
+
+@dataclass(frozen=True, kw_only=True)
+class Enqueued:
+    """A recorded `enqueue`. The fields after `arguments` are those of `Task.using`, as they were given."""
+
+    task: str
+    arguments: dict[str, Any]
+    """By name, and as the task would get them from JSON."""
+    key: Data | None = None
+    headers: Mapping[str, Data] | None = None
+    delay: float | timedelta | None = None
+    deliver_at: datetime | None = None
+    name: str | None = None
+    if_pending: IfPending | None = None
+    cron: str | None = None
+    time_zone: str | None = None
+    every: float | timedelta | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Cancelled:
+    """A recorded `Tasks.cancel`, with its arguments as they were given."""
+
+    name: str
+    key: Data | None = None
+
+
+class Recording(list[Enqueued]):
+    """Every `enqueue` during `Tasks.recording`, in order, even if it was replaced or cancelled later."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.cancelled: list[Cancelled] = []
+        """Every `cancel`, in order."""
+
+
+class Recorder:
+    def __init__(self) -> None:
+        self.recording = Recording()
+        self._pending: dict[tuple[str, bytes], str] = {}
+        """The handle for each name and key."""
+
+    def put(self, request: Request) -> Receipt:
+        request.check()
+        given = {each.name: getattr(request, each.name) for each in fields(request) if each.name != "value"}
+        self.recording.append(Enqueued(arguments=json.loads(request.value), **given))
+        number = len(self.recording)
+        handle = f"recorded-{number}"
+        if request.name is not None:
+            return self._put_named((request.name, to_bytes(request.key or request.name)), handle, request.if_pending)
+        if request.delay or request.deliver_at:
+            return Receipt(0, None, handle=handle)
+        return Receipt(0, MessageId(number))
+
+    def _put_named(self, slot: tuple[str, bytes], handle: str, if_pending: IfPending | None) -> Receipt:
+        pending = self._pending.get(slot)
+        if pending and if_pending == "keep":
+            return Receipt(0, None, duplicate=True, handle=pending)
+        self._pending[slot] = handle
+        return (ReplacingReceipt if pending else Receipt)(0, None, handle=handle)
+
+    def cancel(self, name: str, key: Data | None) -> bool:
+        _encode.text(0, "name", name)
+        slot = (name, to_bytes(key or name))
+        self.recording.cancelled.append(Cancelled(name=name, key=key))
+        return self._pending.pop(slot, None) is not None

@@ -1,0 +1,120 @@
+"""Keeps subscribers running until it is stopped. They start on threads of their own, so that a stop never waits for a broker."""
+
+import functools
+import queue
+import threading
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from .._blocking import Queue, Subscriber
+from .._errors import Error, is_refusal
+from .._health import State
+from .._message import Message
+from .._registration import Options
+from .._runtime import backoffs
+from .._signals import stopping
+from .._threads import logger
+from ._sender import Sender
+
+T = TypeVar("T")
+
+SUBSCRIBER = "tasks"
+_REPEAT_SECONDS = 30
+"""How often a worker logs that it is still waiting, as a subscriber does."""
+
+
+class Stopped(Exception):
+    """The worker was stopped while it was starting."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Subscription:
+    sender: Sender
+    listener: Callable[[Message], None]
+    concurrency: int | None
+    drain_timeout: float
+    options: Options | None
+    on_attached: Callable[[], None] = lambda: None
+
+    def open(self, jobs: Queue) -> Subscriber:
+        return jobs.subscribe(
+            SUBSCRIBER,
+            self.listener,
+            start="earliest",
+            concurrency=self.concurrency,
+            drain_timeout=self.drain_timeout,
+            options={"ordering": "key", **(self.options or {})},
+        )
+
+
+class Worker:
+    """Runs once."""
+
+    def __init__(self) -> None:
+        self.is_started = False
+        self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
+        """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
+        self._stopped = threading.Event()
+        self._subscribers: list[Subscriber] = []
+
+    @property
+    def state(self) -> State:
+        if self._subscribers:
+            return self._subscribers[0].state
+        return State.CONNECTING if self.is_started else State.STOPPED
+
+    def stop(self) -> None:
+        self._ends.put(None)
+
+    def run(self, subscriptions: Sequence[Subscription]) -> None:
+        self.is_started = True
+        with stopping(self.stop):
+            try:
+                for each in subscriptions:
+                    threading.Thread(target=self._serve, args=(each,), name=f"hqueue-worker-{each.sender.name}", daemon=True).start()
+                error = self._ends.get()
+            finally:
+                self._stopped.set()
+                for subscriber in self._subscribers:
+                    subscriber.stop()
+            for subscriber in self._subscribers:
+                subscriber.close()
+        if error is not None:
+            raise error
+
+    def check_running(self) -> None:
+        if self._stopped.is_set():
+            raise Stopped
+
+    def retrying(self, sender: Sender, call: Callable[[], T]) -> T:
+        """Repeats a call until it succeeds, fails permanently, or the worker is stopped."""
+        pauses = backoffs()
+        quiet_until = 0.0
+        while True:
+            self.check_running()
+            try:
+                return call()
+            except Error as error:
+                if is_refusal(error):
+                    raise
+                if time.monotonic() >= quiet_until:
+                    quiet_until = time.monotonic() + _REPEAT_SECONDS
+                    logger.warning("the worker of queue %r is waiting for the broker: %s", sender.name, error)
+            self._stopped.wait(next(pauses))
+
+    def _serve(self, subscription: Subscription) -> None:
+        sender = subscription.sender
+        try:
+            with self.retrying(sender, functools.partial(sender.with_queue, subscription.open)) as subscriber:
+                self._subscribers.append(subscriber)
+                # `run` may have stopped the other subscribers before this one was in the list.
+                self.check_running()
+                logger.info("the worker of queue %r is ready", sender.name)
+                subscription.on_attached()
+                subscriber.run()
+        except BaseException as error:  # noqa: BLE001 - `run` raises it
+            self._ends.put(error)
+        else:
+            self.stop()
