@@ -15,7 +15,7 @@ from ._errors import (
     TimedOutError,
     UnsupportedError,
 )
-from ._explain import MessageStanding
+from ._explain import Explanation, MessageStanding
 from ._health import State
 from ._job import Job, current_job
 from ._message import Lag, Message, MessageId, Position, Receipt
@@ -29,6 +29,7 @@ __all__ = [
     "Delivery",
     "Error",
     "ErrorCode",
+    "Explanation",
     "FailedAt",
     "Job",
     "Lag",

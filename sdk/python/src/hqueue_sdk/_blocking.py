@@ -11,7 +11,7 @@ from . import _cancel, _explain, _named, _put
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import Error
-from ._explain import MessageStanding
+from ._explain import Explanation
 from ._failures import current_sender
 from ._message import Data, Lag, Message, MessageId, Position, Receipt
 from ._named import IfPending, Naming
@@ -188,8 +188,11 @@ class Queue(BaseQueue):
         """
         return block_on(_cancel.cancel(self._brokers, self.name, handle, name, key))
 
-    def explain(self, partition: int, id: MessageId) -> dict[str, MessageStanding]:
-        """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant."""
+    def explain(self, partition: int | str | Receipt, id: MessageId | None = None) -> Explanation:
+        """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant.
+
+        Instead of a partition and an id, it takes the receipt of any put, or the handle of a delayed one.
+        """
         return block_on(_explain.explain(self._brokers, self.name, partition, id))
 
     def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Producer:
@@ -214,6 +217,8 @@ class Queue(BaseQueue):
         options: Options | None = None,
     ) -> Subscriber:
         """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
+
+        An existing subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
 
         Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
         time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.

@@ -1,11 +1,11 @@
 """What has happened to a message, for each subscriber."""
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timezone
 
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
-from ._message import MessageId
+from ._message import MessageId, Receipt
 
 _EXPLANATION = _decode.struct(_decode.Explanation)
 
@@ -37,10 +37,33 @@ class MessageStanding:
     """Its id in the dead-letter queue."""
 
 
-async def explain(brokers: Brokers, queue: str, partition: int, message_id: MessageId) -> dict[str, MessageStanding]:
-    if not isinstance(partition, int) or not isinstance(message_id, MessageId):
-        raise TypeError("explain takes a partition number and a MessageId; a delayed message has no id until it is due")
-    explanation: _decode.Explanation = await brokers.call_with_retries(
+class Explanation(dict[str, MessageStanding]):
+    """The result of `Queue.explain`: each subscriber's name and its delivery status. The attributes describe the message itself."""
+
+    state: str = ""
+    """Such as `stored` or `expired`. For a handle also `delayed`, or `cancelled` if it was cancelled or replaced. Brokers may add values."""
+    text: str = ""
+    """A summary for people."""
+    partition: int = 0
+    id: MessageId | None = None
+    """None for a delayed put that has not been released."""
+    deliver_at: datetime | None = None
+    """When a put in the state `delayed` is due."""
+
+
+async def explain(brokers: Brokers, queue: str, subject: int | str | Receipt, message_id: MessageId | None) -> Explanation:
+    if isinstance(subject, Receipt) and message_id is None:
+        message_id = subject.id
+        subject = subject.handle if subject.id is None and subject.handle else subject.partition
+    if isinstance(subject, str) and message_id is None:
+        return await _by_handle(brokers, queue, subject)
+    if isinstance(subject, int) and isinstance(message_id, MessageId):
+        return await _by_id(brokers, queue, subject, message_id)
+    raise TypeError("explain takes a receipt, a handle, or a partition number and a MessageId; a delayed message has no id until it is due")
+
+
+async def _by_id(brokers: Brokers, queue: str, partition: int, message_id: MessageId) -> Explanation:
+    read: _decode.Explanation = await brokers.call_with_retries(
         "explainMessage",
         _EXPLANATION,
         _encode.string(_fields.EXPLAIN_MESSAGE_ARGS_QUEUE_NAME, queue),
@@ -48,7 +71,30 @@ async def explain(brokers: Brokers, queue: str, partition: int, message_id: Mess
         _encode.message_id(_fields.EXPLAIN_MESSAGE_ARGS_ID, message_id),
         _encode.string(_fields.EXPLAIN_MESSAGE_ARGS_SUBSCRIBER, ""),
     )
-    return {each.subscriber: _public(each) for each in explanation.standings}
+    return _explanation(read)
+
+
+async def _by_handle(brokers: Brokers, queue: str, handle: str) -> Explanation:
+    read: _decode.Explanation = await brokers.call_with_retries(
+        "explainDelayed",
+        _EXPLANATION,
+        _encode.string(_fields.EXPLAIN_DELAYED_ARGS_QUEUE_NAME, queue),
+        _encode.text(_fields.EXPLAIN_DELAYED_ARGS_HANDLE, "handle", handle),
+        _encode.string(_fields.EXPLAIN_DELAYED_ARGS_SUBSCRIBER, ""),
+    )
+    return _explanation(read)
+
+
+def _explanation(read: _decode.Explanation) -> Explanation:
+    explanation = Explanation({each.subscriber: _public(each) for each in read.standings})
+    explanation.state = read.state
+    explanation.text = read.text
+    explanation.partition = read.partition
+    if read.id is not None:
+        explanation.id = read.id.public()
+    if read.deliver_at_ms is not None:
+        explanation.deliver_at = datetime.fromtimestamp(read.deliver_at_ms / 1000, timezone.utc)
+    return explanation
 
 
 def _public(read: _decode.Standing) -> MessageStanding:

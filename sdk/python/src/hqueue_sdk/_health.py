@@ -4,12 +4,15 @@ import copy
 import enum
 import logging
 import time
+from collections import deque
 
 from . import _runtime
 from ._errors import Error, is_refusal
 from ._message import Message
 
 _REPEAT_SECONDS = 30
+_MAX_WARNED = 100
+"""Far more warnings than one registration gets. One that is forgotten is merely logged again."""
 
 
 class State(enum.Enum):
@@ -40,6 +43,7 @@ class Health:
         self._on_error = on_error
         self._refusing: set[str] = set()
         self._quiet_until: dict[object, float] = {}
+        self._warned: deque[str] = deque(maxlen=_MAX_WARNED)
 
     def update(self, is_attached_to_all: bool) -> None:
         if is_attached_to_all:
@@ -80,6 +84,12 @@ class Health:
 
     def warn(self, text: str) -> None:
         if self._is_due(text):
+            _runtime.log(logging.WARNING, "%s: %s", self._label, text)
+
+    def warn_once(self, text: str) -> None:
+        """Logs a warning that the brokers repeat at every registration."""
+        if text not in self._warned:
+            self._warned.append(text)
             _runtime.log(logging.WARNING, "%s: %s", self._label, text)
 
     def _is_due(self, kind: object) -> bool:

@@ -8,7 +8,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from . import _decode, _encode, _job
+from . import _decode, _encode, _job, _trace
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._fields import (
@@ -18,6 +18,7 @@ from ._fields import (
     PUSH_RESULT_PUSH_ID,
     PUSH_RESULT_REASON,
     PUSH_RESULT_RETRY_AFTER_MS,
+    PUSH_RESULT_TRACE,
 )
 from ._lease import UNLIMITED
 from ._message import KEY_HEADER, Message, MessageId
@@ -33,6 +34,9 @@ Listener = Callable[[Any], object]
 
 
 class Push:
+    _stack_trace: str | None = None
+    """A default of the class, so that a push that succeeds spends nothing on it."""
+
     def __init__(self, pushed: _decode.Pushed, is_batch: bool) -> None:
         self.id = pushed.id
         self.partition = pushed.partition
@@ -155,6 +159,7 @@ class Push:
             self.consumed = len(self.messages)
 
     def _fail(self, error: BaseException) -> None:
+        raised = error
         remaining = len(self.messages) - self.consumed
         is_located = not self._is_batch or remaining == 1
         if self._is_batch and isinstance(error, FailedAt) and isinstance(error.index, int) and 0 <= error.index < remaining:
@@ -165,8 +170,11 @@ class Push:
             text = str(error)
         if isinstance(error, Busy):
             self._failure, self._reason, self._retry_after_ms = _BUSY, text, error._retry_after_ms
+            return
+        # The error inside a `FailedAt` has no stack of its own unless it was raised.
+        self._stack_trace = _trace.of(error if getattr(error, "__traceback__", None) else raised)
         # A batch that is rejected without an index fails instead, so that no innocent message becomes a dead letter.
-        elif isinstance(error, Reject) and is_located:
+        if isinstance(error, Reject) and is_located:
             self._failure, self._reason = _REJECTED, text
         else:
             self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
@@ -184,6 +192,7 @@ class Push:
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
                 + _encode.string(PUSH_RESULT_REASON, reason or None)
                 + _encode.number(PUSH_RESULT_RETRY_AFTER_MS, I64, self._retry_after_ms)
+                + _encode.string(PUSH_RESULT_TRACE, self._stack_trace)
             )
         return fields + STOP
 

@@ -107,7 +107,7 @@ class Streams:
         if target.expected is None:
             self._identity, self._led_to[address] = identity, attached.address
         for warning in attached.warnings:
-            self._health.warn(warning)
+            self._health.warn_once(warning)
         stream = Stream(connection, attached, asked_at)
         self.open.add(stream)
         if stream.is_worker:

@@ -16,7 +16,7 @@ from ._awaitables import Opening, coroutine_function, settle
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import ClosedError, Error
-from ._explain import MessageStanding
+from ._explain import Explanation
 from ._failures import current_sender
 from ._message import Data, Lag, Message, MessageId, Position, Receipt
 from ._named import IfPending, Naming
@@ -202,8 +202,11 @@ class Queue(BaseQueue):
         """
         return await wait_on(_cancel.cancel(self._brokers, self.name, handle, name, key))
 
-    async def explain(self, partition: int, id: MessageId) -> dict[str, MessageStanding]:
-        """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant."""
+    async def explain(self, partition: int | str | Receipt, id: MessageId | None = None) -> Explanation:
+        """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant.
+
+        Instead of a partition and an id, it takes the receipt of any put, or the handle of a delayed one.
+        """
         return await wait_on(_explain.explain(self._brokers, self.name, partition, id))
 
     def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Opening[Producer]:
@@ -228,6 +231,8 @@ class Queue(BaseQueue):
         options: Options | None = None,
     ) -> Opening[Subscriber]:
         """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
+
+        An existing subscriber keeps its options. The broker still validates `options`, and those that differ are logged as a warning.
 
         Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
         time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
