@@ -22,6 +22,8 @@ final class Attachments {
   private static final long FOREIGN_MS = 5000;
   /** The least time between two reports of the same problem. */
   private static final long REPORT_MS = 30_000;
+  /** A broker has a few warnings per subscriber, but some contain counts, so their texts can keep changing. */
+  private static final int REMEMBERED_WARNINGS = 100;
 
   /** The failed attempts to attach to one address. */
   private static final class Attempts {
@@ -41,6 +43,7 @@ final class Attachments {
   /** By advertised address, the configured address that last led to that broker. Behind a port mapping, only the latter works. */
   private final Map<String, String> aliases = new HashMap<>();
   private final Map<String, Long> reportedMs = new HashMap<>();
+  private final Set<String> loggedWarnings = new HashSet<>();
   private Set<String> lastOwners = Collections.emptySet();
   private HQueueException lastError;
   private boolean detached;
@@ -202,7 +205,7 @@ final class Attachments {
     streams.add(stream);
     lastOwners = owners();
     LOG.info("{} is attached to {}", label, address);
-    stream.warnings.stream().filter(this::isReportDue).forEach(warning -> LOG.warn("{}: {}", label, warning));
+    stream.warnings.stream().filter(this::isNewWarning).forEach(warning -> LOG.warn("{}: {}", label, warning));
     notifyAll();
     return true;
   }
@@ -235,6 +238,14 @@ final class Attachments {
       }
       queue.client.report(error.withMessage(text));
     }
+  }
+
+  /** Every broker repeats its warnings at every registration. */
+  private boolean isNewWarning(String warning) {
+    if (loggedWarnings.size() > REMEMBERED_WARNINGS) {
+      loggedWarnings.clear();
+    }
+    return loggedWarnings.add(warning);
   }
 
   private boolean isReportDue(String problem) {

@@ -28,11 +28,15 @@ public final class HQueue implements Queue {
   }
 
   HQueue(HQueueClient client, String name, boolean ownsClient) {
+    this(client, name, ownsClient, client.retryForMs);
+  }
+
+  HQueue(HQueueClient client, String name, boolean ownsClient, int retryForMs) {
     this.client = client;
     this.name = name;
     this.ownsClient = ownsClient;
+    this.retryForMs = retryForMs;
     brokers = client.brokers;
-    retryForMs = client.retryForMs;
     bufferBytes = client.bufferBytes;
   }
 
@@ -85,7 +89,27 @@ public final class HQueue implements Queue {
 
   @Override
   public Map<String, MessageStanding> explain(short partition, MessageID id) throws HQueueException {
-    return MessageStanding.fetch(this, partition, Objects.requireNonNull(id, "id"));
+    return Explanation.ofMessage(this, partition, Objects.requireNonNull(id, "id")).getSubscribers();
+  }
+
+  @Override
+  public Explanation explain(String handle) throws HQueueException {
+    return Explanation.ofHandle(this, Objects.requireNonNull(handle, "handle"));
+  }
+
+  @Override
+  public Explanation explain(PutResult put) throws HQueueException {
+    if (put.getHandle() != null) {
+      return explain(put.getHandle());
+    } else if (put.getId() == null) {
+      throw new HQueueException(Code.INVALID, "the put had no messages");
+    }
+    return Explanation.ofMessage(this, put.getPartition(), put.getId());
+  }
+
+  @Override
+  public List<Schedule> listSchedules(Schedule after, int limit) throws HQueueException {
+    return Schedule.list(this, after, limit);
   }
 
   @Override

@@ -122,11 +122,15 @@ public final class HQueueBuilder {
 
   /** How long producers, scanners, named puts and cancellations retry, from zero to 5 minutes. Default: 1 minute. */
   public HQueueBuilder retryFor(Duration time) {
+    retryForMs = retryMillis(time);
+    return this;
+  }
+
+  static int retryMillis(Duration time) {
     if (time.compareTo(MAX_RETRY) > 0) {
       throw new IllegalArgumentException("retryFor is at most 5 minutes, not " + time);
     }
-    retryForMs = Threads.millis(time);
-    return this;
+    return Threads.millis(time);
   }
 
   /** How much a producer holds before {@link Producer#send} blocks. Default: 32 MiB. */

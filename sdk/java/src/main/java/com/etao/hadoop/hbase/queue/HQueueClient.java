@@ -59,6 +59,11 @@ public final class HQueueClient implements Closeable {
     return new HQueue(this, Objects.requireNonNull(name, "name"), false);
   }
 
+  /** Like {@link #queue(String)}, with its own {@link HQueueBuilder#retryFor time for retries}. */
+  public Queue queue(String name, Duration retryFor) {
+    return new HQueue(this, Objects.requireNonNull(name, "name"), false, HQueueBuilder.retryMillis(retryFor));
+  }
+
   /**
    * Blocks until all subscribers of this client have stopped. When the JVM shuts down meanwhile, for example on SIGTERM, all subscribers of
    * the process are drained together and then the producers are flushed. The JVM does not wait for the code after this call.

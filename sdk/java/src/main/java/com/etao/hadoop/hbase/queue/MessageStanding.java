@@ -5,7 +5,6 @@ import java.time.Instant;
 import java.time.OffsetDateTime;
 import java.util.Collections;
 import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
 import org.apache.thrift.TException;
 
@@ -80,15 +79,9 @@ public final class MessageStanding {
     return letterId;
   }
 
-  static Map<String, MessageStanding> fetch(HQueue queue, short partition, MessageID id) throws HQueueException {
-    List<MessageStanding> listed = queue.brokers.callAny("explainMessage",
-        out -> out.string(FieldIds.EXPLAIN_MESSAGE_ARGS_QUEUE_NAME, queue.name)
-            .i16(FieldIds.EXPLAIN_MESSAGE_ARGS_PARTITION_ID, partition)
-            .id(FieldIds.EXPLAIN_MESSAGE_ARGS_ID, id)
-            .string(FieldIds.EXPLAIN_MESSAGE_ARGS_SUBSCRIBER, ""),
-        in -> in.only(FieldIds.EXPLANATION_SUBSCRIPTIONS, all -> all.list(MessageStanding::read)));
+  static Map<String, MessageStanding> readAll(Decoder in) throws TException {
     Map<String, MessageStanding> bySubscriber = new LinkedHashMap<>();
-    listed.forEach(standing -> bySubscriber.put(standing.subscriber, standing));
+    in.list(MessageStanding::read).forEach(standing -> bySubscriber.put(standing.subscriber, standing));
     return Collections.unmodifiableMap(bySubscriber);
   }
 

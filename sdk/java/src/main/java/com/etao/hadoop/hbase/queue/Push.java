@@ -44,6 +44,7 @@ final class Push {
   /** Applies if a message is left, so a push that is never run is answered busy. */
   private int failure = BUSY;
   private String reason;
+  private String trace;
   private Integer retryAfterMs;
 
   /** A push without messages. */
@@ -171,15 +172,18 @@ final class Push {
   void failUnstarted(String text) {
     failure = FAILED;
     reason = text;
+    trace = null;
   }
 
   /** Records why the first unconsumed message failed. */
   void fail(Throwable error) {
     failure = error instanceof BusyException ? BUSY : error instanceof RejectException ? REJECTED : FAILED;
     retryAfterMs = failure == BUSY ? ((BusyException) error).retryAfterMs : null;
+    trace = null;
     try {
       String text = String.valueOf(failure == FAILED ? error.toString() : error.getMessage());
       reason = text.substring(0, Math.min(text.length(), MAX_REASON_CHARS));
+      trace = failure == BUSY ? null : StackTrace.of(error);
       if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
         LOG.warn("the listener failed on partition {}, id {}", partition, messages.get(consumed).getId(), error);
       }
@@ -206,12 +210,14 @@ final class Push {
     }
     int outcome = failure;
     String text = reason;
+    String stackTrace = trace;
     Integer delayMs = retryAfterMs;
     return out -> {
       out.i64(FieldIds.PUSH_RESULT_PUSH_ID, pushId)
           .i32(FieldIds.PUSH_RESULT_CONSUMED, count)
           .i32(FieldIds.PUSH_RESULT_FAILURE, outcome)
-          .string(FieldIds.PUSH_RESULT_REASON, text);
+          .string(FieldIds.PUSH_RESULT_REASON, text)
+          .string(FieldIds.PUSH_RESULT_TRACE, stackTrace);
       if (delayMs != null) {
         out.i64(FieldIds.PUSH_RESULT_RETRY_AFTER_MS, delayMs);
       }

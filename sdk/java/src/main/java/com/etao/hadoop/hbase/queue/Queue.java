@@ -64,6 +64,26 @@ public interface Queue extends Closeable {
     throw new UnsupportedOperationException("explain");
   }
 
+  /** Asks what has happened to a delayed put, by its {@link PutResult#getHandle handle}. It needs the monitor grant. */
+  default Explanation explain(String handle) throws HQueueException {
+    throw new UnsupportedOperationException("explain");
+  }
+
+  /** Asks what has happened to the first message of a put, whether it was delayed or not. It needs the monitor grant. */
+  default Explanation explain(PutResult put) throws HQueueException {
+    throw new UnsupportedOperationException("explain");
+  }
+
+  /**
+   * Returns a page of the queue's schedules, by their next time. One that comes due between two calls can be on both pages.
+   *
+   * @param after the last schedule of the previous page, or null for the first page
+   * @param limit 1 to 10,000. A shorter page is the last.
+   */
+  default List<Schedule> listSchedules(Schedule after, int limit) throws HQueueException {
+    throw new UnsupportedOperationException("listSchedules");
+  }
+
   /** Creates a producer, which batches and retries puts. */
   Producer createProducer() throws HQueueException;
 

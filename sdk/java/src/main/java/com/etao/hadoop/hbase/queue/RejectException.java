@@ -7,4 +7,9 @@ public class RejectException extends RuntimeException {
   public RejectException(String reason) {
     super(reason);
   }
+
+  /** The cause appears in the stack trace that the broker keeps. */
+  public RejectException(String reason, Throwable cause) {
+    super(reason, cause);
+  }
 }

@@ -76,7 +76,8 @@ public final class Subscription {
 
   /**
    * Sets an option of {@code hqueue add_subscriber} for a new subscriber, such as {@code ordering} to {@code key}. An existing
-   * subscriber keeps its options: change them with {@code hqueue set_subscriber}.
+   * subscriber keeps its options: change them with {@code hqueue set_subscriber}. The broker validates the option in either case, and a
+   * listener logs a warning if it differs from the stored one.
    */
   public Subscription setOption(String option, String value) {
     options.put(option, value.getBytes(UTF_8));
