@@ -5,6 +5,7 @@ import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Producer;
+import com.etao.hadoop.hbase.queue.tasks.Task;
 import jakarta.annotation.PreDestroy;
 import java.io.IOException;
 import org.slf4j.LoggerFactory;
@@ -16,13 +17,15 @@ import org.springframework.web.bind.annotation.RestController;
 
 /** A service that sends from requests, from a log appender and while its beans are destroyed. */
 @EnableAutoConfiguration
-@Import(Queues.class)
+@Import({Queues.class, Mailer.class})
 @RestController
 public class Shop {
   private final Producer invoices;
   private final HQueueSubscriber billing;
+  private final Task<Mail> sendMail;
 
-  Shop(HQueueClient hqueue, Producer invoices, HQueueSubscriber billing) throws IOException {
+  Shop(HQueueClient hqueue, Producer invoices, HQueueSubscriber billing, Task<Mail> sendMail) throws IOException {
+    this.sendMail = sendMail;
     this.invoices = invoices;
     this.billing = billing;
     Producer logs = hqueue.queue("logs").createProducer();
@@ -43,6 +46,11 @@ public class Shop {
   @GetMapping("/send")
   void send() {
     invoices.send(new Message("t", "outage"));
+  }
+
+  @GetMapping("/mail")
+  void mail() throws IOException {
+    sendMail.enqueue(Mail.to("a@example.com"));
   }
 
   /** Continues when standard input has ended and the SDK's shutdown hook is not running. */

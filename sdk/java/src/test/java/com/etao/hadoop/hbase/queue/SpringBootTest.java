@@ -31,7 +31,8 @@ import org.junit.jupiter.api.io.TempDir;
 /** Runs src/test/spring/Shop.java with the beans of docs/java.md. */
 @EnabledIfSystemProperty(named = "spring.jars", matches = ".+", disabledReason = "sdk/java/test downloads Spring Boot")
 class SpringBootTest {
-  private static final String IMPORTS = "import com.etao.hadoop.hbase.queue.*; import java.time.*; import org.springframework.context.annotation.*;\n";
+  private static final String IMPORTS = "import com.etao.hadoop.hbase.queue.*; import java.time.*; import org.springframework.context.annotation.*;\n"
+      + "import com.etao.hadoop.hbase.queue.tasks.*; import com.fasterxml.jackson.databind.ObjectMapper;\n";
 
   @RegisterExtension
   final TestBroker broker = new TestBroker();
@@ -54,6 +55,8 @@ class SpringBootTest {
       orders.put(message("relayed"));
       await(() -> orders.getLag("billing").getMessages() == 0);
       await(() -> values(drain(logs.getQueueScanner(new Scan()))).contains("keeps trying"));
+      assertEquals(200, get(url + "/mail").get().statusCode());
+      awaitLog("mailing a@example.com");
       CompletableFuture<HttpResponse<String>> slow = get(url + "/slow");
       awaitLog("the slow request has begun");
       shop.toHandle().destroy();
@@ -64,6 +67,7 @@ class SpringBootTest {
     } finally {
       shop.destroyForcibly();
     }
+    assertTrue(Files.readString(directory.resolve("log")).contains("the mailer closes after 1 mail"));
     assertEquals("outage relayed request bean", values(drain(invoices.getQueueScanner(new Scan()))));
   }
 
@@ -76,12 +80,17 @@ class SpringBootTest {
       jars.forEach(jar -> entries.add(jar.toString()));
     }
     String classPath = String.join(File.pathSeparator, entries);
-    Matcher example = Pattern.compile("(?s)```java\n(@Configuration.*?)```").matcher(Files.readString(Path.of("../../docs/java.md")));
-    assertTrue(example.find());
-    Path beans = Files.writeString(directory.resolve("Queues.java"), IMPORTS + example.group(1));
+    Path beans = Files.writeString(directory.resolve("Queues.java"), IMPORTS + example("@Configuration"));
+    Path mail = Files.writeString(directory.resolve("Mail.java"), example("public class Mail"));
     assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-cp", classPath, "-d", directory.toString(), beans.toString(),
-        "src/test/spring/Shop.java"));
+        mail.toString(), "src/test/spring/Shop.java", "src/test/spring/Mailer.java"));
     return classPath;
+  }
+
+  private static String example(String start) throws IOException {
+    Matcher example = Pattern.compile("(?s)```java\n(" + start + ".*?)```").matcher(Files.readString(Path.of("../../docs/java.md")));
+    assertTrue(example.find());
+    return example.group(1);
   }
 
   private Matcher awaitLog(String pattern) throws Exception {

@@ -1,0 +1,132 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import static com.etao.hadoop.hbase.queue.tasks.Limits.require;
+
+import com.etao.hadoop.hbase.queue.PutOptions;
+import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Objects;
+import java.util.function.Consumer;
+
+/** When a job runs, and under which key and name. Later changes do not affect a job that has been enqueued. */
+public final class JobOptions {
+  private static final int CRON_FIELDS = 5;
+
+  String key;
+  String name;
+  IfPending ifPending;
+  Duration delay;
+  Instant deliverAt;
+  String cron;
+  String timeZone;
+  Duration every;
+  final Map<String, String> headers = new LinkedHashMap<>();
+
+  /** Jobs with the same key run one at a time, in order. Without a key, or with an empty one, a job gets its name or else a random key. */
+  public JobOptions setKey(String key) {
+    this.key = key.isEmpty() ? null : key;
+    return this;
+  }
+
+  /** At most one job per key and name is pending, and {@link Tasks#cancel} cancels it. It needs a delay, a time or a schedule. */
+  public JobOptions setName(String name) {
+    this.name = Limits.checkName(name);
+    return this;
+  }
+
+  /** Needs a name. The default is {@link IfPending#REPLACE}. */
+  public JobOptions setIfPending(IfPending ifPending) {
+    this.ifPending = Objects.requireNonNull(ifPending, "ifPending");
+    return this;
+  }
+
+  /** Runs the job after this time, of up to 366 days. */
+  public JobOptions setDelay(Duration delay) {
+    require(!delay.isNegative() && delay.compareTo(Limits.MAX_DELAY) <= 0, "a delay is 0 to 366 days, not " + delay);
+    this.delay = delay;
+    return this;
+  }
+
+  /** Runs the job at this time, up to 366 days ahead. A time in the past means now. */
+  public JobOptions setDeliverAt(Instant time) {
+    require(time.isAfter(Instant.EPOCH) && !time.isAfter(Instant.now().plus(Limits.MAX_DELAY)), "a time is after 1970 and at most 366 days ahead, not " + time);
+    deliverAt = time;
+    return this;
+  }
+
+  /** Repeats a named job, as {@link PutOptions#setCron} does. Only the broker checks the contents of the fields. */
+  public JobOptions setCron(String expression) {
+    String trimmed = expression.trim();
+    require(trimmed.startsWith("@") || trimmed.split("\\s+").length == CRON_FIELDS, "a cron expression has five fields, unlike '" + expression + "'");
+    cron = expression;
+    return this;
+  }
+
+  /** The IANA time zone of {@link #setCron}, such as {@code Europe/Berlin}. The default is UTC. */
+  public JobOptions setTimeZone(String zone) {
+    require(!zone.isEmpty(), "the time zone is empty");
+    timeZone = zone;
+    return this;
+  }
+
+  /** Repeats a named job at an interval from 1 second to 366 days. */
+  public JobOptions setEvery(Duration interval) {
+    require(interval.compareTo(Limits.MIN_INTERVAL) >= 0 && interval.compareTo(Limits.MAX_DELAY) <= 0, "an interval is 1 second to 366 days, not " + interval);
+    every = interval;
+    return this;
+  }
+
+  /** Adds a header to the job's message, such as {@code traceparent}. */
+  public JobOptions setHeader(String header, String value) {
+    headers.put(Objects.requireNonNull(header, "header"), Objects.requireNonNull(value, "value"));
+    return this;
+  }
+
+  boolean isSchedule() {
+    return cron != null || every != null;
+  }
+
+  /** Refuses options that do not fit together. */
+  void check() {
+    require(delay == null || deliverAt == null, "a delay and a time cannot be combined");
+    require(cron == null || every == null, "a cron expression and an interval cannot be combined");
+    require(timeZone == null || cron != null, "a time zone needs a cron expression");
+    require(name != null || (ifPending == null && !isSchedule()), "setIfPending, setCron and setEvery need a name");
+    require(name == null || delay != null || deliverAt != null || isSchedule(), "a name needs a delay, a time or a schedule");
+  }
+
+  JobOptions copy() {
+    JobOptions copy = new JobOptions();
+    copy.key = key;
+    copy.name = name;
+    copy.ifPending = ifPending;
+    copy.delay = delay;
+    copy.deliverAt = deliverAt;
+    copy.cron = cron;
+    copy.timeZone = timeZone;
+    copy.every = every;
+    copy.headers.putAll(headers);
+    return copy;
+  }
+
+  PutOptions toPutOptions() {
+    PutOptions put = new PutOptions();
+    ifSet(name, put::setName);
+    ifSet(ifPending, put::setIfPending);
+    ifSet(delay, put::setDelay);
+    ifSet(deliverAt, put::setDeliverAt);
+    ifSet(cron, put::setCron);
+    ifSet(timeZone, put::setTimeZone);
+    ifSet(every, put::setEvery);
+    return put;
+  }
+
+  private static <V> void ifSet(V value, Consumer<V> setter) {
+    if (value != null) {
+      setter.accept(value);
+    }
+  }
+}

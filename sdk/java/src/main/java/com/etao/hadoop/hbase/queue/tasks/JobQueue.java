@@ -1,0 +1,117 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import com.etao.hadoop.hbase.queue.HQueueClient;
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.PutOptions;
+import com.etao.hadoop.hbase.queue.PutResult;
+import com.etao.hadoop.hbase.queue.Queue;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.UUID;
+
+/** The queue that holds the jobs. It connects on first use, creates the queue if it is missing, and retries. Thread-safe. */
+final class JobQueue {
+  /** A try can take this long to reach the broker. It is the client's default timeout for a call. */
+  private static final Duration CALL_TIME = Duration.ofSeconds(30);
+  /** How long a queue remembers an idempotency key by default. */
+  private static final Duration DEDUP_WINDOW = Duration.ofMinutes(2);
+
+  final String name;
+  private final int partitions;
+  private final Duration ttl;
+  private final Duration retryFor;
+  private final boolean ownsClient;
+  private HQueueClient client;
+  private boolean closed;
+
+  JobQueue(TasksBuilder settings) {
+    name = settings.queueName;
+    partitions = settings.partitions;
+    ttl = settings.ttl;
+    retryFor = settings.retryFor;
+    client = settings.client;
+    ownsClient = client == null;
+  }
+
+  /** The handle does not retry, so that the callers alone decide for how long. */
+  synchronized Queue open() throws HQueueException {
+    if (client == null) {
+      client = HQueueClient.builder().fromEnvironment().buildClient();
+      if (closed) {
+        // Its calls then fail with CLOSED, as they would if it had been used before.
+        client.close();
+      }
+    }
+    return client.queue(name, Duration.ZERO);
+  }
+
+  PutResult put(Job job) throws HQueueException {
+    PutOptions options = job.options.toPutOptions();
+    if (job.getName() == null) {
+      options.setIdempotencyKey(UUID.randomUUID().toString());
+    }
+    return Retries.call(retryFor, safeToRepeatFor(job), () -> creatingIfMissing(() -> open().put(job.getMessage(), options)));
+  }
+
+  /** A repeat is recognized by its idempotency key, or by its name until the first try is released. A schedule keeps its name. */
+  private Duration safeToRepeatFor(Job job) {
+    if (job.getName() == null) {
+      return DEDUP_WINDOW.minus(CALL_TIME);
+    } else if (job.options.isSchedule()) {
+      return Limits.MAX_DELAY;
+    }
+    Duration untilDue = job.getDelay() != null ? job.getDelay() : Duration.between(Instant.now(), job.getDeliverAt()).minus(retryFor);
+    return untilDue.minus(CALL_TIME);
+  }
+
+  boolean cancel(String jobName, String key) throws HQueueException {
+    return Retries.call(retryFor, retryFor, () -> {
+      try {
+        return open().cancelNamed(jobName, key);
+      } catch (HQueueException error) {
+        // Nothing is pending in a queue that the first enqueue has yet to create.
+        if (error.getCode() != Code.NOT_FOUND) {
+          throw error;
+        }
+        return false;
+      }
+    });
+  }
+
+  /** Trying the call first costs nothing, and needs no further grant, if the queue exists. */
+  <T> T creatingIfMissing(Retries.Call<T> call) throws HQueueException {
+    try {
+      return call.make();
+    } catch (HQueueException missing) {
+      if (missing.getCode() != Code.NOT_FOUND) {
+        throw missing;
+      }
+      create(missing);
+    }
+    return call.make();
+  }
+
+  private void create(HQueueException missing) throws HQueueException {
+    try {
+      open().createIfMissing(partitions, ttl);
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.FORBIDDEN) {
+        throw error;
+      }
+      missing.addSuppressed(error);
+      throw missing;
+    }
+  }
+
+  void close() throws HQueueException {
+    HQueueClient owned;
+    synchronized (this) {
+      closed = true;
+      owned = ownsClient ? client : null;
+    }
+    if (owned != null) {
+      owned.close();
+    }
+  }
+}

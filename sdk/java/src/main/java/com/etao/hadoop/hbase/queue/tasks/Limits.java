@@ -1,0 +1,37 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.time.Duration;
+
+/** The broker's fixed limits. They are checked here as well, so that a recording refuses what the broker would. */
+final class Limits {
+  static final Duration MAX_DELAY = Duration.ofDays(366);
+  static final Duration MIN_INTERVAL = Duration.ofSeconds(1);
+  private static final int MAX_NAME_BYTES = 255;
+  private static final int MAX_NAMED_KEY_BYTES = 1024;
+
+  private Limits() {}
+
+  /** Checks the name of a task or of a job. */
+  static String checkName(String name) {
+    require(!name.isEmpty() && name.getBytes(UTF_8).length <= MAX_NAME_BYTES, "a name has 1 to " + MAX_NAME_BYTES + " bytes");
+    return name;
+  }
+
+  /** Returns the key of a named job, which is its name unless it has another. */
+  static String keyOfNamed(String name, String key) {
+    checkName(name);
+    if (key == null || key.isEmpty()) {
+      return name;
+    }
+    require(key.getBytes(UTF_8).length <= MAX_NAMED_KEY_BYTES, "the key of a named job has at most " + MAX_NAMED_KEY_BYTES + " bytes");
+    return key;
+  }
+
+  static void require(boolean condition, String fault) {
+    if (!condition) {
+      throw new IllegalArgumentException(fault);
+    }
+  }
+}

@@ -1,0 +1,93 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.Schedule;
+import java.util.ArrayDeque;
+import java.util.Arrays;
+import java.util.Deque;
+import java.util.List;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.function.BooleanSupplier;
+
+/**
+ * The schedules in a worker's code. Each has its task's name as its name and key, which tells it from those that the application makes at
+ * run time. After an error, {@link #declare} and {@link #reportObsolete} continue where they were.
+ */
+final class Schedules {
+  /** Every worker reads the list when it starts, so these bound the load that a deployment puts on the brokers. */
+  private static final int PAGE = 1000;
+  private static final int MAX_LISTED = 100_000;
+  /** More names than this would make the log line unreadable. */
+  private static final int MAX_REPORTED = 20;
+
+  private final Tasks tasks;
+  private final Handlers handlers;
+  private final Set<String> scheduled = new TreeSet<>();
+  private final Deque<Job> undeclared = new ArrayDeque<>();
+  private final Set<String> obsolete = new TreeSet<>();
+  private boolean hasMoreObsolete;
+  private Schedule lastListed;
+  private int listed;
+
+  Schedules(Tasks tasks, Handlers handlers) {
+    this.tasks = tasks;
+    this.handlers = handlers;
+  }
+
+  <T> void add(Task<T> task, T argument, JobOptions options) {
+    Limits.require(options.isSchedule(), "a schedule needs setCron or setEvery");
+    Limits.require(options.name == null && options.key == null, "a worker's schedule has its task's name: use enqueue for one with a name or key");
+    Job job = new Job(task, task.write(argument), options.copy().setName(task.getName()));
+    Limits.require(scheduled.add(task.getName()), "task " + task.getName() + " already has a schedule");
+    undeclared.add(job);
+  }
+
+  void declare() throws HQueueException {
+    try {
+      while (!undeclared.isEmpty()) {
+        Job job = undeclared.getFirst();
+        tasks.queue.creatingIfMissing(() -> tasks.queue.open().put(job.getMessage(), job.options.toPutOptions()));
+        undeclared.removeFirst();
+      }
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.FORBIDDEN) {
+        throw error;
+      }
+      undeclared.clear();
+      WorkerLog.warn("the worker cannot declare the schedules of " + scheduled + " without the grant produce:" + tasks.queue.name
+          + ", and leaves the stored ones as they are");
+    }
+  }
+
+  /** It deletes none, because two versions of the code run side by side during a deployment. */
+  void reportObsolete(BooleanSupplier isStopping) throws HQueueException {
+    List<Schedule> page;
+    do {
+      page = tasks.queue.open().listSchedules(lastListed, PAGE);
+      page.forEach(this::examine);
+    } while (page.size() == PAGE && listed < MAX_LISTED && !isStopping.getAsBoolean());
+    if (!obsolete.isEmpty()) {
+      WorkerLog.warn("queue " + tasks.queue.name + " has schedules that this code does not have, for the tasks " + obsolete
+          + (hasMoreObsolete ? " and more" : "") + ": they keep running until they are cancelled, see hqueue delayed list "
+          + tasks.queue.name + " --schedules");
+    }
+  }
+
+  private void examine(Schedule stored) {
+    lastListed = stored;
+    listed++;
+    String task = new String(stored.getTopic(), UTF_8);
+    boolean isFromCode = task.equals(stored.getName()) && Arrays.equals(stored.getTopic(), stored.getKey());
+    boolean isDropped = isFromCode && handlers.has(task) && !scheduled.contains(task);
+    if (isDropped || !tasks.names.contains(task)) {
+      if (obsolete.size() < MAX_REPORTED) {
+        obsolete.add(task);
+      }
+      hasMoreObsolete |= !obsolete.contains(task);
+    }
+  }
+}

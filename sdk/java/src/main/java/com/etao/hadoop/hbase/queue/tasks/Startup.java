@@ -1,0 +1,140 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.HQueueSubscriber;
+import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+
+/** Starts a worker's subscriber and declares its schedules on a separate thread, waiting for the broker if necessary. Thread-safe. */
+final class Startup {
+  /** A subscriber repeats its own warnings at this interval. */
+  private static final long REPORT_NANOS = TimeUnit.SECONDS.toNanos(30);
+
+  private interface Step {
+    void run() throws HQueueException;
+  }
+
+  final HQueueSubscriber subscriber;
+  /** Opens when the subscriber is attached, has to wait, or has stopped. */
+  final CountDownLatch tried = new CountDownLatch(1);
+  private final CountDownLatch stopping = new CountDownLatch(1);
+  private final JobQueue queue;
+  private final Schedules schedules;
+  private volatile HQueueException lastError;
+  /** The error that has stopped the worker. */
+  private volatile Throwable failure;
+
+  Startup(JobQueue queue, HQueueSubscriber subscriber, Schedules schedules) {
+    this.queue = queue;
+    this.subscriber = subscriber;
+    this.schedules = schedules;
+  }
+
+  /** The thread keeps the JVM running while the worker waits, as a started subscriber does. */
+  void begin() {
+    Thread thread = new Thread(this::run, "hqueue-tasks-" + queue.name);
+    thread.setDaemon(false);
+    thread.start();
+  }
+
+  void stop(String reason) {
+    stopping.countDown();
+    subscriber.stop(reason);
+    tried.countDown();
+  }
+
+  HQueueException lastError() {
+    HQueueException ofSubscriber = subscriber.getLastError();
+    return failure == null && ofSubscriber != null ? ofSubscriber : lastError;
+  }
+
+  void throwIfFailed() throws HQueueException {
+    if (failure instanceof HQueueException) {
+      throw (HQueueException) failure;
+    } else if (failure != null) {
+      throw new IllegalStateException("the worker of " + queue.name + " has stopped unexpectedly", failure);
+    }
+  }
+
+  private void run() {
+    try {
+      persist("is waiting for the broker", this::attach);
+      tried.countDown();
+      persist("has yet to declare its schedules", schedules::declare);
+      persist("has yet to check the stored schedules", this::reportObsolete);
+    } catch (HQueueException | InterruptedException | RuntimeException | Error error) {
+      // A stop makes the calls in progress fail.
+      if (!isStopping()) {
+        failure = error;
+        WorkerLog.error("the worker of " + queue.name + " has stopped: " + error);
+        stop("it could not start");
+      }
+    } finally {
+      tried.countDown();
+    }
+  }
+
+  /** An invalid schedule stops the worker before it takes a job. A schedule that cannot be stored just now does not hold up the jobs. */
+  private void attach() throws HQueueException {
+    try {
+      schedules.declare();
+    } catch (HQueueException error) {
+      if (!canPass(error)) {
+        throw error;
+      }
+    }
+    queue.creatingIfMissing(() -> {
+      subscriber.start();
+      return null;
+    });
+  }
+
+  private void reportObsolete() throws HQueueException {
+    try {
+      schedules.reportObsolete(this::isStopping);
+    } catch (HQueueException error) {
+      // The report is only advice, so a broker that is too old for it must not stop the worker.
+      if (canPass(error)) {
+        throw error;
+      }
+    }
+  }
+
+  /** Repeats a step until it succeeds, fails permanently, or the worker stops. */
+  private void persist(String situation, Step step) throws HQueueException, InterruptedException {
+    long reportAtNanos = System.nanoTime();
+    for (int failures = 0; !isStopping(); failures++) {
+      try {
+        step.run();
+        return;
+      } catch (HQueueException error) {
+        if (isStopping()) {
+          return;
+        }
+        lastError = error;
+        if (!canPass(error)) {
+          throw error;
+        }
+        if (System.nanoTime() - reportAtNanos >= 0) {
+          reportAtNanos = System.nanoTime() + REPORT_NANOS;
+          WorkerLog.warn("the worker of " + queue.name + " " + situation + ": " + error.getMessage());
+        }
+      }
+      tried.countDown();
+      stopping.await(Retries.pauseMs(failures), TimeUnit.MILLISECONDS);
+    }
+  }
+
+  /** Someone else may yet create a missing queue, or enable a disabled one. */
+  private static boolean canPass(HQueueException error) {
+    return error.isRetryable() || error.getCode() == Code.NOT_FOUND || error.getCode() == Code.WRONG_STATE;
+  }
+
+  private boolean isStopping() {
+    // The client and the shutdown hook stop the subscriber directly.
+    State state = subscriber.getState();
+    return stopping.getCount() == 0 || state == State.STOPPING || state == State.STOPPED;
+  }
+}

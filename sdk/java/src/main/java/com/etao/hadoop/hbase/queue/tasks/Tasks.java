@@ -1,0 +1,97 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import com.etao.hadoop.hbase.queue.HQueueException;
+import java.io.Closeable;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe. */
+public final class Tasks implements Closeable {
+  final JsonCodec codec;
+  final JobQueue queue;
+  final Set<String> names = ConcurrentHashMap.newKeySet();
+  /** The workers that have been started and not closed. */
+  final Set<Worker> workers = ConcurrentHashMap.newKeySet();
+  private final AtomicReference<Recording> recording = new AtomicReference<>();
+
+  Tasks(TasksBuilder settings) {
+    codec = settings.codec;
+    queue = new JobQueue(settings);
+  }
+
+  public static TasksBuilder builder(String queueName, JsonCodec codec) {
+    return new TasksBuilder(queueName, codec);
+  }
+
+  /**
+   * Defines a task, without calling a broker.
+   *
+   * @param name the topic of its jobs, of 1 to 255 bytes
+   * @param type a class that the codec writes as a JSON object, or {@code Void} for a task whose argument is always null
+   * @throws IllegalArgumentException if another task has this name
+   */
+  public <T> Task<T> define(String name, Class<T> type) {
+    return define(name, type, Integer.MAX_VALUE);
+  }
+
+  /** Defines a task that is rejected when this attempt fails, if that is sooner than the subscriber's {@code max-attempts}. */
+  public <T> Task<T> define(String name, Class<T> type, int maxAttempts) {
+    Objects.requireNonNull(type, "type");
+    Limits.require(maxAttempts >= 1, "a task needs at least 1 attempt, not " + maxAttempts);
+    Limits.require(names.add(Limits.checkName(name)), "task " + name + " is already defined");
+    return new Task<>(this, name, type, maxAttempts);
+  }
+
+  /** Like {@link #cancel(String, String)}, for a job that was enqueued without a key. */
+  public boolean cancel(String name) throws HQueueException {
+    return cancel(name, null);
+  }
+
+  /**
+   * Cancels the job or schedule with this name and key, and retries as an enqueue does. When it returns, none is pending.
+   *
+   * @return true if one was pending. If a reply was lost, it can be false although an earlier try has cancelled the job.
+   */
+  public boolean cancel(String name, String key) throws HQueueException {
+    String actualKey = Limits.keyOfNamed(name, key);
+    Recording current = recording.get();
+    return current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
+  }
+
+  /** Returns a new worker, which has no handlers and has not been started. */
+  public Worker worker() {
+    return new Worker(this);
+  }
+
+  /** For unit tests: records enqueues and cancellations instead of sending them, until the recording is closed. */
+  public Recording record() {
+    Recording started = new Recording(this);
+    if (!recording.compareAndSet(null, started)) {
+      throw new IllegalStateException("another recording is open");
+    }
+    return started;
+  }
+
+  /** Drains the workers, and then closes the client unless the application has supplied it. */
+  @Override
+  public void close() throws HQueueException {
+    workers.forEach(Worker::close);
+    queue.close();
+  }
+
+  Job enqueue(Job job) throws HQueueException {
+    Recording current = recording.get();
+    if (current != null) {
+      current.enqueue(job);
+    } else {
+      job.setReceipt(queue.put(job));
+    }
+    return job;
+  }
+
+  void endRecording(Recording ended) {
+    recording.compareAndSet(ended, null);
+  }
+}

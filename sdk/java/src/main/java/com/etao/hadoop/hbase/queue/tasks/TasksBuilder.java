@@ -1,0 +1,54 @@
+package com.etao.hadoop.hbase.queue.tasks;
+
+import static com.etao.hadoop.hbase.queue.tasks.Limits.require;
+
+import com.etao.hadoop.hbase.queue.HQueueClient;
+import java.time.Duration;
+import java.util.Objects;
+
+/** The settings of {@link Tasks}. */
+public final class TasksBuilder {
+  final String queueName;
+  final JsonCodec codec;
+  HQueueClient client;
+  int partitions = 4;
+  Duration ttl = Duration.ofDays(7);
+  Duration retryFor = Duration.ofSeconds(30);
+
+  TasksBuilder(String queueName, JsonCodec codec) {
+    this.queueName = Objects.requireNonNull(queueName, "queueName");
+    this.codec = Objects.requireNonNull(codec, "codec");
+  }
+
+  /** Uses this client, which the application closes. By default, a client is built from the environment on first use. */
+  public TasksBuilder client(HQueueClient shared) {
+    client = Objects.requireNonNull(shared, "client");
+    return this;
+  }
+
+  /** The number of partitions, if the queue has to be created. Default: 4. */
+  public TasksBuilder partitions(int count) {
+    require(count >= 1 && count <= Short.MAX_VALUE, "a queue has 1 to " + Short.MAX_VALUE + " partitions, not " + count);
+    partitions = count;
+    return this;
+  }
+
+  /** How long jobs are kept, if the queue has to be created. Default: 7 days. */
+  public TasksBuilder ttl(Duration time) {
+    require(time.getSeconds() >= 1, "a TTL is at least 1 second, not " + time);
+    ttl = time;
+    return this;
+  }
+
+  /** How long an enqueue or a cancellation retries while the broker is unavailable. Default: 30 s. */
+  public TasksBuilder retryFor(Duration time) {
+    require(!time.isNegative(), "a negative duration: " + time);
+    retryFor = time;
+    return this;
+  }
+
+  /** Does not connect. */
+  public Tasks build() {
+    return new Tasks(this);
+  }
+}

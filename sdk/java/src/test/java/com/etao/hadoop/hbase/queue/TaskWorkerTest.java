@@ -1,0 +1,184 @@
+package com.etao.hadoop.hbase.queue;
+
+import static com.etao.hadoop.hbase.queue.Fixtures.await;
+import static com.etao.hadoop.hbase.queue.Fixtures.failure;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
+import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
+import com.etao.hadoop.hbase.queue.tasks.Job;
+import com.etao.hadoop.hbase.queue.tasks.JobOptions;
+import com.etao.hadoop.hbase.queue.tasks.Task;
+import com.etao.hadoop.hbase.queue.tasks.Tasks;
+import com.etao.hadoop.hbase.queue.tasks.Worker;
+import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.FutureTask;
+import java.util.stream.Collectors;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInfo;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.io.TempDir;
+
+class TaskWorkerTest {
+  @RegisterExtension
+  static final TestBroker BROKER = new TestBroker();
+
+  private final List<String> ran = new CopyOnWriteArrayList<>();
+  private final CapturedLog log = new CapturedLog();
+  private HQueueClient client;
+  private String name;
+  private Queue queue;
+  private Tasks tasks;
+  private Task<Mail> mail;
+
+  /** A worker whose job ends only when it drains. */
+  static final class Program {
+    private Program() {}
+
+    public static void main(String[] arguments) throws Exception {
+      Tasks tasks = TaskFixtures.builder(arguments[0]).build();
+      tasks.worker().handle(tasks.define("mail", Mail.class), (argument, message) -> {
+        System.out.println("the job has begun");
+        await(message::isStopping);
+      }).run();
+    }
+  }
+
+  @BeforeEach
+  void connect(TestInfo test) throws Exception {
+    name = test.getTestMethod().orElseThrow().getName();
+    client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient();
+    queue = client.queue(name);
+    tasks = TaskFixtures.builder(name).client(client).partitions(1).build();
+    mail = tasks.define("mail", Mail.class);
+  }
+
+  @AfterEach
+  void disconnect() throws Exception {
+    try (log; HQueueClient closing = client) {
+      tasks.close();
+    }
+  }
+
+  private Worker mailer() {
+    return tasks.worker().handle(mail, argument -> ran.add(argument.to));
+  }
+
+  private void awaitState(String state, PutResult put) throws Exception {
+    await(() -> queue.explain(put).getSubscribers().get("tasks").getState().equals(state));
+  }
+
+  private String attempts() throws Exception {
+    return BROKER.run("attempts", name, "tasks", "--format", "json");
+  }
+
+  @Test
+  void anUnknownTaskWaitsForANewerWorker() throws Exception {
+    Task<Void> sms = tasks.define("sms", Void.class);
+    sms.enqueue(null);
+    mail.enqueue(Mail.to("after"));
+    try (Worker old = mailer()) {
+      old.start();
+      await(() -> !ran.isEmpty() && attempts().contains("unknown task sms"));
+      mailer().handle(sms, (none, message) -> ran.add("sms " + message.getAttempt())).start();
+    }
+    await(() -> ran.size() == 2);
+    assertEquals(List.of("after", "sms 1"), ran);
+  }
+
+  @Test
+  void onlyAMalformedValueOrTheLastAttemptIsRejected() throws Exception {
+    Task<Void> twice = tasks.define("twice", Void.class, 2);
+    Worker worker = mailer().setOption("retry-min", "10ms").setOption("max-attempts", "1000").handle(twice, (none, message) -> {
+      ran.add("attempt " + message.getAttempt());
+      throw ran.size() == 2 ? new BusyException("later", Duration.ZERO) : new IOException("the disk is full");
+    });
+    worker.start();
+    PutResult misfit = queue.put(new Message("mail", "{\"to\":\"a\",\"cc\":\"b\"}").withKey("misfit"));
+    PutResult malformed = queue.put(new Message("mail", "{\"to\":").withKey("malformed"));
+    awaitState("dead_lettered", twice.enqueue(null).getReceipt());
+    awaitState("dead_lettered", malformed);
+    await(() -> queue.explain(misfit).getSubscribers().get("tasks").getAttempts() > 1);
+    assertEquals(List.of("attempt 1", "attempt 2", "attempt 2"), ran);
+    String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
+    assertEquals(2, letters.lines().count(), letters);
+    assertTrue(letters.contains("IOException: the disk is full") && letters.contains("not a JSON object"), letters);
+  }
+
+  @Test
+  void aWorkerWaitsForTheBrokerUntilItIsClosed() throws Exception {
+    Worker impatient = mailer();
+    Worker patient = mailer().schedule(mail, Mail.to("scheduled"), new JobOptions().setEvery(Duration.ofHours(1)).setDelay(Duration.ZERO));
+    BROKER.kill();
+    try {
+      FutureTask<Void> run = TaskFixtures.inBackground(() -> {
+        impatient.run();
+        return null;
+      });
+      await(() -> !log.linesWith(name + " is waiting for the broker").isEmpty());
+      impatient.close();
+      run.get();
+      patient.start();
+      assertEquals(List.of(State.STOPPED, State.CONNECTING), List.of(impatient.getState(), patient.getState()));
+      assertEquals(Code.UNREACHABLE, patient.getLastError().getCode());
+    } finally {
+      BROKER.start();
+    }
+    await(() -> ran.contains("scheduled"));
+  }
+
+  @Test
+  void aPermanentErrorFailsAtOnce() throws Exception {
+    mail.enqueue(Mail.to("a"));
+    failure(Code.INVALID, mailer().setOption("max-atempts", "3")::run);
+    Worker worker = mailer().schedule(mail, Mail.to("a"), new JobOptions().setCron("61 * * * *"));
+    failure(Code.INVALID, worker::start);
+    assertEquals(State.STOPPED, worker.getState());
+    assertEquals(List.of(), ran);
+  }
+
+  @Test
+  void obsoleteSchedulesAreReportedAndKept() throws Exception {
+    JobOptions daily = new JobOptions().setCron("0 3 * * *").setTimeZone("Europe/Berlin");
+    Task<Void> dropped = tasks.define("dropped", Void.class);
+    Task<Void> kept = tasks.define("kept", Void.class);
+    try (Worker old = tasks.worker().schedule(dropped, null, daily).schedule(kept, null, daily)) {
+      old.start();
+    }
+    mail.enqueue(Mail.to("a"), new JobOptions().setKey("acme").setName("mail").setEvery(Duration.ofHours(1)));
+    queue.put(new Message("removed", "{}"), new PutOptions().setName("any").setEvery(Duration.ofHours(2)));
+    mailer().handle(dropped, none -> { }).handle(kept, none -> { }).schedule(kept, null, daily).start();
+    await(() -> !log.linesWith("for the tasks [dropped, removed]:").isEmpty());
+    List<Schedule> firstPage = queue.listSchedules(null, 3);
+    List<Schedule> all = new ArrayList<>(firstPage);
+    all.addAll(queue.listSchedules(firstPage.get(2), 3));
+    assertEquals(List.of("any", "dropped", "kept", "mail"), all.stream().map(Schedule::getName).sorted().collect(Collectors.toList()));
+  }
+
+  @Test
+  void sigtermDrainsARunningWorker(@TempDir Path directory) throws Exception {
+    Job job = mail.enqueue(Mail.to("a"));
+    Path output = directory.resolve("output");
+    Process program = Fixtures.java(System.getProperty("java.class.path"), output, "-Dhqueue.connect=" + BROKER.getAddress(),
+        Program.class.getName(), name).start();
+    try {
+      await(() -> !program.isAlive() || Files.readString(output).contains("the job has begun"));
+      program.destroy();
+      assertEquals(143, program.waitFor(), Files.readString(output));
+    } finally {
+      program.destroyForcibly();
+    }
+    awaitState("delivered", job.getReceipt());
+  }
+}
