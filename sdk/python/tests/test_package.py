@@ -7,7 +7,23 @@ PACKAGE = Path(__file__).resolve().parent.parent
 
 USER = """
 # pyright: strict, reportUnnecessaryTypeIgnoreComment=true
-import hqueue_sdk, hqueue_sdk.aio
+import hqueue_sdk, hqueue_sdk.aio, hqueue_sdk.tasks
+
+tasks = hqueue_sdk.tasks.Tasks("q")
+
+@tasks.task
+def double(n: int) -> int:
+    return 2 * n
+
+@tasks.task(name="mail", attempts=3)
+async def send(to: str) -> None: ...
+
+async def enqueues() -> int:
+    double.enqueue("1")  # type: ignore[arg-type]
+    send.using(delay=1).enqueue(too="a")  # type: ignore[call-arg]
+    tasks.queue.explain(await send.aenqueue(to="a")).state.upper()
+    await send("a")
+    return double(1)
 
 def listener(message: hqueue_sdk.Message) -> None: ...
 

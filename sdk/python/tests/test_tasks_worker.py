@@ -1,0 +1,227 @@
+"""Running tasks: their outcomes, the worker's start and stop, schedules and grants."""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from helpers import TIMEOUT, freeze, rows, subscription, wait
+
+import hqueue_sdk
+from hqueue_sdk import BrokerError, Busy, ErrorCode, Reject, State
+from hqueue_sdk.tasks import Tasks, _schedules, current_message
+from hqueue_sdk.testing import Broker
+
+QUICK = {"retry-min": "10ms", "retry-max": "20ms"}
+
+
+@pytest.fixture
+def tasks(client):
+    return Tasks("q", client=client)
+
+
+@contextlib.contextmanager
+def running(tasks, **arguments):
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(tasks.run, **arguments)
+        try:
+            yield
+        finally:
+            tasks.stop()
+            result.result(TIMEOUT)
+
+
+def dead_letters(broker, count):
+    wait(lambda: rows(broker, "status", "q")[0]["subscriptions"] and len(rows(broker, "dlq", "list", "q", "tasks")) == count)
+    return broker.run("dlq", "list", "q", "tasks")
+
+
+def test_arguments_arrive_inside_the_hook(client):
+    @contextlib.contextmanager
+    def around(message):
+        events.append(f"before {message.topic}")
+        yield
+        events.append("after")
+
+    events = []
+    tasks = Tasks("q", client=client, around=around)
+
+    @tasks.task
+    def every_kind(a, /, b=2, *rest, c=3, **others):
+        events.append((a, b, rest, c, others, current_message().key))
+
+    @tasks.task
+    async def later(self):
+        await asyncio.sleep(0)
+        events.append((self, current_message().topic))
+
+    every_kind.using(key="k").enqueue(1, d=4)
+    every_kind.using(key="k").enqueue(1, 5, 6, 7, c=8)
+    later.using(key="k").enqueue(self="s")
+    with running(tasks):
+        wait(lambda: len(events) == 9)
+        assert tasks.state is State.ACTIVE
+    assert events[0::3] == ["before every_kind", "before every_kind", "before later"]
+    assert events[1::3] == [(1, 2, (), 3, {"d": 4}, "k"), (1, 5, (6, 7), 8, {}, "k"), ("s", "later")]
+    assert tasks.state is State.STOPPED
+
+
+def test_outcomes(broker, queue, tasks):
+    attempts = []
+
+    @tasks.task(attempts=2)
+    def flaky():
+        attempts.append(current_message().attempt)
+        raise Busy(retry_after=0) if len(attempts) == 2 else RuntimeError("down")
+
+    @tasks.task
+    async def refuse():
+        raise Reject("never")
+
+    @tasks.task(attempts=1)
+    async def leave():
+        sys.exit(3)
+
+    for each in (flaky, refuse, leave):
+        each.enqueue()
+    queue.put("flaky", "[]", key="list")
+    queue.put("flaky", b"\xff", key="bytes")
+    queue.put("refuse", '{"added": 1}', key="newer")
+    with running(tasks, options={**QUICK, "max-attempts": 3}):
+        letters = dead_letters(broker, 6)
+    assert attempts == [1, 2, 2]
+    for expected in ("rejected: RuntimeError: down", "rejected: never", "rejected: SystemExit: 3", "unexpected keyword argument 'added'"):
+        assert expected in letters
+    assert letters.count("rejected: the value is not a JSON object") == 2
+
+
+def test_an_unknown_task_waits_for_a_newer_worker(broker, client, tasks):
+    attempts = []
+    newer = Tasks("q", client=client)
+    newer.task(name="sms")(lambda: attempts.append(current_message().attempt)).enqueue()
+    with running(tasks, options={"max-attempts": 1}):
+        wait(lambda: "unknown task sms" in broker.run("status", "q"))
+    with running(newer):
+        wait(lambda: attempts)
+    assert attempts == [1]
+
+
+def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(tasks):
+    loops = []
+    cancelled = threading.Event()
+
+    @tasks.task(attempts=1)
+    async def hang(forever):
+        loops.append(asyncio.get_running_loop())
+        if forever:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                cancelled.set()
+
+    hang.enqueue(True)
+    hang.enqueue(False)
+    with running(tasks, options={"max-run-time": "1s", "max-attempts": 1}):
+        assert cancelled.wait(TIMEOUT)
+    assert loops == [loops[0]] * 2
+
+
+def test_a_worker_waits_for_the_broker(broker, tasks, caplog):
+    broker.kill()
+    with running(tasks):
+        wait(lambda: "waiting for the broker" in caplog.text)
+        assert tasks.state is State.CONNECTING
+        broker.start()
+        wait(lambda: tasks.state is State.ACTIVE)
+    assert 'ordering = "key"' in broker.run("definitions", "q")
+
+
+def test_a_stop_does_not_wait_for_a_broker_that_hangs(broker):
+    tasks = Tasks("q", client=hqueue_sdk.Client(broker.url, timeout=10 * TIMEOUT))
+    freeze(broker)
+    with running(tasks):
+        wait(lambda: tasks.state is State.CONNECTING)
+    assert tasks.state is State.STOPPED
+
+
+def test_permanent_errors_end_the_worker(tasks):
+    with pytest.raises(BrokerError, match="max-atempts"):
+        tasks.run(options={"max-atempts": 3})
+    tasks.task(name="report", cron="every night")(lambda: None)
+    with pytest.raises(BrokerError) as raised:
+        tasks.run()
+    assert raised.value.code is ErrorCode.INVALID
+
+
+def test_sigterm_lets_a_running_job_finish(broker):
+    code = """
+import time, hqueue_sdk.tasks
+tasks = hqueue_sdk.tasks.Tasks("q")
+@tasks.task
+def slow():
+    print("started", flush=True)
+    while not hqueue_sdk.current_job().is_stopping:
+        time.sleep(0.01)
+    print("finished")
+slow.enqueue()
+tasks.run()
+"""
+    environment = os.environ | {"HQUEUE_CONNECT": broker.url}
+    with subprocess.Popen([sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as worker:
+        try:
+            assert worker.stdout.readline() == "started\n"
+            worker.terminate()
+            assert worker.communicate(timeout=TIMEOUT) == ("finished\n", "")
+        finally:
+            worker.kill()
+    assert worker.returncode == 0
+    wait(lambda: subscription(broker)["lag_messages"] == 0)
+
+
+def test_schedules_are_declared_and_stale_ones_are_reported(broker, queue, tasks, caplog, monkeypatch):
+    monkeypatch.setattr(_schedules, "_PAGE", 2)
+    tasks.task(name="nightly", cron="0 3 * * *", time_zone="Europe/Berlin")(lambda: None)
+    tasks.task(name="unscheduled")(lambda: None)
+    digest = tasks.task(name="digest")(lambda: None)
+    queue.put("unscheduled", "{}", name="unscheduled", key="unscheduled", every=3600)
+    for customer in "abc":
+        digest.using(key=customer, name="digest", every=3600).enqueue()
+        queue.put("removed", "{}", key=customer, name="removed", every=3600)
+    with running(tasks):
+        wait(lambda: caplog.messages)
+    [warning] = caplog.messages
+    assert "for the tasks 'removed' (3 schedules), 'unscheduled'." in warning
+    stored = rows(broker, "delayed", "list", "q", "--schedules")
+    assert len(stored) == 8
+    assert [(each["name"], each["key"], each["time_zone"]) for each in stored if each.get("cron")] == [("nightly", "nightly", "Europe/Berlin")]
+
+
+def test_narrow_grants(tmp_path, caplog):
+    def auth(*arguments):
+        return subprocess.run([os.environ["HQUEUE_BIN"], "auth", *arguments], capture_output=True, text=True, check=True).stdout.strip()
+
+    def client(token):
+        return hqueue_sdk.Client(broker.url, tls_ca=f"{security}/ca.pem", token=token)
+
+    security = str(tmp_path / "security")
+    admin = auth("init", security, "--host", "127.0.0.1")
+    produce = auth("add", security, "web", "--grant", "produce:q")
+    consume = auth("add", security, "worker", "--grant", "consume:q")
+    ran = threading.Event()
+    with Broker("standalone", "--security", security) as broker:
+        client(admin).ensure_queue("q", partitions=1, ttl=3600)
+        web = Tasks("q", client=client(produce))
+        web.task(name="report")(lambda: None).enqueue()
+        with pytest.raises(BrokerError) as raised:
+            web.run()
+        assert raised.value.code is ErrorCode.FORBIDDEN
+        worker = Tasks("q", client=client(consume))
+        worker.task(name="report", every=3600)(ran.set)
+        with running(worker):
+            assert ran.wait(TIMEOUT)
+            wait(lambda: caplog.messages)
+    assert caplog.messages == ["the worker runs without declaring its schedules (report), because that needs the grant produce:q"]
