@@ -26,6 +26,11 @@ _MIN_TIMEOUT_SECONDS = 1
 """A healthy broker needs time to sync a put, even if the application wants no retries."""
 
 
+def client_timeout(retry_for: float) -> float:
+    """A client retries by itself for its timeout, so that must not be longer than the application wants to wait."""
+    return min(max(retry_for, _MIN_TIMEOUT_SECONDS), _TRY_SECONDS)
+
+
 class Sender:
     def __init__(self, name: str, client: Client | None, partitions: int, ttl: float | timedelta, retry_for: float) -> None:
         if client is not None and not isinstance(client, Client):
@@ -42,7 +47,7 @@ class Sender:
     def client(self) -> Client:
         """Takes no lock, which a fork could inherit. If two threads each create a client, one is closed when it is no longer used."""
         if self._client is None:
-            self._client = Client(timeout=min(max(self._retry_for, _MIN_TIMEOUT_SECONDS), _TRY_SECONDS))
+            self._client = Client(timeout=client_timeout(self._retry_for))
         return self._client
 
     @property

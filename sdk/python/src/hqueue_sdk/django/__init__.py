@@ -1,0 +1,4 @@
+"""A backend for Django's Tasks framework, and the command `hqueue_worker`. docs/django.md has the settings.
+
+This module imports nothing, because Django loads it before the task framework is ready.
+"""

@@ -1,0 +1,91 @@
+"""Runs the Django task that a message names, with its context and signals."""
+
+import contextlib
+import os
+import socket
+import traceback
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any
+
+from django import db
+from django.utils import timezone
+
+from .._errors import Busy
+from .._message import Message
+from ..tasks import _arguments
+from ..tasks._listener import handling, unknown_task
+from ._framework import base, signals
+from ._lookup import ID_HEADER, find_task, signature_of
+
+
+class Listener:
+    def __init__(self, backend: Any, queue_name: str) -> None:
+        self._backend = backend
+        self._queue_name = queue_name
+        self._worker_id = f"{socket.gethostname()}-{os.getpid()}"
+
+    def __call__(self, message: Message) -> None:
+        task = find_task(message.topic)
+        if task is None:
+            raise unknown_task(message)
+        result = self._running(task.using(backend=self._backend.alias, queue_name=self._queue_name), message)
+        with handling(message), _usable_connections():
+            self._run(result)
+
+    def _running(self, task: Any, message: Message) -> Any:
+        args, kwargs = _arguments.decode(signature_of(task), message.value)
+        now = timezone.now()
+        return base.TaskResult(
+            task=task,
+            id=message.headers.get(ID_HEADER, b"").decode(errors="replace") or f"{message.partition}-{message.id}",
+            status=base.TaskResultStatus.RUNNING,
+            enqueued_at=datetime.fromtimestamp(message.id.timestamp / 1000, now.tzinfo),
+            started_at=now,
+            last_attempted_at=now,
+            finished_at=None,
+            args=args,
+            kwargs=kwargs,
+            backend=self._backend.alias,
+            errors=[],
+            # Django counts the attempts by this list. The workers of the earlier ones are not known.
+            worker_ids=[""] * (message.attempt - 1) + [self._worker_id],
+        )
+
+    def _run(self, result: Any) -> None:
+        """A receiver of a signal that fails is logged by Django, and does not change the outcome of the job."""
+        signals.task_started.send_robust(type(self._backend), task_result=result)
+        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
+        try:
+            value = result.task.call(*context, *result.args, **result.kwargs)
+        except Busy:
+            self._finish(result, base.TaskResultStatus.READY)
+            raise
+        except BaseException as error:
+            path = f"{type(error).__module__}.{type(error).__qualname__}"
+            result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(error))))
+            self._finish(result, base.TaskResultStatus.FAILED)
+            raise
+        object.__setattr__(result, "_return_value", value)
+        self._finish(result, base.TaskResultStatus.SUCCESSFUL)
+
+    def _finish(self, result: Any, status: Any) -> None:
+        # A result is frozen, and Django's own backends update it in this way.
+        object.__setattr__(result, "status", status)
+        if result.is_finished:
+            object.__setattr__(result, "finished_at", timezone.now())
+        signals.task_finished.send_robust(type(self._backend), task_result=result)
+
+
+@contextlib.contextmanager
+def _usable_connections() -> Iterator[None]:
+    """Cleans up as Django does around a request. It also tests persistent connections, so that a stale one costs the job no attempt."""
+    db.reset_queries()
+    db.close_old_connections()
+    for connection in db.connections.all(initialized_only=True):
+        if connection.connection is not None and not connection.is_usable():
+            connection.close()
+    try:
+        yield
+    finally:
+        db.close_old_connections()

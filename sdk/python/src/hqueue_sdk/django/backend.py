@@ -1,0 +1,78 @@
+"""The backend to name in the TASKS setting."""
+
+import uuid
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from django.core import checks
+from django.db import connections
+from django.utils import timezone
+
+from ..tasks import _arguments
+from ..tasks._request import Request
+from . import _outbox
+from ._framework import backends, base, signals
+from ._lookup import ID_HEADER, find_task, signature_of
+from ._settings import Settings
+
+__all__ = ["HQueueBackend"]
+
+
+class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined]
+    """Stores each task as a job in the queue of its `queue_name`, for `manage.py hqueue_worker` to run."""
+
+    supports_defer = True
+    supports_async_task = True
+    supports_get_result = False
+    supports_priority = False
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._settings = Settings.read(alias, self.options)
+
+    def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        """Returns a TaskResult that stays READY, because results are not stored. Raises TypeError if the arguments do not fit the task."""
+        self.validate_task(task)
+        if find_task(task.module_path) is None:
+            raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
+        result = base.TaskResult(
+            task=task,
+            id=uuid.uuid4().hex,
+            status=base.TaskResultStatus.READY,
+            enqueued_at=timezone.now(),
+            started_at=None,
+            last_attempted_at=None,
+            finished_at=None,
+            args=args,
+            kwargs=kwargs,
+            backend=self.alias,
+            errors=[],
+            worker_ids=[],
+        )
+        self._put(task.queue_name, _request(result))
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def check(self, **kwargs: Any) -> list[Any]:
+        """Reports an outbox that is not in a PostgreSQL database. It connects to nothing."""
+        outbox = self._settings.outbox
+        if outbox is None or (outbox in connections and connections[outbox].vendor == "postgresql"):
+            return []
+        text = f"The option 'outbox' of TASKS[{self.alias!r}] must be the alias of a PostgreSQL database, and is {outbox!r}."
+        return [checks.Error(text, id="hqueue.E001")]
+
+    def _put(self, queue_name: str, request: Request) -> None:
+        if self._settings.outbox is None:
+            self._settings.sender(queue_name).put(request)
+        else:
+            _outbox.put(self._settings.outbox, self._settings.queue(queue_name), request)
+
+
+def _request(result: Any) -> Request:
+    """The id is also the key, so that it shows in the lists of jobs."""
+    task = result.task
+    run_after = task.run_after
+    if run_after is not None and timezone.is_naive(run_after):
+        run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
+    value = _arguments.encode(task.module_path, signature_of(task), result.args, result.kwargs)
+    return Request(task=task.module_path, value=value, key=result.id, headers={ID_HEADER: result.id}, deliver_at=run_after)

@@ -1,0 +1,165 @@
+"""The backend for Django's Tasks framework, in a project with a real broker and PostgreSQL."""
+
+import contextlib
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from helpers import TIMEOUT, rows, wait
+from postgres import Postgres
+
+import hqueue_sdk
+from hqueue_sdk.testing import Broker
+
+PROJECT = Path(__file__).with_name("django_project")
+MANUAL = Path(__file__).resolve().parents[3] / "docs/django.md"
+
+DIRECT = """
+import asyncio
+from datetime import timedelta
+from django.utils import timezone
+from shop.framework import task
+from shop.reports import report
+from shop.tasks import note, retried, write, write_async
+
+write.enqueue("a", "b", separator="-")
+write.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+asyncio.run(write_async.aenqueue("async"))
+report.enqueue()
+result = retried.enqueue("attempt")
+for mistake in (lambda: retried.enqueue(txet=""), lambda: write.using(priority=1), result.refresh, lambda: task(note).enqueue("")):
+    try:
+        mistake()
+    except Exception as error:
+        print(type(error).__name__.removesuffix("Error"))
+print(result.id)
+"""
+
+OUTBOX = """
+from datetime import timedelta
+from django.db import transaction
+from django.utils import timezone
+from shop.tasks import write
+
+in_outbox = write.using(backend="outbox")
+with transaction.atomic():
+    in_outbox.enqueue("rolled back")
+    transaction.set_rollback(True)
+with transaction.atomic():
+    in_outbox.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+    in_outbox.enqueue("committed", "100%")
+"""
+
+
+class Project:
+    def __init__(self, directory, python, broker, database=None):
+        self.broker = broker
+        self.database = database
+        self._directory = directory
+        self._python = python
+        self._environment = os.environ | {
+            "HQUEUE_CONNECT": broker.url,
+            "DATABASE_PORT": str(database and database.port),
+            "PYTHONPATH": str(Path(hqueue_sdk.__file__).parent.parent),
+        }
+
+    @contextlib.contextmanager
+    def manage(self, *arguments):
+        command = [self._python, "manage.py", *arguments]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        with subprocess.Popen(command, cwd=self._directory, env=self._environment, **pipes) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def shell(self, code):
+        with self.manage("shell", "--verbosity", "0", "--command", code) as process:
+            return output_of(process)
+
+    def notes(self):
+        return sorted(text for (text,) in self.database.sql("SELECT * FROM notes"))
+
+
+def output_of(process):
+    output, errors = process.communicate(timeout=TIMEOUT)
+    assert process.returncode == 0, errors
+    return output.splitlines()
+
+
+def django6():
+    return os.environ.get("DJANGO6_PYTHON") or pytest.skip("Django 6 needs Python 3.12")
+
+
+@pytest.fixture(params=["backport", "django6"])
+def project(request):
+    python = sys.executable if request.param == "backport" else django6()
+    with contextlib.closing(Postgres()) as database:
+        database.sql(subprocess.run([os.environ["HQUEUE_BIN"], "outbox", "sql"], capture_output=True, check=True).stdout)
+        database.sql("CREATE TABLE notes (text text)")
+        with Broker("standalone", "--outbox", database.url) as broker:
+            yield Project(PROJECT, python, broker, database)
+
+
+def test_a_project(project):
+    """The steps share one database and one worker, because starting those takes most of the time."""
+    *enqueued, result_id = project.shell(DIRECT)
+    assert enqueued[-5:] == ["retried default READY []", "Type", "InvalidTask", "NotImplemented", "Value"]
+    with hqueue_sdk.connect(project.broker.url) as client, project.manage("hqueue_worker", "--concurrency", "1") as worker:
+        queue = client.queue("shop-default")
+        wait(lambda: len(project.notes()) == 4)
+        assert project.notes() == ["a-b", "async", f"attempt 2 {result_id}", "report"]
+        check_the_outbox(project, queue)
+        check_a_restart_of_the_database(project, client)
+        check_that_only_tasks_run(project, queue)
+        worker.terminate()
+        printed = output_of(worker)
+    retried = [line.removeprefix("retried default ") for line in printed if line.startswith("retried")]
+    assert retried == ["RUNNING []", "FAILED ['RuntimeError']", "RUNNING []", "SUCCESSFUL []"]
+    assert "write_async mail SUCCESSFUL []" in printed
+    assert sum("FAILED" in line for line in printed) == 1
+
+
+def check_the_outbox(project, queue):
+    project.shell(OUTBOX)
+    wait(lambda: "committed 100%" in project.notes() and not project.database.sql("SELECT * FROM hqueue_outbox.messages"))
+    assert [message.json() for message in queue.scan() if "hq-outbox" in message.headers] == [{"*": ["committed", "100%"]}]
+    assert len(rows(project.broker, "delayed", "list", queue.name)) == 2
+    assert len(project.notes()) == 5
+
+
+def check_a_restart_of_the_database(project, client):
+    project.database.restart()
+    client.queue("shop-default").put("shop.tasks.write", '{"*": ["restarted"]}')
+    client.queue("shop-mail").put("shop.tasks.write_async", '{"text": "restarted"}')
+    wait(lambda: project.notes().count("restarted") == 2)
+
+
+def check_that_only_tasks_run(project, queue):
+    def deferred():
+        return {each["error"] for each in rows(project.broker, "attempts", queue.name, "tasks") if each["outcome"] == "busy"}
+
+    topics = ("shop.tasks.note", "shop.tasks.write.func", "shop.unloaded.anything", "shop.tasks.not_deployed")
+    for topic in topics:
+        queue.put(topic, '{"text": "not a task"}', key=topic)
+    wait(lambda: deferred() >= {f"unknown task {topic}" for topic in topics})
+    assert "not a task" not in project.notes()
+
+
+def test_the_manual(hqueue_broker, tmp_path):
+    settings, tasks, enqueue = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/__init__.py").touch()
+    (tmp_path / "shop/tasks.py").write_text(tasks)
+    (tmp_path / "settings.py").write_text(settings)
+    (tmp_path / "manage.py").write_text((PROJECT / "manage.py").read_text())
+    project = Project(tmp_path, django6(), hqueue_broker)
+    project.shell(enqueue)
+    with project.manage("hqueue_worker", "--queue", "mail") as worker:
+        wait(lambda: [each["lag_messages"] for each in rows(hqueue_broker, "status", "shop-mail")[0]["subscriptions"]] == [0])
+        worker.terminate()
+        assert "Welcome, ann@example.com: attempt 1" in output_of(worker)
+    assert len(rows(hqueue_broker, "delayed", "list", "shop-mail")) == 1
