@@ -29,7 +29,7 @@ def run(code, broker, queue, tmp_path):
     environment = os.environ | {"HQUEUE_CONNECT": broker.url}
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
-            if ".run()" in code:
+            if re.search(r"(?<!asyncio)\.run\(", code):
                 wait(lambda: catches_sigterm(process))
                 wait(lambda: {each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]} == {0})
                 process.terminate()
@@ -47,16 +47,16 @@ def catches_sigterm(process):
 
 def test_the_readme(hqueue_broker, tmp_path):
     [code] = examples("README.md")
-    assert len(code.splitlines()) < 15
-    hqueue_broker.create_queue("q1", 4)
-    assert run(code, hqueue_broker, "q1", tmp_path).splitlines() == [f"customer-42 order {n}" for n in range(2)]
-    assert len(rows(hqueue_broker, "dlq", "list", "q1", "billing")) == 1
+    assert len(code.splitlines()) <= 15
+    assert run(code, hqueue_broker, "jobs", tmp_path).splitlines() == [f"billed order {n}" for n in range(2)]
+    assert len(rows(hqueue_broker, "dlq", "list", "jobs", "tasks")) == 1
 
 
 MANUAL = examples("docs/python.md")
 PRINTS = [
     r"2 \d+:\d+ False",
     "^True\nTrue True$",
+    r"^stored\nTrue\nHello, ann@example.com: attempt 1\nsend-mail took",
     r"\d+:\d+",
     "paid k b'17' 1",
     "^17$",
@@ -74,4 +74,5 @@ def test_the_manual(hqueue_broker, tmp_path, code, prints):
     with hqueue_sdk.connect(hqueue_broker.url) as client:
         client.queue("orders").put("paid", "17", key="k")
         client.queue("orders").put("paid", "no key, no JSON")
-    assert re.search(prints, run(code, hqueue_broker, "orders", tmp_path), re.MULTILINE)
+    queue = "jobs" if "Tasks(" in code else "orders"
+    assert re.search(prints, run(code, hqueue_broker, queue, tmp_path), re.MULTILINE)
