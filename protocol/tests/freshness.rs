@@ -9,6 +9,8 @@ const GENERATED: &[&str] = &[
     "protocol/src/generated/values.rs",
     "sdk/python/src/hqueue_sdk/_fields.py",
     "sdk/java/src/main/java/com/etao/hadoop/hbase/queue/FieldIds.java",
+    "sdk/go/internal/wire/fields.go",
+    "sdk/typescript/src/fields.ts",
 ];
 
 #[test]

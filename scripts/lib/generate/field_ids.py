@@ -1,4 +1,4 @@
-"""Emits the field ids for the SDKs' codecs, under the same names in every language."""
+"""Emits the field ids for the SDKs' codecs, under the same names in every language, except for their case."""
 
 from collections.abc import Iterator
 
@@ -6,6 +6,8 @@ from reader import NOTICE, Field, Idl, IdlError, snake_case
 
 # A title, and the id for each name of a constant.
 Group = tuple[str, dict[str, int]]
+# The words that Go does not simply capitalize.
+_GO_WORDS = {"HQUEUE": "HQueue", "HTTP": "HTTP", "ID": "ID", "IDS": "IDs", "TLS": "TLS", "TTL": "TTL", "URL": "URL"}
 
 
 def _group(title: str, prefix: str, fields: tuple[Field, ...]) -> Group:
@@ -46,3 +48,31 @@ def java(idl: Idl) -> Iterator[str]:
         yield f"  // {title}"
         yield from (f"  static final int {name} = {number};" for name, number in ids.items())
     yield "}"
+
+
+def _go_name(name: str) -> str:
+    """Turns MESSAGE_PARTITION_ID into MessagePartitionID."""
+    return "".join(_GO_WORDS.get(word, word.capitalize()) for word in name.split("_"))
+
+
+def go(idl: Idl) -> Iterator[str]:
+    yield f"// {NOTICE}"
+    yield ""
+    yield "package wire"
+    for title, ids in _groups(idl):
+        # gofmt aligns the values of a block.
+        width = max(len(_go_name(name)) for name in ids)
+        yield ""
+        yield f"// {title}"
+        yield "const ("
+        yield from (f"\t{_go_name(name):{width}} = {number}" for name, number in ids.items())
+        yield ")"
+
+
+def typescript(idl: Idl) -> Iterator[str]:
+    yield f"// {NOTICE}"
+    yield "// The ids of the fields of structs, and of the arguments of methods."
+    for title, ids in _groups(idl):
+        yield ""
+        yield f"// {title}"
+        yield from (f"export const {name} = {number};" for name, number in ids.items())

@@ -18,6 +18,8 @@ EMITTERS: dict[str, Callable[[reader.Idl], Iterator[str]]] = {
     "protocol/src/generated/values.rs": rust.values,
     "sdk/python/src/hqueue_sdk/_fields.py": field_ids.python,
     "sdk/java/src/main/java/com/etao/hadoop/hbase/queue/FieldIds.java": field_ids.java,
+    "sdk/go/internal/wire/fields.go": field_ids.go,
+    "sdk/typescript/src/fields.ts": field_ids.typescript,
 }
 
 
