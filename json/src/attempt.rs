@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{TAttempt, TAttempts, TResent};
 use serde::Serialize;
 
-use crate::text::{id, list, rfc3339};
+use crate::text::{id, list, lossy, rfc3339};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -50,6 +50,12 @@ pub struct Attempt {
     webhook_id: Option<String>,
     /// A redrive or a resend made the call.
     redelivery: bool,
+    /// The topic of the first message, if the attempt did not succeed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    /// The stack trace that the consumer sent. Only the newest failures keep theirs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<String>,
 }
 
 impl From<TAttempt> for Attempt {
@@ -68,6 +74,8 @@ impl From<TAttempt> for Attempt {
             error: attempt.error,
             webhook_id: attempt.webhook_i_d,
             redelivery: attempt.redelivery.unwrap_or_default(),
+            topic: attempt.topic.as_deref().map(lossy),
+            trace: attempt.trace,
         }
     }
 }

@@ -3,13 +3,14 @@
 use hqueue_protocol::generated::{TCallDetails, TExplanation, TMessageID, TMessageStanding};
 use serde::Serialize;
 
-use crate::text::{id, list, name, text_or_base64};
+use crate::text::{id, list, name, rfc3339, text_or_base64};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
     queue: String,
     partition: i16,
+    /// Empty for a delayed put that has not been released.
     id: String,
     state: String,
     text: String,
@@ -18,6 +19,9 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     topic_base64: Option<String>,
     subscriptions: Vec<DeliveryStatus>,
+    /// When a pending delayed put is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliver_at: Option<String>,
 }
 
 impl From<TExplanation> for Explanation {
@@ -31,6 +35,7 @@ impl From<TExplanation> for Explanation {
             topic: message.topic.as_deref().and_then(|topic| text_or_base64(topic).0).map(str::to_owned),
             topic_base64: message.topic.as_deref().and_then(|topic| text_or_base64(topic).1),
             subscriptions: list(message.subscriptions),
+            deliver_at: message.deliver_at_ms.map(rfc3339),
         }
     }
 }
@@ -93,6 +98,9 @@ pub struct Call {
     endpoint: String,
     attempt: i32,
     result: String,
+    /// The stack trace that the consumer sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<String>,
 }
 
 impl From<TCallDetails> for Call {
@@ -102,6 +110,7 @@ impl From<TCallDetails> for Call {
             endpoint: call.endpoint.unwrap_or_default(),
             attempt: call.attempt.unwrap_or_default(),
             result: call.result.unwrap_or_default(),
+            trace: call.trace,
         }
     }
 }
@@ -116,8 +125,9 @@ mod tests {
 
     #[test]
     fn an_explanation_keeps_its_released_form() {
-        let call =
-            |attempt: i32| TCallDetails::new("2026-03-29T02:30:00.000Z".to_owned(), "a:1".to_owned(), attempt, "no".to_owned());
+        let call = |attempt: i32| {
+            TCallDetails::new("2026-03-29T02:30:00.000Z".to_owned(), "a:1".to_owned(), attempt, "no".to_owned(), None)
+        };
         let status = TMessageStanding {
             subscriber: Some("s".into()),
             state: Some("waiting".into()),
@@ -136,6 +146,7 @@ mod tests {
             text: Some("it is stored".into()),
             topic: Some(b"a\xff".to_vec()),
             subscriptions: Some(vec![status]),
+            deliver_at_ms: None,
         };
         assert_eq!(
             serde_json::to_string(&Explanation::from(explanation)).unwrap(),

@@ -7,6 +7,7 @@ mod cluster;
 #[doc(hidden)]
 pub mod definition;
 mod explanation;
+mod job;
 mod message;
 mod new_message;
 mod obstacles;
@@ -19,6 +20,7 @@ mod text;
 pub use self::attempt::*;
 pub use self::cluster::*;
 pub use self::explanation::*;
+pub use self::job::Jobs;
 pub use self::message::*;
 pub use self::new_message::*;
 pub use self::queue::*;

@@ -19,6 +19,10 @@ pub(crate) fn name(bytes: Option<Vec<u8>>) -> String {
     String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
 }
 
+pub(crate) fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
 pub(crate) fn id(id: &TMessageID) -> MessageId {
     MessageId::new(id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default())
 }

@@ -305,6 +305,14 @@ impl SubscriptionConfig {
         OPTIONS.iter().filter_map(|option| Some((option.name.to_owned(), (option.values.get)(self)?))).collect()
     }
 
+    /// Like [`texts`](Self::texts) for these options, with an empty text for one that is not set. Unknown names are left out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn texts_of<'a>(&self, names: impl Iterator<Item = &'a str>) -> BTreeMap<String, String> {
+        let options = names.filter_map(|name| OPTIONS.iter().find(|option| is_keyword(name, option.name)));
+        options.map(|option| (option.name.to_owned(), (option.values.get)(self).unwrap_or_default())).collect()
+    }
+
     /// Sets one option from its text. Names and keywords ignore letter case.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let option = OPTIONS.iter().find(|option| is_keyword(name, option.name));

@@ -1,5 +1,6 @@
 //! Who chose a subscriber's topics and partitions: the operator, or a process that registered.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut, Not};
 
 use hqueue_protocol::key::key_hash;
@@ -37,6 +38,9 @@ pub struct SubscriberRecord {
     pub last_resume: Option<i64>,
     #[serde(skip_serializing_if = "Notifications::is_empty")]
     pub notifications: Notifications,
+    /// The options that the consumer which registered last has in its code. They are not in effect, and are only compared.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub consumer_options: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -36,7 +36,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator consumer mailer billing owner root",
-        "queueStatus listSubscribers explainMessage previewSeek listAttempts",
+        "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs explainDelayed",
     ),
     ("monitor operator consumer mailer billing owner root", "subscriberStatus"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),

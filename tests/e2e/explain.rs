@@ -93,7 +93,7 @@ fn explain_after_a_restart() {
     }
     let told = explained(&broker, "q", 0, id, "late");
     assert_eq!(state(&told), "below_checkpoint");
-    assert_eq!(text(&told), "below the checkpoint; its call is no longer in memory");
+    assert!(text(&told).starts_with("below the checkpoint; its call is no longer in memory; it left no dead letter"), "{told}");
     // Back to before its start: what lies there is its business now.
     consumer.answer_with(|_| Answer::Value(-1));
     broker.run(&["seek", "q", "late", "earliest"]).text();

@@ -36,6 +36,11 @@ pub fn list_and_repair_through_any_broker(brokers: &mut [Broker]) {
     brokers[1].stop();
     brokers[1].restart();
     wait("the failures of both brokers are listed", PATIENCE, || attempts(&brokers[0], &["--outcome", "rejected"]) == rejected);
+    for letter in &rejected {
+        let path = format!("queues/q/partitions/{}/messages/{}/explain", letter["partition"], text(&letter["id"]));
+        let state = || Http::new(&brokers[0]).send("GET", &path, "").body;
+        wait("the dropped letter is explained", PATIENCE, || state().contains("letter_gone"));
+    }
     brokers[0].run(&["delete_subscriber", "q", "s", "--yes"]).text();
     brokers[0].run(&["add_subscriber", "q", "s"]).text();
     assert_eq!(attempts(&brokers[1], &[]), [] as [Value; 0]);

@@ -44,6 +44,7 @@ mod seed;
 pub mod silent;
 pub mod size_limit;
 pub mod small_disk;
+pub mod stream;
 pub mod streaming;
 mod subscription;
 pub mod text;

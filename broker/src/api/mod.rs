@@ -29,6 +29,8 @@ use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
 use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
+use self::admin::explain_delayed::DelayedExplainer;
+use self::admin::jobs::JobLists;
 use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
 use self::admin::named_puts::NamedPuts;
@@ -102,6 +104,8 @@ pub struct Api {
     attachments: Attachments,
     messages: Arc<MessageAdmin>,
     attempts: Attempts,
+    jobs: JobLists,
+    delayed_explainer: DelayedExplainer,
     delayed: Arc<DelayedAdmin>,
     named_puts: NamedPuts,
     backups: Backups,
@@ -158,6 +162,8 @@ impl Api {
                 Arc::clone(&registrations),
             ),
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages)),
+            jobs: JobLists::new(broker(), records()),
+            delayed_explainer: DelayedExplainer::new(broker(), records(), Arc::clone(&messages)),
             messages,
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed)),
             delayed,
@@ -193,6 +199,14 @@ impl Api {
 
     pub fn poller(&self) -> &Poller {
         &self.poller
+    }
+
+    pub fn jobs(&self) -> &JobLists {
+        &self.jobs
+    }
+
+    pub fn delayed_explainer(&self) -> &DelayedExplainer {
+        &self.delayed_explainer
     }
 
     pub fn figures(&self) -> &Figures {

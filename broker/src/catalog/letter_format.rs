@@ -24,12 +24,14 @@ use crate::subscription::DeadLetter;
 const SUFFIX: &str = ".dlq";
 const PARTITION: &str = "hq-partition";
 const ID: &str = "hq-id";
-const TOPIC: &str = "hq-topic";
+pub const TOPIC: &str = "hq-topic";
 const ATTEMPTS: &str = "hq-attempts";
 const ERROR: &str = "hq-error";
 const REMOVED: &str = "hq-removed";
 /// Set on a tombstone after which no dead letter is left. It is only a hint: a reader that ignores it finds the same letters.
 const DRAINED: &str = "hq-drained";
+/// Set on a tombstone: `accepted` after a redrive, or `dropped`. Brokers before 0.1.3 leave it out.
+const REMOVAL: &str = "hq-removal";
 const FIELDS: &str = "hq-fields";
 /// Bytes of the longest reason that is kept.
 const MAX_ERROR: usize = 1024;
@@ -100,6 +102,29 @@ pub fn removed_by(message: &StoredMessage<'_>) -> Option<MessageId> {
     if message.value.is_empty() { parse(message.header(REMOVED)?) } else { None }
 }
 
+/// Why a dead letter was removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Removal {
+    Accepted,
+    Dropped,
+}
+
+impl Removal {
+    const fn name(self) -> &'static [u8] {
+        match self {
+            Self::Accepted => b"accepted",
+            Self::Dropped => b"dropped",
+        }
+    }
+
+    /// The reason that a tombstone gives.
+    pub fn of(tombstone: &StoredMessage<'_>) -> Option<Self> {
+        let name = tombstone.header(REMOVAL)?;
+        [Self::Accepted, Self::Dropped].into_iter().find(|removal| removal.name() == name)
+    }
+}
+
 /// Marks the tombstone that removes the last remaining letter.
 pub fn mark_drained(tombstone: &mut TMessage) {
     tombstone.headers.get_or_insert_default().insert(DRAINED.to_owned(), Vec::new());
@@ -151,8 +176,9 @@ pub fn letter(letter: &DeadLetter) -> Result<TMessage, String> {
 
 /// The message that says that a letter is removed.
 #[must_use]
-pub fn removal(subscriber: &[u8], letter: MessageId) -> TMessage {
-    let headers = BTreeMap::from([(REMOVED.to_owned(), letter.to_string().into_bytes())]);
+pub fn removal(subscriber: &[u8], letter: MessageId, why: Removal) -> TMessage {
+    let headers =
+        BTreeMap::from([(REMOVED.to_owned(), letter.to_string().into_bytes()), (REMOVAL.to_owned(), why.name().to_vec())]);
     TMessage { id: None, partition_i_d: None, topic: Some(subscriber.to_vec()), value: Some(Vec::new()), headers: Some(headers) }
 }
 
@@ -236,7 +262,7 @@ mod tests {
             again.headers.unwrap().into_iter().collect::<Vec<_>>(),
             [("hq-own".to_owned(), b"v".to_vec()), ("kind".to_owned(), b"v".to_vec())]
         );
-        let (tombstone, mut batch) = (removal(b"s", id), PutBatch::default());
+        let (tombstone, mut batch) = (removal(b"s", id, Removal::Dropped), PutBatch::default());
         encode(&tombstone, &mut batch).unwrap();
         let stored = batch.seal(0, || MessageId::MAX).unwrap();
         assert_eq!((super::key(&tombstone), removed_by(&stored.messages().next().unwrap().unwrap())), (None, Some(id)));

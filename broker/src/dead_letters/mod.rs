@@ -4,6 +4,7 @@
 //! with `q`. A dead letter's topic is the subscriber's name, and its headers describe the failure ([`letter_format`]).
 
 mod agenda;
+mod former;
 mod offers;
 mod redrive;
 mod selection;
@@ -23,6 +24,8 @@ pub use store::{find_local, locate_local};
 
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Queue, QueueRegistry, create_queue};
+use crate::peer::ask;
+use crate::peer::calls::{FindFormerLetters, FormerLetter};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
 use crate::subscription::{DeadLetter, DeadLetterBox};
@@ -44,11 +47,13 @@ pub struct DeadLetters {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     metadata: MetadataStore,
+    /// Held during a search for removed letters, which takes a core and a read buffer.
+    searching: tokio::sync::Mutex<()>,
 }
 
 impl DeadLetters {
     pub const fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, metadata: MetadataStore) -> Self {
-        Self { registry, router, metadata }
+        Self { registry, router, metadata, searching: tokio::sync::Mutex::const_new(()) }
     }
 
     pub async fn locate(&self, origin: Origin, queue: &Queue) -> Result<Location, Refusal> {
@@ -68,6 +73,29 @@ impl DeadLetters {
             Location::Remote(owner) => {
                 let queue_name = dead_letter_queue(queue.name.as_str()).into_bytes();
                 Ok(owner.call::<FindDeadLetters>(&FindDeadLettersArgs { queue_name, partition, id: wire_id(id) }).await?)
+            }
+        }
+    }
+
+    /// Returns every subscriber's latest removed dead letter for one message of `queue`.
+    pub async fn find_former(
+        &self,
+        origin: Origin,
+        queue: &Queue,
+        partition: i16,
+        id: MessageId,
+    ) -> Result<Vec<FormerLetter>, Refusal> {
+        match self.locate(origin, queue).await? {
+            Location::Absent => Ok(Vec::new()),
+            Location::Local(letters) => {
+                let _turn = self.searching.lock().await;
+                former::find_former_local(&letters, partition, id).await
+            }
+            Location::Remote(owner) => {
+                let found = ask(&owner, FindFormerLetters { queue: queue.name.to_string(), partition, id }).await?;
+                found.ok_or_else(|| {
+                    Refusal::new(TErrorCode::WRONG_STATE, "its owner is too old to search for removed dead letters")
+                })
             }
         }
     }

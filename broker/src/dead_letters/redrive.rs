@@ -22,6 +22,7 @@ use super::selection::Selection;
 use super::store;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::Key;
+use crate::catalog::letter_format::Removal;
 use crate::memory::{Budget, Tenant, cost};
 use crate::peer::Router;
 use crate::refusal::Refusal;
@@ -91,7 +92,7 @@ impl Redrives {
             let is_stopping = totals.obstacle.is_some();
             let replies = owners.offer(agenda.window().collect(), wait, is_stopping).await;
             let round = totals.apply(&mut agenda, replies);
-            store::remove(selection.letters, &round.accepted).await?;
+            store::remove(selection.letters, &round.accepted, Removal::Accepted).await?;
             let is_late = Instant::now() >= deadline;
             let Some(oldest) = agenda.oldest() else { return Ok(totals.result(None)) };
             if is_stopping {

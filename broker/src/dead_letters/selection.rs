@@ -9,7 +9,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 use super::store;
 use crate::catalog::Queue;
-use crate::catalog::letter_format::{self, Key};
+use crate::catalog::letter_format::{self, Key, Removal};
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::wire::to_i32;
@@ -87,7 +87,7 @@ impl<'a> Selection<'a> {
             let Some((last, _)) = page.last() else { return Ok(to_i32(removed)) };
             from = last.successor();
             let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).filter(|key| index.id_of(key).is_some()).collect();
-            store::remove(self.letters, &keys).await?;
+            store::remove(self.letters, &keys, Removal::Dropped).await?;
             removed += keys.len();
         }
     }

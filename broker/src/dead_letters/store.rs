@@ -7,7 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::store::StoreError;
 
-use crate::catalog::letter_format::{self, Key};
+use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{LetterIndex, Queue};
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
@@ -30,10 +30,10 @@ pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
 }
 
 /// Removes dead letters durably, by appending a tombstone for each.
-pub(super) async fn remove(queue: &Queue, keys: &[Key]) -> Result<(), Refusal> {
+pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     let _writing = index.writing.write().await;
-    let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?));
+    let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?, why));
     let mut tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
     if let Some(last) = tombstones.last_mut() {
         if index.has_only(keys) {

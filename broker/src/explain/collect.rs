@@ -7,14 +7,15 @@ use hqueue_protocol::generated::{TExplanation, TMessageStanding};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::StoreError;
+use tokio::sync::OnceCell;
 
 use super::facts::{Facts, Held, Letter, Past};
-use super::lookup::{Found, look_up};
 use super::verdict::{Verdict, explanation};
 use super::words;
 use crate::catalog::Queue;
 use crate::dead_letters::DeadLetters;
-use crate::partition::{MessageScanner, TopicFilter, count_between};
+use crate::partition::{Found, MessageScanner, TopicFilter, count_between, look_up};
+use crate::peer::Origin;
 use crate::refusal::Refusal;
 use crate::subscription::{
     Call, CallResult, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What,
@@ -76,6 +77,7 @@ impl<'a> Explainer<'a> {
             text: Some(text),
             topic: message.map(|message| message.topic.to_vec()),
             subscriptions: Some(standings),
+            deliver_at_ms: None,
         })
     }
 
@@ -105,6 +107,7 @@ impl<'a> Explainer<'a> {
         };
         let (mut letters, letters_away) = letters.map_or_else(|away| (Letters::new(), Some(away)), |letters| (letters, None));
         let mut standings = Vec::new();
+        let former = OnceCell::new();
         for (subscription, mut facts) in asked {
             let name = subscription.reporter().name.as_bytes();
             facts.gone = gone;
@@ -116,6 +119,13 @@ impl<'a> Explainer<'a> {
                     Some((first, ahead)) => (Some(first), ahead),
                     None => before(queue, &worker, facts.id).await?,
                 };
+                verdict = explanation(&facts);
+            }
+            if matches!(verdict, Verdict::BelowCheckpoint) && letters_away.is_none() {
+                match former.get_or_init(|| self.dead_letters.find_former(Origin::Client, queue, partition, id)).await {
+                    Ok(all) => facts.former_letter = all.iter().find(|letter| letter.subscriber == name).cloned(),
+                    Err(refusal) => facts.letters_away = Some(refusal.message.clone()),
+                }
                 verdict = explanation(&facts);
             }
             standings.push(words::standing(name, &facts, &verdict));
@@ -174,6 +184,7 @@ fn facts_with(
         standing,
         past,
         letter: None,
+        former_letter: None,
         letters_away: None,
         first: None,
         ahead: 0,
@@ -266,6 +277,7 @@ mod tests {
             result: CallResult::Busy,
             is_redelivery: false,
             details: None,
+            trace: None,
         });
         let topics =
             |names: &[&str]| TopicFilter::new(names.iter().map(|name| name.as_bytes().to_vec()).collect(), Default::default());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
+use crate::peer::calls::FormerLetter;
 use crate::subscription::{LogEntry, Standing};
 
 /// What is known of a message and one subscription, at one moment or nearly so.
@@ -29,6 +30,8 @@ pub(super) struct Facts {
     /// Oldest first.
     pub(super) past: Vec<Past>,
     pub(super) letter: Option<Letter>,
+    /// Its latest dead letter that was removed. It is looked for only if nothing else tells how the message ended.
+    pub(super) former_letter: Option<FormerLetter>,
     /// Why it cannot be told whether there is a letter.
     pub(super) letters_away: Option<String>,
     /// The oldest message that the subscription wants and has not finished.
@@ -57,6 +60,7 @@ impl Facts {
             standing: None,
             past: Vec::new(),
             letter: None,
+            former_letter: None,
             letters_away: None,
             first: None,
             ahead: 0,

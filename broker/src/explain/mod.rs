@@ -1,13 +1,15 @@
-//! What became of one message: found in the store, asked of each subscription, decided, and said.
+//! Tells what became of one message.
 //!
-//! ```text
-//! lookup   is it there, was it?          collect  asks everybody for the facts, at the owner of the partition
-//! facts    what is known, for one subscription   verdict  what follows: a function of the facts alone   words  the same for people
-//! ```
+//! | Module | Job |
+//! |---|---|
+//! | `released` | Finds the message that a delayed put became |
+//! | `collect` | Gathers the `facts` for each subscription, at the partition's owner |
+//! | `verdict` | Decides the state, from the facts alone |
+//! | `words` | Puts the verdict into the reply |
 
 mod collect;
 mod facts;
-mod lookup;
+mod released;
 mod verdict;
 #[cfg(test)]
 mod verdict_tests;
@@ -16,5 +18,5 @@ mod words;
 pub use collect::Explainer;
 #[cfg(test)]
 pub use collect::state_of;
-pub use lookup::{Found, look_up};
+pub use released::{Release, find_release};
 pub use words::hide_key;

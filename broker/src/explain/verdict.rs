@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Held, Letter, Past};
+use crate::peer::calls::FormerLetter;
 use crate::subscription::{Call, InFlightCall, MessageState, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
@@ -43,6 +44,8 @@ pub(super) enum Verdict {
     LetterGone {
         at: Moment,
     },
+    /// Its calls are no longer in memory, but the dead-letter queue still has its removed letter.
+    LetterRemoved(FormerLetter),
     PassedOver {
         at: Moment,
         by: Mover,
@@ -155,7 +158,7 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     if facts.past.iter().any(|past| !past.carried && call_that_consumed(facts.id, past).is_some()) {
         return Verdict::Filtered { then: true };
     }
-    Verdict::BelowCheckpoint
+    facts.former_letter.clone().map_or(Verdict::BelowCheckpoint, Verdict::LetterRemoved)
 }
 
 fn call_that_consumed(id: MessageId, past: &Past) -> Option<&Call> {

@@ -71,6 +71,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
         result,
         is_redelivery: false,
         details: None,
+        trace: None,
     }
 }
 
@@ -274,6 +275,7 @@ fn nothing_is_said_that_is_not_known() {
             | Verdict::Committed { .. }
             | Verdict::PassedOver { .. }
             | Verdict::LetterAway { .. }
+            | Verdict::LetterRemoved(_)
             | Verdict::LetterGone { .. } => {
                 assert!(is_done && facts.letter.is_none(), "{what}");
             }

@@ -8,9 +8,12 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::Facts;
-use super::lookup::Found;
 use super::verdict::{Reason, Verdict, Wait, was_buried};
+use crate::catalog::letter_format::Removal;
+use crate::partition::Found;
+use crate::peer::calls::FormerLetter;
 use crate::subscription::{Call, CallResult, Mover, What};
+use crate::time::Moment;
 
 /// Of the calls that carried a message the last so many are told.
 const CALLS: usize = 20;
@@ -62,13 +65,13 @@ impl Verdict {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Delivered { .. } | Self::Committed { .. } => "delivered",
-            Self::Redriven { .. } => "redriven",
+            Self::Redriven { .. } | Self::LetterRemoved(FormerLetter { removal: Some(Removal::Accepted), .. }) => "redriven",
             Self::InFlight(_) => "in_flight",
             Self::Waiting(_) => "waiting",
             Self::Filtered { .. } => "filtered",
             Self::Gone(why) => of_gone(*why),
             Self::DeadLettered(_) | Self::LetterAway { .. } => "dead_lettered",
-            Self::LetterGone { .. } => "letter_gone",
+            Self::LetterGone { .. } | Self::LetterRemoved(_) => "letter_gone",
             Self::PassedOver { .. } => "passed_over",
             Self::BelowCheckpoint => "below_checkpoint",
             Self::BeforeStart => "before_start",
@@ -146,6 +149,12 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
             told.attempts = Some(count(letter.attempts));
             told.last_error = Some(letter.error.clone());
         }
+        Verdict::LetterRemoved(letter) => {
+            let is_accepted = letter.removal == Some(Removal::Accepted);
+            told.time = Some(Moment(if is_accepted { letter.removed_ms } else { letter.stored_ms }).to_string());
+            told.attempts = Some(count(letter.attempts));
+            told.last_error = Some(letter.error.clone());
+        }
         Verdict::Committed { at } | Verdict::LetterAway { at } | Verdict::LetterGone { at } | Verdict::PassedOver { at, .. } => {
             told.time = Some(at.to_string())
         }
@@ -178,6 +187,7 @@ fn calls(facts: &Facts) -> Vec<TCallDetails> {
             endpoint: Some(call.endpoint.to_string()),
             attempt: Some(count(call.attempt)),
             result: Some(result(facts.id, call)),
+            trace: call.trace.clone(),
         }),
         _ => None,
     };
@@ -227,12 +237,28 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
         }
         Verdict::LetterAway { at } => format!("dead-lettered at {at}"),
         Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
+        Verdict::LetterRemoved(letter) => removed(letter),
         Verdict::PassedOver { at, by: Mover::Hand } => format!("skipped at {at}: the checkpoint was moved by hand"),
         Verdict::PassedOver { at, .. } => format!("skipped by a seek at {at}"),
         Verdict::BelowCheckpoint => finished_without_details(facts),
         Verdict::BeforeStart => "before the start: it was put before the subscription began".to_owned(),
         Verdict::NotRead => "the subscriber does not read this partition".to_owned(),
     }
+}
+
+fn removed(letter: &FormerLetter) -> String {
+    let how = match letter.removal {
+        Some(Removal::Accepted) => "redriven and accepted",
+        Some(Removal::Dropped) => "dropped",
+        None => "dropped or redriven",
+    };
+    let tries = attempts(letter.attempts);
+    format!(
+        "dead-lettered at {} after {tries}, then {how} at {}: {}",
+        Moment(letter.stored_ms),
+        Moment(letter.removed_ms),
+        letter.error
+    )
 }
 
 fn finished_without_details(facts: &Facts) -> String {
@@ -242,6 +268,8 @@ fn finished_without_details(facts: &Facts) -> String {
         ", or an earlier topic filter excluded it"
     } else if facts.gone.is_some() {
         ", or it was removed before delivery"
+    } else if facts.letters_away.is_none() {
+        "; it left no dead letter, so it was delivered unless a seek or an earlier filter skipped it"
     } else {
         ""
     };

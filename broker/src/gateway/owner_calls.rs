@@ -44,6 +44,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     }
     answer! {
         calls::AwaitMessages => poller.await_local,
+        calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,
         calls::Narrowing => registrations.count_skipped,
@@ -51,6 +52,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadDelayed => delayed.read,
         calls::ReadEvidence => subscriptions.evidence_local,
         calls::ReadHistory => figures.history_local,
+        calls::ReadJobs => jobs.list_local,
         calls::ReadLag => figures.lag_local,
         calls::ReadSighting => censuses.sighting_local,
         calls::ReadUsage => figures.usage_local,

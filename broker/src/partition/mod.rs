@@ -9,6 +9,7 @@
 
 mod filter;
 mod interests;
+mod lookup;
 mod readers;
 mod scanner;
 #[cfg(test)]
@@ -20,11 +21,14 @@ mod tally;
 mod waiters;
 #[cfg(test)]
 mod waiters_tests;
+mod walk;
 mod wanted;
 
 pub use filter::{HiddenMessages, TopicFilter};
+pub use lookup::{Found, look_up};
 pub use readers::{Finished, Unwanted, Wake};
 pub use scanner::{Fill, Hole, MessageScanner, MissingCounts};
 pub use survey::JointStart;
 pub use tally::{Shortcut, Tally, count_between};
 pub use waiters::{CommitWaiters, Guide};
+pub use walk::{Walked, walk};

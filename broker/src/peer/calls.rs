@@ -14,8 +14,9 @@ use uuid::Uuid;
 
 use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
+use crate::catalog::letter_format::Removal;
 use crate::delayed::NameAction;
-use crate::subscription::{Attempt, AttemptFilter, Evidence};
+use crate::subscription::{Attempt, AttemptFilter, Evidence, Jobs};
 
 macro_rules! questions {
     ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
@@ -45,6 +46,7 @@ macro_rules! methods {
 
 questions! {
     AwaitMessages = "awaitMessages" -> Vec<i16>;
+    FindFormerLetters = "findFormerLetters" -> Vec<FormerLetter>;
     FindPassed = "findPassed" -> Option<PassedMessages>;
     ForgetWaiting = "forgetWaiting" -> ();
     /// The answer is `None` if the messages could not be counted.
@@ -53,6 +55,7 @@ questions! {
     ReadDelayed = "readDelayed" -> DelayedMessages;
     ReadEvidence = "readEvidence" -> Option<Evidence>;
     ReadHistory = "readHistory" -> Vec<Sample>;
+    ReadJobs = "readJobs" -> Jobs;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
     ReadSighting = "readSighting" -> Sighting;
     ReadUsage = "readUsage" -> Usage;
@@ -79,6 +82,26 @@ pub struct AwaitMessages {
     /// For each partition, the id before which nothing is of interest.
     pub from: Vec<(i16, (i64, i16))>,
     pub wait_ms: u64,
+}
+
+/// Asks the owner of a queue's dead letters for those that one message has had.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FindFormerLetters {
+    pub queue: String,
+    pub partition: i16,
+    #[serde(with = "IdFields")]
+    pub id: MessageId,
+}
+
+/// A dead letter that has been removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerLetter {
+    pub subscriber: Vec<u8>,
+    pub stored_ms: i64,
+    pub removed_ms: i64,
+    pub removal: Option<Removal>,
+    pub attempts: u32,
+    pub error: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -162,12 +185,21 @@ pub struct Sample {
     pub point: Point,
 }
 
-/// Messages per second, and unconsumed messages.
+/// Messages per second, failed calls per second, and unconsumed messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Point {
     pub published: f32,
     pub delivered: f32,
+    #[serde(default)]
+    pub failed: f32,
     pub lag: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadJobs {
+    pub queue: String,
+    pub subscriber: String,
+    pub limit: usize,
 }
 
 /// The lag in each partition of one subscriber, or of all together.

@@ -22,6 +22,7 @@ mod session;
 mod store_health;
 mod subscriber;
 mod subscribers;
+mod unapplied;
 mod watchdog;
 
 use std::collections::HashMap;
@@ -40,6 +41,7 @@ use queue::QueueReconciler;
 pub use subscriber::drain;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
+pub use unapplied::unapplied_options;
 
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Lease, Traffic, report_load};

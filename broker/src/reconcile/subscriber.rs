@@ -15,6 +15,7 @@ use super::Reconciler;
 use super::checkpoint::{CheckpointSlot, Target};
 use super::members::{Members, Registrations, TopicSelector};
 use super::passed::{FilterChange, passed_warning};
+use super::unapplied::unapplied_options;
 use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
 use crate::partition::TopicFilter;
@@ -115,6 +116,9 @@ impl<'a> Subscriber<'a> {
         let notice = stored.as_ref().and_then(SubscriberRecord::warning).map(|(text, until)| (text.to_owned(), Moment(until)));
         let passed = stored.as_ref().and_then(|stored| stored.passed.as_ref());
         let passed = passed.map(|passed| (passed_warning(&self.queue, &self.name, passed), Moment(passed.until)));
+        let unapplied = stored.as_ref().and_then(|stored| {
+            unapplied_options(self.queue.name.as_str(), &self.name, &stored.consumer_options, &stored.options)
+        });
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
         let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
         let mut record = stored.map(|stored| stored.subscription);
@@ -153,6 +157,7 @@ impl<'a> Subscriber<'a> {
         let subscription = self.subscription_for(&record);
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
+        subscription.reporter().options_notice.set(unapplied.map(|text| (text, Moment(i64::MAX))));
         if let Some(notifications) = notifications {
             self.apply_notifications(&subscription, notifications);
         }

@@ -61,8 +61,8 @@ pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, LogEntry, Mover, Observed,
-    Standing, SubscriberKey, Watchlist, Watchlists, What,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, Job, Jobs, LogEntry, Mover,
+    Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};

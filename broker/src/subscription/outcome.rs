@@ -60,7 +60,7 @@ pub struct Doubt {
     pub can_ping: bool,
 }
 
-/// What a webhook's transport adds to the outcome of a call, for the list of attempts.
+/// What is known of a call besides its outcome, for the list of attempts.
 #[derive(Clone, Debug, Default)]
 pub struct Exchange {
     /// The HTTP status of the last request that was accepted.
@@ -70,6 +70,10 @@ pub struct Exchange {
     pub batch_id: Option<Box<str>>,
     /// When the last request began, if each message has a request of its own.
     pub single_began: Option<Moment>,
+    /// The stack trace of the handler's failure.
+    pub trace: Option<Box<str>>,
+    /// The topic of the first message that was not consumed.
+    pub topic: Option<Box<str>>,
 }
 
 impl Outcome {

@@ -105,6 +105,7 @@ impl Status<'_> {
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(partitions)) };
+        let unapplied = reporter.options_notice.get().filter(|_| !endpoints.is_empty());
         let filter = warnings::of_topics(self.context.filter().exact_topics(), &self.context.reporter);
         let may_overtake = self.context.options().ordering != Ordering::Partition;
         let hanging = endpoints.iter().filter(|_| may_overtake).filter_map(|endpoint| warnings::of_hanging(endpoint));
@@ -113,6 +114,7 @@ impl Status<'_> {
             .chain(hanging)
             .chain(unserved)
             .chain(filter)
+            .chain(unapplied)
             .chain(of_partitions)
             .collect()
     }

@@ -1,12 +1,13 @@
 //! `hqueue attempts`
 
-use std::io;
+use std::ffi::OsString;
+use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use hqueue_protocol::generated::{TAttempt, TAttemptQuery};
 use hqueue_protocol::rpc::{ListAttempts, ListAttemptsArgs};
-use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
+use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, printable, sanitized};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -33,6 +34,12 @@ pub(crate) struct Attempts {
     /// List only attempts with this message id, or with the webhook-id that a receiver got.
     #[arg(long, alias = "webhook-id", value_name = "ID")]
     id: Option<String>,
+    /// List only attempts that did not succeed and whose first message has this topic.
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<OsString>,
+    /// Print the stack traces that the consumers sent, after the list.
+    #[arg(long)]
+    trace: bool,
     /// List only attempts in this partition, instead of all.
     #[arg(long, value_name = "N", value_parser = values::partition)]
     partition: Option<i16>,
@@ -45,7 +52,8 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let query = TAttemptQuery::new(self.outcomes, self.partition, self.id, self.limit);
+        let query =
+            TAttemptQuery::new(self.outcomes, self.partition, self.id, self.limit, self.topic.map(OsString::into_encoded_bytes));
         let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber: self.subscriber.into(), query };
         let found = self.connection.open().await?.admin().call::<ListAttempts>(&args).await?;
         found.warnings.into_iter().flatten().for_each(warn);
@@ -58,14 +66,31 @@ impl Attempts {
             let titles =
                 ["TIME", ">PARTITION", "ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
             let mut table = Table::new(&titles);
-            attempts.into_iter().for_each(|attempt| table.row(row(attempt)));
+            attempts.iter().for_each(|attempt| table.row(row(attempt.clone())));
             table.write(&mut io::stdout().lock())?;
+            if self.trace {
+                attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
+            }
         }
         if found.more == Some(true) {
             say(format_args!("only the newest {} are shown: use --limit or a filter to see others", self.limit));
         }
         Ok(())
     }
+}
+
+fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
+    let Some(trace) = &attempt.trace else { return Ok(()) };
+    let id = attempt.first.clone().unwrap_or_default();
+    let id = format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default());
+    let topic = escaped(attempt.topic.as_deref().unwrap_or_default());
+    writeln!(
+        out,
+        "\n{topic} {id} of partition {}, attempt {}:",
+        attempt.partition.unwrap_or_default(),
+        attempt.attempt.unwrap_or_default()
+    )?;
+    trace.lines().try_for_each(|line| writeln!(out, "  {}", printable(&line.replace('\t', "    "))))
 }
 
 fn row(attempt: TAttempt) -> Vec<String> {

@@ -26,6 +26,7 @@ mod explain;
 mod filter;
 mod forward;
 mod import;
+mod jobs;
 mod list;
 mod list_subscribers;
 mod locations;
@@ -125,6 +126,7 @@ pub(crate) enum Command {
     Skip(skip::Skip),
     Dlq(Box<dlq::Dlq>),
     Explain(explain::Explain),
+    Jobs(jobs::Jobs),
     Attempts(Box<attempts::Attempts>),
     Resend(resend::Resend),
     Locations(locations::Locations),
@@ -190,6 +192,7 @@ impl Command {
             Self::Pause(command) => command.run().await,
             Self::Resume(command) => command.run().await,
             Self::Seek(command) => command.run().await,
+            Self::Jobs(command) => command.run().await,
             Self::Attempts(command) => command.run().await,
             Self::Resend(command) => command.run().await,
             Self::Skip(command) => command.run().await,

@@ -49,7 +49,8 @@ samples! {
     TBackup = TBackup::new(7, 3, 1 << 40);
     TPartialBackup = TPartialBackup::new(TBackup::new(7, 3, 9), BTreeMap::from([("q".to_owned(), "offline".to_owned())]));
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
-    TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10);
+    TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec());
+    TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()]);
     TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()]);
     TResent = TResent::new(true, false, None);
     TSkippedKey = TSkippedKey::new(1 << 40, 3);
@@ -259,6 +260,9 @@ same_bytes! {
     LocateDeadLetters locate_dead_letters handle_locate_dead_letters
         LocateDeadLettersArgs(queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
     SkipKey skip_key handle_skip_key SkipKeyArgs(queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> TSkippedKey;
+    ListJobs list_jobs handle_list_jobs ListJobsArgs(queue_name: Text, subscriber: Text, limit: i32) -> TJobs;
+    ExplainDelayed explain_delayed handle_explain_delayed
+        ExplainDelayedArgs(queue_name: Text, handle: String, subscriber: Text) -> TExplanation;
 }
 
 same_bytes! {

@@ -1,9 +1,9 @@
-//! Removes from a result the queues, message keys and webhook responses that its caller may not see.
+//! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
 
 use std::collections::BTreeSet;
 
 use hqueue_protocol::generated::{
-    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus,
+    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobs, TQueueDescription, TQueueStatus, TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
@@ -81,20 +81,34 @@ impl Filter<Vec<TSubscriptionStatus>> for rpc::ListSubscribersArgs {
 impl Filter<TAttempts> for rpc::ListAttemptsArgs {
     fn filter(&self, principal: &Principal, found: &mut TAttempts) {
         if !principal.may(Action::Consume, &self.queue_name, None) {
-            found.attempts.iter_mut().flatten().filter_map(|attempt| attempt.error.as_mut()).for_each(hide_excerpt);
+            for attempt in found.attempts.iter_mut().flatten() {
+                attempt.error.iter_mut().for_each(hide_excerpt);
+                attempt.trace = None;
+            }
+        }
+    }
+}
+
+impl Filter<TJobs> for rpc::ListJobsArgs {
+    fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
+        if !principal.may(Action::Consume, &self.queue_name, None) {
+            for job in jobs.running.iter_mut().chain(&mut jobs.waiting).flatten() {
+                job.error.iter_mut().for_each(hide_excerpt);
+                job.key = None;
+            }
         }
     }
 }
 
 impl Filter<TExplanation> for rpc::ExplainMessageArgs {
     fn filter(&self, principal: &Principal, explanation: &mut TExplanation) {
-        if !principal.may(Action::Consume, &self.queue_name, None) {
-            for status in explanation.subscriptions.iter_mut().flatten() {
-                let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
-                results.chain([&mut status.text, &mut status.last_error]).flatten().for_each(hide_excerpt);
-                status.text.iter_mut().for_each(hide_key);
-            }
-        }
+        hide_details(principal, &self.queue_name, explanation);
+    }
+}
+
+impl Filter<TExplanation> for rpc::ExplainDelayedArgs {
+    fn filter(&self, principal: &Principal, explanation: &mut TExplanation) {
+        hide_details(principal, &self.queue_name, explanation);
     }
 }
 
@@ -107,6 +121,17 @@ impl Filter<Vec<TDelayedPut>> for rpc::ListDelayedArgs {
 impl Filter<Vec<TDelayedPut>> for rpc::ListSchedulesArgs {
     fn filter(&self, principal: &Principal, puts: &mut Vec<TDelayedPut>) {
         hide_names(principal, &self.queue_name, puts);
+    }
+}
+
+fn hide_details(principal: &Principal, queue: &[u8], explanation: &mut TExplanation) {
+    if !principal.may(Action::Consume, queue, None) {
+        for status in explanation.subscriptions.iter_mut().flatten() {
+            status.calls.iter_mut().flatten().for_each(|call| call.trace = None);
+            let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
+            results.chain([&mut status.text, &mut status.last_error]).flatten().for_each(hide_excerpt);
+            status.text.iter_mut().for_each(hide_key);
+        }
     }
 }
 

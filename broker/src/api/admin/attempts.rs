@@ -19,7 +19,7 @@ use crate::catalog::Queue;
 use crate::peer::calls::ReadAttempts;
 use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
-use crate::subscription::{Attempt, AttemptFilter, AttemptOutcome};
+use crate::subscription::{Attempt, AttemptFilter, AttemptOutcome, listed_topic};
 use crate::webhook::WebhookId;
 use crate::wire::{to_i32, wire_id};
 
@@ -48,10 +48,11 @@ impl Attempts {
         let id = filter.id.map(MessageId::from);
         // One more tells whether the list is complete. Some matches of an id may be discarded below.
         let wanted = 1 + if id.is_some() { MAX_LIMIT } else { limit };
-        let question = ReadAttempts { queue: queue.name.to_string(), subscriber, filter, limit: wanted };
+        let question = ReadAttempts { queue: queue.name.to_string(), subscriber, filter: filter.clone(), limit: wanted };
         let mut attempts = self.list_local(context, question.clone()).await?;
         let (remote, mut warnings) = ask_all(&self.broker.router, question).await;
-        attempts.extend(remote.into_iter().flatten());
+        // An older broker ignores the topic.
+        attempts.extend(remote.into_iter().flatten().filter(|attempt| filter.matches(attempt)));
         warnings.extend((0..queue.partitions()).find_map(|partition| {
             match self.broker.router.route(&queue, partition, Access::Read) {
                 Route::Offline(reason) => Some(format!("attempts may be missing: {reason}")),
@@ -102,7 +103,8 @@ fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal
             .ok_or_else(|| Refusal::invalid("invalid outcome: expected delivered, failed, rejected or busy"))
     };
     let outcomes = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
-    let mut filter = AttemptFilter { outcomes, partition: query.partition, ..AttemptFilter::default() };
+    let topic = query.topic.as_deref().map(listed_topic);
+    let mut filter = AttemptFilter { outcomes, topic, partition: query.partition, ..AttemptFilter::default() };
     if let Some(text) = query.id.as_deref().map(trim) {
         match (text.parse::<MessageId>(), WebhookId::parse(text)) {
             (Ok(id), _) => filter.id = Some(id.into()),
@@ -144,5 +146,7 @@ fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
         error: attempt.error,
         webhook_i_d: attempt.batch_id.or(of_first),
         redelivery: Some(attempt.is_redelivery),
+        topic: attempt.topic.map(String::into_bytes),
+        trace: attempt.trace,
     }
 }

@@ -14,9 +14,11 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::dead_letters::{self, DeadLetters, Location, Redrives, Selection};
-use crate::explain::{Explainer, Found, look_up};
+use crate::explain::Explainer;
 use crate::memory::{Budget, Tenant, cost};
+use crate::partition::{Found, look_up};
 use crate::peer::Access;
+use crate::peer::calls::{FindFormerLetters, FormerLetter};
 use crate::refusal::Refusal;
 use crate::subscription::{Unaccepted, Unskippable};
 use crate::wire::{read_id, wire_id};
@@ -206,6 +208,15 @@ impl MessageAdmin {
     ) -> Result<Vec<TKeptLetter>, Refusal> {
         let letters = self.broker.registry.find(&args.queue_name).await?;
         dead_letters::find_local(&letters, args.partition, read_id(&args.id)?).await
+    }
+
+    pub async fn find_former_letters(
+        &self,
+        context: RequestContext,
+        question: FindFormerLetters,
+    ) -> Result<Vec<FormerLetter>, Refusal> {
+        let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
+        self.dead_letters.find_former(context.origin, &queue, question.partition, question.id).await
     }
 
     pub async fn redeliver(&self, _: RequestContext, args: rpc::RedeliverArgs) -> Result<i32, Refusal> {

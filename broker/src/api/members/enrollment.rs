@@ -7,6 +7,7 @@ use hqueue_metadata::{SubscriberRecord, SubscriptionConfig, SubscriptionRecord, 
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
+use super::options;
 use crate::api::RequestContext;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
@@ -18,7 +19,7 @@ use crate::memory::Retained;
 use crate::memory::limit;
 use crate::peer::Router;
 use crate::peer::calls::Narrowing;
-use crate::reconcile::shown_until;
+use crate::reconcile::{shown_until, unapplied_options};
 use crate::refusal::Refusal;
 
 /// The subscription that a registration asks for.
@@ -26,8 +27,9 @@ use crate::refusal::Refusal;
 pub struct Wanted {
     pub name: String,
     pub record: SubscriptionRecord,
-    /// For a new subscriber.
     options: BTreeMap<String, String>,
+    /// The process has been registered before.
+    is_returning: bool,
     start: Position,
     partition_starts: BTreeMap<i16, Position>,
 }
@@ -41,6 +43,7 @@ impl Wanted {
             queue.check_partition(partition)?;
             partition_starts.insert(partition, parse_position(Some(&text))?);
         }
+        let is_returning = request.queue_i_d.as_ref().is_some_and(|id| !id.is_empty());
         // The consumer was running before this queue was created, so all of its messages are new to it.
         if request.queue_i_d.is_some_and(|id| !id.is_empty() && id != queue.uid.to_string()) {
             (start, partition_starts) = (Position::Earliest, BTreeMap::new());
@@ -54,7 +57,7 @@ impl Wanted {
         };
         record.options.filter = filters::of_subscriber(request.filter)?;
         check_size(&record)?;
-        Ok(Self { name, record, options: request.options.unwrap_or_default(), start, partition_starts })
+        Ok(Self { name, record, options: request.options.unwrap_or_default(), is_returning, start, partition_starts })
     }
 
     /// The topics for the registration's znodes. With a filter there are none, since an older broker would skip all others.
@@ -121,6 +124,7 @@ impl Enrollment {
     async fn create(&self, context: RequestContext, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
         let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
         apply_options(&mut record, &wanted.options).map_err(Refusal::invalid)?;
+        record.consumer_options = record.options.texts_of(wanted.options.keys().map(String::as_str));
         let defaults = SubscriptionConfig::for_new_subscription();
         self.records.check_notify(context, queue, &defaults, &record.options).await?;
         self.router.placement().require(&Feature::of_options(&defaults, &record.options)).await?;
@@ -138,6 +142,14 @@ impl Enrollment {
             );
             return Err(Refusal::new(TErrorCode::EXISTS, message));
         }
+        let (consumer_options, invalid) = match options::normalize(&wanted.options, &stored.options) {
+            Ok(options) => (options, None),
+            // Brokers before 0.1.3 ignore the options, and upgrading one must not stop the processes that it has accepted.
+            Err(error) if wanted.is_returning => {
+                (BTreeMap::new(), Some(format!("this consumer will be refused at its next start: {error}")))
+            }
+            Err(error) => return Err(Refusal::invalid(error)),
+        };
         let warning = match Narrowing::of(queue, name, stored, &wanted.record.topics) {
             // While other processes run, their topics are still delivered.
             Some(change) if !self.records.is_registered(queue, name).await? => change.warning(queue, &self.router).await,
@@ -153,6 +165,7 @@ impl Enrollment {
             let reads_all = all.iter().copied().eq(0..queue.partitions());
             record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
             record.set_consumer_topics(&wanted.record.topics);
+            record.consumer_options.clone_from(&consumer_options);
             if let Some(warning) = &warning {
                 record.set_warning(warning.clone(), shown_until().0);
             }
@@ -162,7 +175,8 @@ impl Enrollment {
         if let Some(warning) = &warning {
             tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
         }
-        let warnings: Vec<String> = warning.into_iter().chain(passed).collect();
+        let unapplied = unapplied_options(queue.name.as_str(), name, &consumer_options, &options);
+        let warnings: Vec<String> = [warning, passed, invalid, unapplied].into_iter().flatten().collect();
         Ok(Enrolled { options, warnings: (!warnings.is_empty()).then_some(warnings) })
     }
 }

@@ -2,4 +2,5 @@
 
 pub mod attach;
 pub mod enrollment;
+mod options;
 pub mod registrations;

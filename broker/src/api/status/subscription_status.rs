@@ -27,7 +27,7 @@ const CONCURRENT_PARTITIONS: usize = 32;
 pub struct Lag {
     pub messages: u64,
     exact: bool,
-    /// When the oldest unfinished message arrived.
+    /// When the oldest unfinished message arrived, leaving out the jobs that are in their first attempt.
     oldest: Option<Moment>,
 }
 
@@ -149,10 +149,11 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
     {
         worker.count_expired(read, first);
     }
+    let messages = worker.lag(backlog.count.messages, backlog.oldest).await?;
     Ok(Lag {
-        messages: worker.lag(backlog.count.messages, backlog.oldest).await?,
+        messages,
         exact: backlog.count.exact || backlog.count.messages == 0,
-        oldest: backlog.oldest.map(|id| Moment(id.timestamp)),
+        oldest: worker.jobs().oldest_waiting(backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
     })
 }
 

@@ -27,6 +27,8 @@ struct AttemptQuery {
     partition: Option<i16>,
     /// A message id, or the `webhook-id` of a request.
     id: Option<String>,
+    /// Only attempts that did not succeed have a topic.
+    topic: Option<String>,
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
 }
@@ -44,7 +46,13 @@ async fn list_attempts(
     Query(query): Query<AttemptQuery>,
 ) -> Result<Json<Attempts>> {
     let outcomes: Vec<String> = query.outcome.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
-    let query = TAttemptQuery::new(outcomes, query.partition, query.id, i32::from(page_size(query.limit)?));
+    let query = TAttemptQuery::new(
+        outcomes,
+        query.partition,
+        query.id,
+        i32::from(page_size(query.limit)?),
+        query.topic.map(String::into_bytes),
+    );
     let args = rpc::ListAttemptsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), query };
     Ok(Json(call!(client.attempts.list(args))?.into()))
 }

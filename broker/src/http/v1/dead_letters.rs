@@ -33,6 +33,8 @@ struct PageQuery {
     from: Option<String>,
     /// Dead-lettered before this time.
     to: Option<String>,
+    /// The topic of the original message.
+    topic: Option<String>,
     /// The value of the `hq-key` header.
     key: Option<String>,
     /// Text in the last error. Letter case matters.
@@ -65,10 +67,10 @@ struct DeadLetterPage<'a> {
     responses((status = 200, body = DeadLetterPage))
 ))]
 async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Query(query): Query<PageQuery>) -> Result<Response> {
-    let PageQuery { from, to, key, error, order, limit, cursor } = query;
+    let PageQuery { from, to, topic, key, error, order, limit, cursor } = query;
     let paging =
         BrowseQuery { newest_first: order == Order::Newest, limit: page_size(limit)?.into(), cursor, ..BrowseQuery::default() };
-    let filter = DeadLetterFilter { from, to, key, error };
+    let filter = DeadLetterFilter { from, to, topic, key, error };
     let Browsed { messages, cursor, more, warnings, .. } = filter.page(&client, &path, paging).await?;
     let letters = messages.into_iter().filter_map(|letter| {
         let (key, since) = (letter_format::key(&letter)?, letter.id.as_ref()?.timestamp?);

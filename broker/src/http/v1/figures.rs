@@ -46,6 +46,8 @@ struct Sample {
     published: f32,
     /// Messages per second.
     delivered: f32,
+    /// Calls per second that failed or were rejected.
+    failed: f32,
     lag_messages: u64,
 }
 
@@ -72,6 +74,7 @@ async fn read_history(client: &Client, question: ReadHistory) -> Result<Json<His
         time_ms: sample.time_ms,
         published: sample.point.published,
         delivered: sample.point.delivered,
+        failed: sample.point.failed,
         lag_messages: sample.point.lag,
     });
     Ok(Json(History { interval_ms: INTERVAL_MS, samples: samples.collect(), warnings }))
@@ -93,7 +96,7 @@ struct PartitionLag {
     lag_messages: u64,
     /// If false, `lag_messages` is an estimate.
     lag_exact: bool,
-    /// The age of the oldest unconsumed message.
+    /// The age of the oldest unconsumed message, leaving out the jobs that workers are running for the first time.
     lag_seconds: f64,
 }
 

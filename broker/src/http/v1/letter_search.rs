@@ -1,5 +1,6 @@
-//! Finds a subscriber's dead letters by time, key and error, with the search that browses any queue.
+//! Finds a subscriber's dead letters by time, topic, key and error, with the search that browses any queue.
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TDeadLetterID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
@@ -23,6 +24,8 @@ pub(super) struct DeadLetterFilter {
     pub from: Option<String>,
     /// Dead-lettered before this time.
     pub to: Option<String>,
+    /// The topic of the original message.
+    pub topic: Option<String>,
     /// The value of the `hq-key` header.
     pub key: Option<String>,
     /// Text in the last error. Letter case matters.
@@ -32,7 +35,7 @@ pub(super) struct DeadLetterFilter {
 impl DeadLetterFilter {
     /// Whether it has no field or an empty one, as after a script has expanded a variable that is not set.
     pub(super) fn is_blank(&self) -> bool {
-        let mut given = [&self.from, &self.to, &self.key, &self.error].into_iter().flatten().peekable();
+        let mut given = [&self.from, &self.to, &self.topic, &self.key, &self.error].into_iter().flatten().peekable();
         given.peek().is_none() || given.any(|text| text.trim().is_empty())
     }
 
@@ -40,7 +43,10 @@ impl DeadLetterFilter {
     pub(super) async fn page(&self, client: &Client, path: &SubscriberPath, paging: BrowseQuery) -> Result<Browsed> {
         let is_first_page = paging.cursor.is_none() && paging.from.is_none();
         let position = |field, text: &Option<String>| text.clone().map(|text| parse(field, &restore_offset(text))).transpose();
+        let mut filter = Filter::default();
+        filter.headers.extend(self.topic.clone().map(|topic| (letter_format::TOPIC.to_owned(), topic.into_bytes())));
         let query = BrowseQuery {
+            filter,
             queue: letter_format::dead_letter_queue(&path.queue),
             topics: vec![path.subscriber.clone().into()],
             from: paging.from.or(position("from", &self.from)?),

@@ -22,6 +22,7 @@ routes! {
     "/queues/{queue}/messages" => get(browse_messages),
     "/queues/{queue}/partitions/{partition}/messages/{id}" => get(get_message),
     "/queues/{queue}/partitions/{partition}/messages/{id}/explain" => get(explain),
+    "/queues/{queue}/delayed/{handle}/explain" => get(explain_delayed),
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -182,4 +183,21 @@ async fn explain(client: Client, Path(path): Path<MessagePath>, Query(query): Qu
     let (id, subscriber) = (wire_id(parse("id", &path.id)?), query.subscriber.unwrap_or_default().into());
     let args = rpc::ExplainMessageArgs { queue_name: path.queue.into(), partition: path.partition, id, subscriber };
     Ok(Json(call!(client.messages.explain(args))?.into()))
+}
+
+/// Show what has become of a delayed put
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/queues/{queue}/delayed/{handle}/explain",
+    params(QueuePath, ("handle" = String, Path), ExplainQuery),
+    responses((status = 200, body = Explanation))
+))]
+async fn explain_delayed(
+    client: Client,
+    Path((queue, handle)): Path<(String, String)>,
+    Query(query): Query<ExplainQuery>,
+) -> Result<Json<Explanation>> {
+    let args =
+        rpc::ExplainDelayedArgs { queue_name: queue.into(), handle, subscriber: query.subscriber.unwrap_or_default().into() };
+    Ok(Json(call!(client.delayed_explainer.explain(args))?.into()))
 }

@@ -25,6 +25,7 @@ mod erased;
 mod extract;
 mod figures;
 mod invalid_body;
+mod jobs;
 mod letter_search;
 mod listing;
 mod messages;
@@ -69,6 +70,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         pull::routes(),
         dead_letters::routes(),
         attempts::routes(),
+        jobs::routes(),
         figures::routes(),
     ];
     let backend = Arc::new(backend);

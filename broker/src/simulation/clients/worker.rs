@@ -122,7 +122,7 @@ impl Worker {
 
     async fn handle(self: Arc<Self>, broker: u8, push: TPush, outbox: Outbox) {
         let answer = |consumed: i32, failure: Option<i32>, kept: Option<i32>| {
-            let result = TPushResult::new(push.push_i_d, consumed, failure, None, None, kept);
+            let result = TPushResult::new(push.push_i_d, consumed, failure, None, None, kept, None);
             drop(outbox.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0))));
         };
         let messages = push.messages.as_deref().unwrap_or_default();
@@ -149,7 +149,7 @@ impl Worker {
         }
         answer(consumed, failure, None);
         let mut state = self.state.lock();
-        state.jobs.entry(id).and_modify(|job| job.result = Some(TPushResult::new(id, consumed, failure, None, None, None)));
+        state.jobs.entry(id).and_modify(|job| job.result = Some(TPushResult::new(id, consumed, failure, None, None, None, None)));
         state.name_jobs(|other, job| other == id && job.origin.is_none());
         state.busy_threads -= 1;
         state.broadcast(&TConsumerFrame::new(None, None, None, i32::from(self.threads)));

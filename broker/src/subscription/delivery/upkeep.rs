@@ -82,6 +82,12 @@ impl Upkeep<'_> {
         self.record().map(|record| record::queries_for(record, &self.0.lanes, messages, lane)).unwrap_or_default()
     }
 
+    /// The scans after which memory has the `count` messages that are due next for another attempt. There are none if memory is full.
+    pub fn queries_for_due(&self, count: usize) -> Vec<Query> {
+        let record = self.record().filter(|_| !self.0.view().is_cramped());
+        record.map(|record| record::queries_for_first(record, &self.0.lanes, Classes::SET_BACK, count)).unwrap_or_default()
+    }
+
     /// Applies the result of a scan. `wall_ms` is the time since 1970.
     pub fn load(&mut self, query: &Query, rows: &[Row], wall_ms: i64) -> Result<(), Damaged> {
         if query.is_head() && self.0.opening == Some(query.token) {

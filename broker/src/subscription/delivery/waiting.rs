@@ -102,6 +102,42 @@ impl<'a> Waiting<'a> {
             .chain(failed.into_iter().filter_map(move |lane| self.as_obstacle(lane, now)))
     }
 
+    /// The first `count` obstacles of each class that are not in a call, each with the number of messages that it holds back or is.
+    pub fn due_next(self, count: usize, now: Instant) -> impl Iterator<Item = (Obstacle, u64)> + 'a {
+        let lanes = &self.0.lanes;
+        lanes.index().classes().and(Classes::SET_BACK).iter().flat_map(move |class| {
+            lanes
+                .filed(class, 0)
+                .filter_map(move |(_, lane)| Some((self.as_obstacle(lane, now)?, lane.backlog.count())))
+                .take(count)
+        })
+    }
+
+    /// Whether some messages that wait for another attempt are only in the record.
+    pub fn has_absent_obstacles(self) -> bool {
+        self.0.record.as_ref().is_some_and(|record| !record.absent.classes().and(Classes::SET_BACK).is_empty())
+    }
+
+    /// The oldest message that has been read and is neither finished nor in its first attempt, or an id just before it.
+    pub fn oldest_not_running(self) -> Option<MessageId> {
+        let mut oldest = self.0.record.as_ref().and_then(|record| record.absent.oldest).map(|(place, _)| place);
+        for (_, lane) in self.0.lanes.by_place(0) {
+            let sent_to = lane.flight.filter(|_| lane.trouble().is_none_or(|trouble| trouble.attempts == 0));
+            let next = match sent_to {
+                None => Some(lane.first()),
+                Some(sent_to) => {
+                    let loaded = lane.backlog.front().iter().find(|run| run.end() > sent_to).map(|run| run.first.max(sent_to));
+                    loaded.or_else(|| lane.backlog.gap().map(|gap| gap.gap_start.first))
+                }
+            };
+            oldest = oldest.into_iter().chain(next).min();
+            if sent_to.is_none() {
+                break;
+            }
+        }
+        oldest.map(|oldest| id_of(oldest).max(self.0.view().checkpoint().id))
+    }
+
     /// The obstacle that delays a message, which may be the message itself.
     pub fn obstacle_for(self, id: MessageId, key: Option<&[u8]>, now: Instant) -> Option<Obstacle> {
         self.as_obstacle(self.0.view().lane_of(id, key)?, now)

@@ -17,6 +17,7 @@ use super::supervisor::{CHECK_INTERVAL, Supervisor};
 use crate::subscription::delivery::Unadopted;
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{EndpointSpec, Job, Link, NamedJob};
+use crate::time::Moment;
 
 /// How long another call may be in the way of a job. That may be the job's own call on a broken stream, which then takes it over.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,7 +32,9 @@ pub async fn adopt(
 ) {
     let SenderContext { gate, scope, .. } = &dispatcher.context;
     let Some(ownership) = gate.ownership.enter_call(named.partition) else { return };
-    let mut batch = match Arc::clone(&source).adopt(named.ids, Arc::clone(&endpoint.address)).await {
+    let age = named.age.saturating_add(named.named_at.elapsed());
+    let began = Moment(Moment::now().0.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0));
+    let mut batch = match Arc::clone(&source).adopt(named.ids, Arc::clone(&endpoint.address), began).await {
         Ok(batch) => batch,
         Err(Unadopted::NotYet) if named.named_at.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
         Err(_) => return drop(link.take_named(named.id)),

@@ -8,6 +8,7 @@ use hqueue_protocol::stored::StoredSlice;
 use crate::subscription::delivery::{CallId, Request, Suspicion};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Exchange;
+use crate::subscription::report::listed_topic;
 use crate::subscription::transport::Bodies;
 
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub struct Batch {
     pub exchange: Exchange,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
+    /// Once the bodies are freed: each message whose topic differs from that of the one before it.
+    topics: Vec<(MessageId, Box<str>)>,
 }
 
 impl Batch {
@@ -45,6 +48,7 @@ impl Batch {
             exchange: Exchange::default(),
             bodies,
             ids: Vec::new(),
+            topics: Vec::new(),
         }
     }
 
@@ -63,6 +67,7 @@ impl Batch {
             exchange: Exchange::default(),
             bodies: None,
             ids: ids.to_vec(),
+            topics: Vec::new(),
         }
     }
 
@@ -91,8 +96,26 @@ impl Batch {
     /// Frees the bodies and returns the ids, which are all that is needed to apply a reply.
     pub fn free_bodies(&mut self) -> &[MessageId] {
         if let Some(bodies) = self.bodies.take() {
-            self.ids = bodies.slices.iter().flat_map(StoredSlice::messages).flatten().map(|message| message.id).collect();
+            let mut previous = None;
+            self.ids.reserve_exact(self.messages as usize);
+            for message in bodies.slices.iter().flat_map(StoredSlice::messages).flatten() {
+                self.ids.push(message.id);
+                if previous.replace(message.topic) != Some(message.topic) {
+                    self.note_topic(message.id, message.topic);
+                }
+            }
         }
         &self.ids
+    }
+
+    /// Sets the topic of this message and the later ones.
+    pub fn note_topic(&mut self, from: MessageId, topic: &[u8]) {
+        self.topics.push((from, listed_topic(topic).into()));
+    }
+
+    /// The topic of the first message. This frees the bodies.
+    pub fn first_topic(&mut self) -> Option<Box<str>> {
+        self.free_bodies();
+        self.topics.iter().rfind(|(from, _)| *from <= self.first).map(|(_, topic)| topic.clone())
     }
 }

@@ -11,6 +11,7 @@ use super::batch::Batch;
 use crate::subscription::delivery::{Capacity, Event, Reply, Unadopted};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Outcome;
+use crate::time::Moment;
 
 /// One partition of a subscription. It is in at most one ready queue, and whoever takes it from there has its turn.
 pub trait Source: Debug + Send + Sync {
@@ -46,7 +47,12 @@ pub trait Source: Debug + Send + Sync {
     fn keep(self: Arc<Self>, batch: &mut Batch, count: u32);
 
     /// Starts a call for messages that a worker already holds. It does not need the turn.
-    fn adopt(self: Arc<Self>, ids: Arc<[MessageId]>, endpoint: Arc<str>) -> BoxFuture<'static, Result<Batch, Unadopted>>;
+    fn adopt(
+        self: Arc<Self>,
+        ids: Arc<[MessageId]>,
+        endpoint: Arc<str>,
+        began: Moment,
+    ) -> BoxFuture<'static, Result<Batch, Unadopted>>;
 
     /// Whether the source was stopped or repositioned since the call began.
     fn is_obsolete(&self, batch: &Batch) -> bool;

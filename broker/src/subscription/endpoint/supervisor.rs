@@ -38,7 +38,10 @@ impl Supervisor<'_> {
         self.note(&job);
         loop {
             match timeout(CHECK_INTERVAL, job.report(self.0.batch.messages)).await {
-                Ok(Ok(Report::Ended { outcome, acknowledged })) => break (outcome, acknowledged),
+                Ok(Ok(Report::Ended { outcome, acknowledged, trace })) => {
+                    self.0.batch.exchange.trace = trace;
+                    break (outcome, acknowledged);
+                }
                 Ok(Ok(Report::Kept { consumed, kept })) => {
                     if consumed > 0 {
                         since = Instant::now();

@@ -5,6 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::subscription::outcome::Outcome;
 
+/// Topics can be far longer than anything that fits a list.
+const MAX_TOPIC_BYTES: usize = 256;
+
+/// A topic as attempts keep it.
+pub fn listed_topic(topic: &[u8]) -> String {
+    String::from_utf8_lossy(topic.get(..MAX_TOPIC_BYTES).unwrap_or(topic)).into_owned()
+}
+
 /// A message id as its timestamp and sequence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IdPair(i64, i16);
@@ -78,11 +86,16 @@ pub struct Attempt {
     pub error: Option<String>,
     pub batch_id: Option<String>,
     pub is_redelivery: bool,
+    /// Of the first message. Only an attempt that did not succeed has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<String>,
 }
 
 impl Attempt {
     pub(super) fn heap_bytes(&self) -> usize {
-        let texts = [&self.error, &self.batch_id].into_iter().flatten().chain([&self.endpoint]);
+        let texts = [&self.error, &self.batch_id, &self.topic].into_iter().flatten().chain([&self.endpoint]);
         texts.map(String::len).sum::<usize>() + size_of_val(&*self.gaps)
     }
 
@@ -98,13 +111,17 @@ pub struct AttemptFilter {
     pub partition: Option<i16>,
     pub id: Option<IdPair>,
     pub batch_id: Option<String>,
+    /// A broker before 0.1.3 ignores it.
+    #[serde(default)]
+    pub topic: Option<String>,
 }
 
 impl AttemptFilter {
-    pub(super) fn matches(&self, attempt: &Attempt) -> bool {
+    pub fn matches(&self, attempt: &Attempt) -> bool {
         (self.outcomes.is_empty() || self.outcomes.contains(&attempt.outcome))
             && self.partition.is_none_or(|partition| partition == attempt.partition)
             && self.id.is_none_or(|id| attempt.spans(id))
             && (self.batch_id.is_none() || self.batch_id == attempt.batch_id)
+            && (self.topic.is_none() || self.topic == attempt.topic)
     }
 }

@@ -29,6 +29,8 @@ pub struct Call {
     pub is_redelivery: bool,
     /// Set if the call is listed as an attempt.
     pub details: Option<Details>,
+    /// The stack trace of a failure. The log of recent calls does not keep it, and adds it from the failures when it is read.
+    pub trace: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,6 +44,7 @@ pub struct Details {
     status: Option<u16>,
     batch_id: Option<Box<str>>,
     error: Option<Box<str>>,
+    topic: Option<Box<str>>,
 }
 
 impl Call {
@@ -59,11 +62,41 @@ impl Call {
             (_, None) => (messages, began, exchange.error_status),
         };
         let (number, batch_id, error) = (attempts.saturating_add(1), exchange.batch_id, outcome.error().map(short));
-        let details =
-            AttemptOutcome::of(outcome).map(|outcome| Details { outcome, messages, number, began, status, batch_id, error });
+        let topic = exchange.topic;
+        let trace = exchange.trace.map(String::from);
+        let details = AttemptOutcome::of(outcome).map(|outcome| Details {
+            outcome,
+            messages,
+            number,
+            began,
+            status,
+            batch_id,
+            error,
+            topic,
+        });
         let attempt = attempts.saturating_add(is_attempt.into());
         let result = CallResult::of(outcome);
-        Self { first, last, gaps, consumed_to, endpoint, attempt, result, is_redelivery, details }
+        Self { first, last, gaps, consumed_to, endpoint, attempt, result, is_redelivery, details, trace }
+    }
+
+    /// A call of which only the failed attempt is left.
+    pub(super) fn from_failure(attempt: Attempt) -> Self {
+        let result = match attempt.outcome {
+            AttemptOutcome::Busy => CallResult::Busy,
+            _ => CallResult::Failed(attempt.error.unwrap_or_default().into()),
+        };
+        Self {
+            first: attempt.first.into(),
+            last: attempt.last.into(),
+            gaps: attempt.gaps.into_iter().map(|(from, to)| from.into()..=to.into()).collect(),
+            consumed_to: None,
+            endpoint: attempt.endpoint.into(),
+            attempt: attempt.number.saturating_sub((attempt.outcome == AttemptOutcome::Busy).into()),
+            result,
+            is_redelivery: attempt.is_redelivery,
+            details: None,
+            trace: attempt.trace,
+        }
     }
 
     pub(super) fn to_attempt(&self, details: &Details, partition: i16, ended: Moment) -> Attempt {
@@ -84,6 +117,8 @@ impl Call {
             error: details.error.as_deref().map(str::to_owned),
             batch_id: details.batch_id.as_deref().map(str::to_owned),
             is_redelivery: self.is_redelivery,
+            topic: details.topic.as_deref().map(str::to_owned),
+            trace: None,
         }
     }
 }

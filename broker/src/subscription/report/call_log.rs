@@ -3,6 +3,7 @@
 //! There is one entry per call, however many messages it carried, and one for anything else that moves a checkpoint. All subscriptions
 //! share the log fairly, and it is empty after a restart. Calls that did not succeed are also kept in [`Failures`], which is saved.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -151,7 +152,8 @@ impl Calls {
         if let (What::Call(call), Some(partition)) = (&mut what, partition)
             && let Some(details) = call.details.take_if(|details| details.outcome != AttemptOutcome::Delivered)
         {
-            self.log.failures.add(&self.subscriber, call.to_attempt(&details, partition, at));
+            let trace = call.trace.take();
+            self.log.failures.add(&self.subscriber, Attempt { trace, ..call.to_attempt(&details, partition, at) });
         }
         self.log.recent.lock().push(self.life, Entry { partition, event: LogEntry { at, what } });
     }
@@ -165,7 +167,28 @@ impl Calls {
         let mut events: Vec<LogEntry> = entries.map(|entry| entry.event.clone()).collect();
         drop(recent);
         events.reverse();
-        events
+        let filter = AttemptFilter { partition: Some(partition), id: Some(id.into()), ..AttemptFilter::default() };
+        let mut forgotten = Vec::new();
+        for attempt in self.log.failures.find(&self.subscriber, &filter, MAX_REPORTED).into_iter().rev() {
+            let at = Moment(attempt.ended_ms);
+            let same = events.iter_mut().find_map(|event| match &mut event.what {
+                What::Call(call) if event.at == at && call.consumed_to.is_none() => Some(call),
+                _ => None,
+            });
+            match same {
+                Some(call) => call.trace = attempt.trace,
+                None => forgotten.push(LogEntry { at, what: What::Call(Call::from_failure(attempt)) }),
+            }
+        }
+        // The log loses its oldest entries first, so these came before those that it has.
+        forgotten.extend(events);
+        forgotten
+    }
+
+    /// The error of the latest failed call that each of these messages has led, if it is still known.
+    #[must_use]
+    pub fn last_errors(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), String> {
+        self.log.failures.last_errors(&self.subscriber, messages)
     }
 
     /// The newest `limit` matching failures, followed by as many successes.
@@ -214,6 +237,7 @@ mod tests {
             result: CallResult::Consumed,
             is_redelivery: false,
             details: None,
+            trace: None,
         })
     }
 

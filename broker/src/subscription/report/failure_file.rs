@@ -14,7 +14,7 @@ use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::failures::{FailedCall, Failures};
+use super::failures::{Failures, Kept};
 use crate::tasks::TaskScope;
 
 const FILE_NAME: &str = "attempts.jsonl";
@@ -90,7 +90,7 @@ impl FailureFile {
         Ok(())
     }
 
-    fn replace(&self, failures: &[Arc<FailedCall>]) -> io::Result<File> {
+    fn replace(&self, failures: &[Arc<Kept>]) -> io::Result<File> {
         let temporary = self.path.with_extension("tmp");
         let replaced = write(File::create(&temporary)?, failures).and_then(|file| {
             file.sync_data()?;
@@ -101,10 +101,10 @@ impl FailureFile {
     }
 }
 
-fn write(file: File, failures: &[Arc<FailedCall>]) -> io::Result<File> {
+fn write(file: File, failures: &[Arc<Kept>]) -> io::Result<File> {
     let mut out = BufWriter::new(file);
     for failure in failures {
-        serde_json::to_writer(&mut out, &**failure)?;
+        serde_json::to_writer(&mut out, &failure.to_saved())?;
         out.write_all(b"\n")?;
     }
     Ok(out.into_inner()?)
@@ -145,6 +145,22 @@ mod tests {
         let (kept, reopened) = (numbers(&file, "noisy"), open(data.path()));
         assert!(kept.len() < 100 && kept[0] == 999, "{kept:?}");
         assert_eq!((numbers(&reopened, "quiet"), numbers(&reopened, "noisy")), (vec![7], kept));
+    }
+
+    #[test]
+    fn only_the_newest_failures_keep_their_traces() {
+        let data = tempfile::tempdir().unwrap();
+        let file = open(data.path());
+        let key = (uuid::Uuid::nil(), "s".into());
+        for number in 0..30 {
+            file.failures.add(&key, Attempt { number, trace: Some("x".repeat(2000)), ..Attempt::default() });
+            file.save().unwrap();
+        }
+        for file in [file, open(data.path())] {
+            let found = file.failures.find(&key, &AttemptFilter::default(), usize::MAX);
+            let traced: Vec<u32> = found.iter().filter(|attempt| attempt.trace.is_some()).map(|attempt| attempt.number).collect();
+            assert_eq!((found.len(), traced), (30, vec![29, 28]));
+        }
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The attempts that did not succeed. They have memory of their own, so that successful calls never displace them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -12,6 +14,8 @@ use super::fair_log::FairLog;
 
 /// The allocator's overhead for a failure, and its place in the log.
 const OVERHEAD_BYTES: usize = 96;
+/// A stack trace is as large as ten failures, so traces get only one part in this many of the memory.
+const TRACE_SHARE: usize = 4;
 
 /// The uid of a queue, and the name of a subscriber.
 pub type SubscriberKey = (Uuid, Arc<str>);
@@ -23,9 +27,30 @@ pub(super) struct FailedCall {
     pub attempt: Attempt,
 }
 
-impl FailedCall {
+/// A failure in memory, which may lose its trace before it is evicted.
+#[derive(Debug)]
+pub(super) struct Kept {
+    /// Without the trace.
+    call: FailedCall,
+    trace: Mutex<Option<String>>,
+}
+
+impl Kept {
     fn bytes(&self) -> usize {
-        OVERHEAD_BYTES + size_of::<Self>() + self.subscriber.len() + self.attempt.heap_bytes()
+        OVERHEAD_BYTES + size_of::<Self>() + self.call.subscriber.len() + self.call.attempt.heap_bytes()
+    }
+
+    /// The failure is counted again, because the log of traces keeps it alive.
+    fn bytes_with_trace(&self) -> usize {
+        self.bytes() + self.trace.lock().as_ref().map_or(0, String::len)
+    }
+
+    fn attempt(&self) -> Attempt {
+        Attempt { trace: self.trace.lock().clone(), ..self.call.attempt.clone() }
+    }
+
+    pub(super) fn to_saved(&self) -> FailedCall {
+        FailedCall { queue: self.call.queue, subscriber: self.call.subscriber.clone(), attempt: self.attempt() }
     }
 }
 
@@ -39,17 +64,34 @@ pub struct Failures {
 
 #[derive(Debug, Default)]
 struct State {
-    log: FairLog<SubscriberKey, Arc<FailedCall>>,
+    log: FairLog<SubscriberKey, Arc<Kept>>,
     bytes: usize,
+    /// The failures that still have a trace.
+    traced: FairLog<SubscriberKey, Arc<Kept>>,
+    traced_bytes: usize,
     /// How many of the log's pushes were taken to be saved. `None` if the saved copy has to be replaced.
     saved: Option<u64>,
 }
 
 impl State {
-    fn push(&mut self, failure: Arc<FailedCall>, max_bytes: usize) {
+    fn push(&mut self, mut call: FailedCall, max_bytes: usize) {
+        let key = (call.queue, call.subscriber.as_str().into());
+        let trace = call.attempt.trace.take();
+        let has_trace = trace.is_some();
+        let failure = Arc::new(Kept { call, trace: Mutex::new(trace) });
+        if has_trace {
+            self.traced_bytes += failure.bytes_with_trace();
+            self.traced.push(&key, Arc::clone(&failure));
+        }
+        while self.traced_bytes > max_bytes / TRACE_SHARE
+            && let Some(evicted) = self.traced.evict()
+        {
+            self.traced_bytes -= evicted.bytes_with_trace();
+            *evicted.trace.lock() = None;
+        }
         self.bytes += failure.bytes();
-        self.log.push(&(failure.queue, failure.subscriber.as_str().into()), failure);
-        while self.bytes > max_bytes
+        self.log.push(&key, failure);
+        while self.bytes + self.traced_bytes > max_bytes
             && let Some(evicted) = self.log.evict()
         {
             self.bytes -= evicted.bytes();
@@ -63,7 +105,7 @@ impl Failures {
     }
 
     pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, attempt: Attempt) {
-        let failure = Arc::new(FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt });
+        let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt };
         self.state.lock().push(failure, self.max_bytes);
         self.changed.notify_one();
     }
@@ -71,12 +113,30 @@ impl Failures {
     /// Returns the newest matches first.
     pub(super) fn find(&self, key: &SubscriberKey, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         let state = self.state.lock();
-        let attempts = state.log.newest_first(key).map(|failure| &failure.attempt);
-        attempts.filter(|attempt| filter.matches(attempt)).take(limit).cloned().collect()
+        let matches = state.log.newest_first(key).filter(|failure| filter.matches(&failure.call.attempt));
+        matches.take(limit).map(|failure| failure.attempt()).collect()
+    }
+
+    pub(super) fn last_errors(
+        &self,
+        key: &SubscriberKey,
+        messages: &BTreeSet<(i16, MessageId)>,
+    ) -> BTreeMap<(i16, MessageId), String> {
+        let mut errors = BTreeMap::new();
+        for failure in self.state.lock().log.newest_first(key) {
+            let Attempt { partition, first, error, .. } = &failure.call.attempt;
+            let message = (*partition, (*first).into());
+            if let Some(error) = error.as_ref().filter(|_| messages.contains(&message)) {
+                errors.entry(message).or_insert_with(|| error.clone());
+            }
+        }
+        errors
     }
 
     pub(super) fn forget(&self, key: &SubscriberKey) {
         let mut state = self.state.lock();
+        let traced: usize = state.traced.remove(key).iter().map(|failure| failure.bytes_with_trace()).sum();
+        state.traced_bytes -= traced;
         let freed: usize = state.log.remove(key).iter().map(|failure| failure.bytes()).sum();
         if freed > 0 {
             (state.bytes, state.saved) = (state.bytes - freed, None);
@@ -87,14 +147,14 @@ impl Failures {
     /// Inserts the failures of an earlier run before those of this one.
     pub(super) fn restore(&self, earlier: impl Iterator<Item = FailedCall>) {
         let mut restored = State::default();
-        earlier.for_each(|failure| restored.push(Arc::new(failure), self.max_bytes));
+        earlier.for_each(|failure| restored.push(failure, self.max_bytes));
         let mut state = self.state.lock();
-        state.log.since(0).for_each(|failure| restored.push(Arc::clone(failure), self.max_bytes));
+        state.log.since(0).for_each(|failure| restored.push(failure.to_saved(), self.max_bytes));
         *state = restored;
     }
 
     /// Returns the failures to save, and whether they replace the saved ones.
-    pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<FailedCall>>, bool) {
+    pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<Kept>>, bool) {
         let state = &mut *self.state.lock();
         let saved = state.saved.replace(state.log.pushed()).filter(|_| !must_replace);
         (state.log.since(saved.unwrap_or(0)).cloned().collect(), saved.is_none())

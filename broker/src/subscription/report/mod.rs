@@ -11,15 +11,17 @@ mod counters;
 mod failure_file;
 mod failures;
 mod fair_log;
+mod jobs;
 mod reporter;
 mod standing;
 mod trouble;
 mod watchlist;
 
-pub use attempt::{Attempt, AttemptFilter, AttemptOutcome};
+pub use attempt::{Attempt, AttemptFilter, AttemptOutcome, listed_topic};
 pub use call::{Call, CallResult};
 pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
+pub use jobs::{Job, Jobs, Stage};
 pub use reporter::Reporter;
 pub use standing::{InFlightCall, Standing};
 pub use trouble::Observed;

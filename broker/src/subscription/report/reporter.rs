@@ -50,6 +50,8 @@ pub struct Reporter {
     /// The warning about the messages for which a wider filter came too late.
     pub passed_notice: Notice,
     pub pull_notice: Notice,
+    /// The warning about options in a consumer's code that the subscriber does not have.
+    pub options_notice: Notice,
     /// How often a command has moved its checkpoints on this broker.
     pub seeks: AtomicU64,
     error_lines: LogGate,
@@ -67,6 +69,7 @@ impl Reporter {
             stored_notice: Notice::default(),
             passed_notice: Notice::default(),
             pull_notice: Notice::default(),
+            options_notice: Notice::default(),
             seeks: AtomicU64::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }

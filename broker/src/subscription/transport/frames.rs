@@ -16,6 +16,8 @@ use super::bodies::Bodies;
 use crate::refusal::Refusal;
 
 const MAX_REASON_BYTES: usize = 1024;
+/// A trace keeps this much of each end, since Java begins with the innermost frame and Python ends with it.
+const TRACE_END_BYTES: usize = 2048;
 
 /// A `TPush`, without its id.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub struct PushResult {
     pub reason: String,
     pub retry_after_ms: Option<i64>,
     pub kept: Option<i32>,
+    pub trace: Option<Box<str>>,
 }
 
 impl PushResult {
@@ -235,6 +238,7 @@ fn read_result(frame: &[u8], at: &mut usize) -> Result<PushResult, WireError> {
             (4, Kind::String) => result.reason = one_line(Binary::string(frame, at)?),
             (5, Kind::I64) => result.retry_after_ms = Some(binary::read_i64(frame, at)?),
             (6, Kind::I32) => result.kept = Some(binary::read_i32(frame, at)?),
+            (7, Kind::String) => result.trace = bounded_trace(Binary::string(frame, at)?),
             (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
         }
     }
@@ -245,6 +249,16 @@ fn read_result(frame: &[u8], at: &mut usize) -> Result<PushResult, WireError> {
 fn one_line(reason: &[u8]) -> String {
     let text = String::from_utf8_lossy(reason.get(..MAX_REASON_BYTES).unwrap_or(reason));
     text.replace(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}'), " ").trim().to_owned()
+}
+
+/// Leaves out the middle of a long trace, and every control character but line breaks and tabs.
+fn bounded_trace(trace: &[u8]) -> Option<Box<str>> {
+    let text = match trace.first_chunk::<TRACE_END_BYTES>().zip(trace.last_chunk::<TRACE_END_BYTES>()) {
+        Some((start, end)) if trace.len() > 2 * TRACE_END_BYTES => [&start[..], b"\n...\n", end].concat(),
+        _ => trace.to_vec(),
+    };
+    let text = String::from_utf8_lossy(&text).replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "");
+    Some(text.trim_end()).filter(|text| !text.is_empty()).map(Box::from)
 }
 
 fn number(out: &mut Vec<u8>, field: i16, kind: Kind, value: i64) {
@@ -269,16 +283,36 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_long_trace_keeps_both_ends() {
+        let trace = bounded_trace(format!("first\n{}\nlast", "é".repeat(100_000)).as_bytes()).unwrap();
+        assert!(trace.starts_with("first\n") && trace.ends_with("\nlast") && trace.len() < 4200, "{trace}");
+        assert_eq!(bounded_trace(b" \n"), None);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_frame_from_stock_thrift_is_read_and_no_prefix_of_it_is() {
         let reason = format!("a\nb\u{1b}{}", "c".repeat(5000));
         let job = TRunningJob::new(-1, 2, vec![crate::wire::wire_id(MessageId::new(3, 4))], 5, 6);
-        let frame = TConsumerFrame::new(vec![TPushResult::new(7, 2, 3, reason, 8, 1)], true, vec![job.clone()], 9);
+        let frame = TConsumerFrame::new(
+            vec![TPushResult::new(7, 2, 3, reason, 8, 1, "a\r\n\tb\u{1b}\n".to_owned())],
+            true,
+            vec![job.clone()],
+            9,
+        );
         let mut bytes = Vec::new();
         frame.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)).unwrap();
         let (mut notices, reason) = (Vec::new(), format!("a b {}", "c".repeat(1020)));
         read_consumer_frame(&bytes, |notice| notices.push(notice)).unwrap();
-        let result = PushResult { id: 7, consumed: 2, failure: 3, reason, retry_after_ms: Some(8), kept: Some(1) };
+        let result = PushResult {
+            id: 7,
+            consumed: 2,
+            failure: 3,
+            reason,
+            retry_after_ms: Some(8),
+            kept: Some(1),
+            trace: Some("a\n\tb".into()),
+        };
         assert_eq!(
             notices,
             [

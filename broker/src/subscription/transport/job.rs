@@ -14,13 +14,13 @@ pub enum Report {
     /// The worker continues with the `kept` messages after the consumed ones, and gives back the rest.
     Kept { consumed: u32, kept: u32 },
     /// `acknowledged` messages were consumed before a failure.
-    Ended { outcome: Outcome, acknowledged: u32 },
+    Ended { outcome: Outcome, acknowledged: u32, trace: Option<Box<str>> },
 }
 
 impl Report {
     pub(super) fn of(result: PushResult, sent: u32) -> Self {
-        let PushResult { consumed, failure, reason, retry_after_ms, kept, .. } = result;
-        let ended = |outcome| Self::Ended { outcome, acknowledged: 0 };
+        let PushResult { consumed, failure, reason, retry_after_ms, kept, trace, .. } = result;
+        let ended = |outcome| Self::Ended { outcome, acknowledged: 0, trace: None };
         let consumed = match u32::try_from(consumed) {
             Ok(count) if count == sent => return ended(Outcome::Consumed(sent)),
             Ok(count) if count < sent => count,
@@ -43,7 +43,8 @@ impl Report {
             }
             (None, ..) => Outcome::Failed(reason.unwrap_or_else(|| "the subscriber failed, and gave no reason".to_owned())),
         };
-        Self::Ended { outcome, acknowledged: consumed }
+        let trace = trace.filter(|_| matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)));
+        Self::Ended { outcome, acknowledged: consumed, trace }
     }
 }
 
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     fn ended(outcome: Outcome, acknowledged: u32) -> Report {
-        Report::Ended { outcome, acknowledged }
+        Report::Ended { outcome, acknowledged, trace: None }
     }
 
     #[test]
@@ -82,7 +83,7 @@ mod tests {
         assert_eq!(of(3, 2), ended(Outcome::Busy { reason: Some("why".into()), wait: None }, 3));
         assert_eq!(of(9, 3), ended(Outcome::Rejected("rejected: why".into()), 9));
         for odd in [-1, 11] {
-            assert!(matches!(of(odd, 0), Report::Ended { outcome: Outcome::Failed(_), acknowledged: 0 }));
+            assert!(matches!(of(odd, 0), Report::Ended { outcome: Outcome::Failed(_), acknowledged: 0, .. }));
         }
     }
 
@@ -93,7 +94,7 @@ mod tests {
         assert_eq!(of(3, 0), ended(Outcome::Consumed(3), 0));
         assert_eq!(of(3, 7), Report::Kept { consumed: 3, kept: 7 });
         for odd in [-1, 8] {
-            assert!(matches!(of(3, odd), Report::Ended { outcome: Outcome::Failed(_), acknowledged: 3 }));
+            assert!(matches!(of(3, odd), Report::Ended { outcome: Outcome::Failed(_), acknowledged: 3, .. }));
         }
     }
 }

@@ -129,7 +129,12 @@ impl Lane {
             left = left.saturating_sub(wait);
             match self.deadline.within(wait, handle.result()).await {
                 Some(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
-                    Report::Ended { outcome, acknowledged } => return Ok((outcome, acknowledged)),
+                    Report::Ended { outcome, acknowledged, trace } => {
+                        if let Some(call) = call.filter(|_| trace.is_some()) {
+                            call.exchange.lock().trace = trace;
+                        }
+                        return Ok((outcome, acknowledged));
+                    }
                     kept @ Report::Kept { .. } => break Some(kept),
                 },
                 Some(Err(Lost { reason, was_sent: false, .. })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),

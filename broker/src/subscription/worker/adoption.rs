@@ -10,9 +10,11 @@ use super::keeper::Keeper;
 use super::reader::BatchReader;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
+use crate::partition::{Found, look_up};
 use crate::subscription::delivery::{Adoption, Event, Unadopted};
 use crate::subscription::endpoint::{Batch, await_workers};
 use crate::subscription::outcome::JOB_GRACE;
+use crate::time::Moment;
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a>(&'a Arc<SubscriptionWorker>);
@@ -36,7 +38,34 @@ impl Drop for Exclusive<'_> {
     }
 }
 
-pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], endpoint: Arc<str>) -> Result<Batch, Unadopted> {
+pub(super) async fn adopt(
+    worker: &Arc<SubscriptionWorker>,
+    ids: &[MessageId],
+    endpoint: Arc<str>,
+    began: Moment,
+) -> Result<Batch, Unadopted> {
+    let topic = topic_of_first(worker, ids).await;
+    let mut batch = start_call(worker, ids, endpoint, began).await?;
+    if let Some(topic) = topic {
+        batch.note_topic(batch.first, &topic);
+    }
+    Ok(batch)
+}
+
+/// The list of attempts needs it if the job fails.
+async fn topic_of_first(worker: &SubscriptionWorker, ids: &[MessageId]) -> Option<Vec<u8>> {
+    let first = *ids.first()?;
+    let _one_at_a_time = worker.context.adopting.lock().await;
+    let Ok(Found::Stored(slice)) = look_up(&*worker.context.store, worker.partition(), first).await else { return None };
+    slice.messages().flatten().next().map(|message| message.topic.to_vec())
+}
+
+async fn start_call(
+    worker: &Arc<SubscriptionWorker>,
+    ids: &[MessageId],
+    endpoint: Arc<str>,
+    began: Moment,
+) -> Result<Batch, Unadopted> {
     let _one_at_a_time = worker.context.adopting.lock().await;
     let _exclusive = Exclusive::new(worker);
     let reader = BatchReader::without_sender(worker);
@@ -47,7 +76,7 @@ pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], e
         let (step, epoch) = {
             let state: &mut WorkerState = &mut worker.state.lock();
             match state.delivery.adopt(ids, state.reading.has_unread)? {
-                Adoption::Done(request) => return Ok(state.start_adopted(request, ids, endpoint)),
+                Adoption::Done(request) => return Ok(state.start_adopted(request, ids, endpoint, began)),
                 step => {
                     // The reservation covers one read.
                     state.handle(Event::Evict);

@@ -114,6 +114,10 @@ impl Hold {
             && self.awaited.is_empty()
     }
 
+    pub(super) fn has_running_jobs(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     pub(super) const fn is_stored(&self) -> bool {
         self.is_stored
     }

@@ -199,6 +199,12 @@ impl<'a> Keeper<'a> {
         self.scan(&queries).await
     }
 
+    /// Loads the lanes that are due next for another attempt.
+    pub(super) async fn load_due(&mut self, count: usize) -> Option<()> {
+        let queries = self.worker.state.lock().delivery.upkeep().queries_for_due(count);
+        self.scan(&queries).await
+    }
+
     /// Runs one round of the scans that the state machine asks for.
     pub(super) async fn load_needed(&mut self) -> Option<()> {
         let queries: Vec<Query> = self.worker.state.lock().delivery.upkeep().queries().collect();

@@ -9,6 +9,7 @@ mod context;
 mod dead_letter;
 mod expiry;
 mod hold;
+mod jobs;
 mod keeper;
 mod lag;
 mod letter_gate;

@@ -17,6 +17,7 @@ use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall, What};
+use crate::time::Moment;
 
 impl Source for SubscriptionWorker {
     fn partition(&self) -> i16 {
@@ -72,6 +73,7 @@ impl Source for SubscriptionWorker {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids, exchange);
                 self.context.note(self.partition(), What::Call(ended));
                 (rest.first, rest.attempts, rest.messages) = (next, 0, rest.messages - count);
+                rest.began = Moment::now();
             }
             state.handle(Event::Acknowledged { call, count });
         });
@@ -93,8 +95,13 @@ impl Source for SubscriptionWorker {
         batch.truncate(count);
     }
 
-    fn adopt(self: Arc<Self>, ids: Arc<[MessageId]>, endpoint: Arc<str>) -> BoxFuture<'static, Result<Batch, Unadopted>> {
-        Box::pin(async move { adopt(&self, &ids, endpoint).await })
+    fn adopt(
+        self: Arc<Self>,
+        ids: Arc<[MessageId]>,
+        endpoint: Arc<str>,
+        began: Moment,
+    ) -> BoxFuture<'static, Result<Batch, Unadopted>> {
+        Box::pin(async move { adopt(&self, &ids, endpoint, began).await })
     }
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
@@ -105,9 +112,10 @@ impl Source for SubscriptionWorker {
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
         let Batch { first, call, is_redelivery, .. } = batch;
         let (reporter, partition) = (&self.context.reporter, self.partition());
-        let exchange = std::mem::take(&mut batch.exchange);
-        if let Outcome::Consumed(count) = outcome {
-            count_delivered(&self, &batch, *count);
+        let mut exchange = std::mem::take(&mut batch.exchange);
+        match outcome {
+            Outcome::Consumed(count) => count_delivered(&self, &batch, *count),
+            _ => exchange.topic = batch.first_topic(),
         }
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };

@@ -258,10 +258,11 @@ impl WorkerState {
         Some(batch)
     }
 
-    pub(super) fn start_adopted(&mut self, request: Request, ids: &[MessageId], endpoint: Arc<str>) -> Batch {
+    pub(super) fn start_adopted(&mut self, request: Request, ids: &[MessageId], endpoint: Arc<str>, began: Moment) -> Batch {
         let batch = Batch::adopted(&request, ids);
         let Batch { call, first, messages, attempts, .. } = batch;
-        let (last, gaps, began) = (ids.last().copied().unwrap_or(first), request.gaps, Moment::now());
+        let last = ids.last().copied().unwrap_or(first);
+        let gaps = request.gaps;
         self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery: false }));
         batch
     }

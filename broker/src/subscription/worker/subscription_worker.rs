@@ -14,6 +14,7 @@ use super::cell::{StateCell, StateGuard};
 use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
+use super::jobs::PartitionJobs;
 use super::pull_cursor::PullCursor;
 use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
@@ -232,6 +233,10 @@ impl SubscriptionWorker {
 
     pub const fn commands(self: &Arc<Self>) -> Commands<'_> {
         Commands(self)
+    }
+
+    pub const fn jobs(self: &Arc<Self>) -> PartitionJobs<'_> {
+        PartitionJobs(self)
     }
 
     pub const fn pull_cursor(self: &Arc<Self>) -> PullCursor<'_> {

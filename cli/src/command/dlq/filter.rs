@@ -1,4 +1,4 @@
-//! The flags that select dead letters by time, key and error.
+//! The flags that select dead letters by time, topic, key and error.
 
 use std::ffi::OsString;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,6 +16,9 @@ pub(super) struct LetterFilter {
     /// Select messages that were dead-lettered before this time.
     #[arg(long, aliases = ["to", "until"], value_name = "TIME", allow_hyphen_values = true, conflicts_with = "ids")]
     stop: Option<Position>,
+    /// Select dead letters whose message has exactly this topic.
+    #[arg(long, value_name = "TOPIC", conflicts_with = "ids")]
+    topic: Option<OsString>,
     /// Select dead letters with exactly this key.
     #[arg(long, value_name = "KEY", conflicts_with = "ids")]
     key: Option<OsString>,
@@ -47,6 +50,7 @@ impl LetterFilter {
         Ok(move |letter: &DeadLetter| {
             let key = letter.message.headers.iter().find(|(name, _)| name == KEY_HEADER).map(|(_, key)| &**key);
             period.contains(&letter.since_ms)
+                && self.topic.as_ref().is_none_or(|wanted| *letter.message.topic == *wanted.as_encoded_bytes())
                 && self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_encoded_bytes()))
                 && self.error.as_ref().is_none_or(|text| letter.last_error.contains(text))
         })

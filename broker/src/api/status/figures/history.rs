@@ -32,6 +32,7 @@ impl AddAssign for Point {
     fn add_assign(&mut self, other: Self) {
         self.published += other.published;
         self.delivered += other.delivered;
+        self.failed += other.failed;
         self.lag = self.lag.saturating_add(other.lag);
     }
 }
@@ -61,7 +62,7 @@ impl History {
         points.retain(|(_, point)| *point != Point::default());
         let is_complete = points.len() <= self.max_series;
         if !is_complete {
-            let weight = |point: &Point| f64::from(point.published + point.delivered) + point.lag as f64;
+            let weight = |point: &Point| f64::from(point.published + point.delivered + point.failed) + point.lag as f64;
             points.sort_by(|(_, a), (_, b)| weight(b).total_cmp(&weight(a)));
             points.truncate(self.max_series);
         }

@@ -79,15 +79,16 @@ impl Figures {
                 let lag = partitions.entry(worker.partition()).or_default();
                 let count = async {
                     let backlog = queue.backlog(&worker, max_inspected).await?;
-                    Ok((worker.lag(backlog.count.messages, backlog.oldest).await?, backlog))
+                    let messages = worker.lag(backlog.count.messages, backlog.oldest).await?;
+                    Ok((messages, worker.jobs().oldest_waiting(backlog.oldest, messages).await?, backlog))
                 };
-                let Some((messages, backlog)) = probe.read(count).await else {
+                let Some((messages, oldest, backlog)) = probe.read(count).await else {
                     lag.is_estimate = true;
                     continue;
                 };
                 lag.messages += messages;
                 lag.is_estimate |= !backlog.count.exact && backlog.count.messages > 0;
-                let age_ms = backlog.oldest.map_or(0, |id| Moment::now().0.saturating_sub(id.timestamp).max(0));
+                let age_ms = oldest.map_or(0, |id| Moment::now().0.saturating_sub(id.timestamp).max(0));
                 lag.age_ms = lag.age_ms.max(age_ms.unsigned_abs());
             }
         }

@@ -13,15 +13,21 @@ use crate::api::status::subscription_status::count_lag;
 use crate::peer::calls::{Point, Sample};
 use crate::time::Moment;
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Counted {
+    Messages,
+    Failures,
+}
+
 /// Turns counters into rates. It holds only those that are not zero.
 struct Counters {
-    before: HashMap<Series, u64>,
-    now: HashMap<Series, u64>,
+    before: HashMap<(Series, Counted), u64>,
+    now: HashMap<(Series, Counted), u64>,
     seconds: f32,
 }
 
 impl Counters {
-    fn rate(&mut self, series: Series, count: u64) -> f32 {
+    fn rate(&mut self, series: (Series, Counted), count: u64) -> f32 {
         self.now.extend((count > 0).then_some((series, count)));
         // A counter starts again when its queue is reopened.
         count.checked_sub(self.before.get(&series).copied().unwrap_or_default()).unwrap_or(count) as f32 / self.seconds
@@ -51,14 +57,18 @@ impl Figures {
         let mut is_known = true;
         for queue in self.broker.registry.queues() {
             let series = Series::of(queue.uid, None);
-            let mut sum = Point { published: counters.rate(series, queue.puts.messages.load(Relaxed)), ..Point::default() };
+            let mut sum = Point {
+                published: counters.rate((series, Counted::Messages), queue.puts.messages.load(Relaxed)),
+                ..Point::default()
+            };
             for subscription in queue.subscriptions() {
                 let reporter = subscription.reporter();
                 let series = Series::of(queue.uid, Some(&reporter.name));
-                let delivered = counters.rate(series, reporter.counters.delivered.load(Relaxed));
+                let delivered = counters.rate((series, Counted::Messages), reporter.counters.delivered.load(Relaxed));
+                let failed = counters.rate((series, Counted::Failures), reporter.counters.failed.load(Relaxed));
                 let lag = probe.read(count_lag(&queue, &subscription)).await;
                 is_known &= lag.is_some();
-                let point = Point { published: 0.0, delivered, lag: lag.unwrap_or_default() };
+                let point = Point { published: 0.0, delivered, failed, lag: lag.unwrap_or_default() };
                 sum += point;
                 points.push((series, point));
                 tokio::task::coop::consume_budget().await;

@@ -134,6 +134,9 @@ impl Classes {
     /// Ready, but held back while the endpoint seems to be down.
     pub const THROTTLED: Self = Self::of(Class::SUSPECT).with(Class::FAILED);
 
+    /// The first message may wait for another attempt.
+    pub const SET_BACK: Self = Self::TIMED.with(Class::RETRY).with(Class::FAILED).with(Class::BLOCKED);
+
     pub const fn of(class: Class) -> Self {
         Self(1 << class.0)
     }

@@ -12,7 +12,7 @@ use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
 use super::snapshot::PIECE_RUNS;
 use super::state::{Damaged, Record};
 use crate::subscription::delivery::ids::ordinal;
-use crate::subscription::delivery::lanes::{Cause, Class, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
+use crate::subscription::delivery::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
@@ -132,6 +132,17 @@ pub fn queries_for(record: &Record, lanes: &Lanes, messages: &[MessageId], lane:
     // The first row may be that of a lane whose place is only a lower bound.
     let by_place = places.map(|place| Query::scan(record.token, Index::Age, (place, 0), 2, Purpose::Inspect));
     by_key.into_iter().chain(by_place).collect()
+}
+
+/// The scans after which memory has the first `count` lanes of each of these classes.
+pub fn queries_for_first(record: &Record, lanes: &Lanes, classes: Classes, count: usize) -> Vec<Query> {
+    let parts = record.absent.parts.iter().filter(|(class, _)| classes.has(**class));
+    let query = |(class, part): (&Class, &Part)| {
+        let known = lanes.index().filed(*class, 0).take(count).take_while(|lane| *lane < part.cursor).count();
+        let index = Index::Class(*class);
+        (known < count).then(|| Query::scan(record.token, index, part.cursor, count - known, Purpose::Next(index)))
+    };
+    parts.filter_map(query).collect()
 }
 
 /// Applies the result of a scan.

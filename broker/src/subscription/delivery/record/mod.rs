@@ -27,6 +27,6 @@ pub use head::{Head, subscriber_of};
 #[cfg(test)]
 pub use inspect::finished_ids;
 pub use keys::{Token, head_key, rows_of, token_of};
-pub use loading::{Loader, Query, queries, queries_for};
+pub use loading::{Loader, Query, queries, queries_for, queries_for_first};
 pub use snapshot::snapshot;
 pub use state::{Damaged, Record, RecordWrite};

@@ -1,0 +1,96 @@
+//! Explains a delayed put by its handle, before and after its release.
+
+use std::sync::Arc;
+
+use hqueue_protocol::generated::{TErrorCode, TExplanation};
+use hqueue_protocol::rpc;
+use hqueue_protocol::text::trim;
+use hqueue_storage::delayed::Handle;
+use tokio::sync::Mutex;
+
+use super::delayed::slice;
+use super::messages::MessageAdmin;
+use crate::api::RequestContext;
+use crate::api::context::Context;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
+use crate::explain::{Release, find_release};
+use crate::peer::Access;
+use crate::refusal::Refusal;
+use crate::time::Moment;
+use crate::wire::wire_id;
+
+#[derive(Debug)]
+pub struct DelayedExplainer {
+    broker: Arc<Context>,
+    records: Arc<SubscriberRecords>,
+    messages: Arc<MessageAdmin>,
+    /// Held while a whole put is in memory, or the partition is searched.
+    searching: Mutex<()>,
+}
+
+impl DelayedExplainer {
+    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, messages: Arc<MessageAdmin>) -> Self {
+        Self { broker, records, messages, searching: Mutex::const_new(()) }
+    }
+
+    pub async fn explain(&self, context: RequestContext, args: rpc::ExplainDelayedArgs) -> Result<TExplanation, Refusal> {
+        let (handle, index) = parse(&args.handle)?;
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        let partition = handle.partition();
+        if partition >= queue.partitions() {
+            return Err(Refusal::not_found(format!("the handle {handle} does not belong to queue {}", queue.name)));
+        }
+        if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
+            let too_old = format!("the owner of partition {partition} cannot explain a handle: upgrade it");
+            let explained = owner.call_if_supported::<rpc::ExplainDelayed>(&args).await?;
+            return explained.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, too_old));
+        }
+        if !args.subscriber.is_empty() {
+            self.records.require(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;
+        }
+        let without_message = |state: &str, text: &str| TExplanation {
+            queue_name: Some(queue.wire_name()),
+            partition: Some(partition),
+            id: None,
+            state: Some(state.to_owned()),
+            text: Some(text.to_owned()),
+            topic: None,
+            subscriptions: Some(Vec::new()),
+            deliver_at_ms: None,
+        };
+        let no_such_message = || Refusal::not_found(format!("the delayed put {handle} has no message {index}"));
+        let turn = self.searching.lock().await;
+        // A release stores the messages before it removes the put, so in this order neither is missed.
+        if let Some(put) = queue.delayed.read(handle).await? {
+            let put = slice(put)?;
+            let message = put.messages().flatten().nth(index as usize).ok_or_else(no_such_message)?;
+            let pending = without_message("delayed", &format!("it is delayed until {}", Moment(handle.due_ms())));
+            return Ok(TExplanation { topic: Some(message.topic.to_vec()), deliver_at_ms: Some(handle.due_ms()), ..pending });
+        }
+        let release = find_release(&*queue.store, handle, index).await?;
+        drop(turn);
+        match release {
+            Release::Stored(id) => {
+                let rpc::ExplainDelayedArgs { queue_name, subscriber, .. } = args;
+                self.messages
+                    .explain(context, rpc::ExplainMessageArgs { queue_name, partition, id: wire_id(id), subscriber })
+                    .await
+            }
+            Release::NoSuchMessage => Err(no_such_message()),
+            Release::Never => {
+                Ok(without_message("cancelled", "it is not pending and was not released: it was cancelled or replaced"))
+            }
+            Release::MayBeGone => Ok(without_message("gone", "it was cancelled, or it was released and is no longer stored")),
+            Release::Unknown => {
+                Ok(without_message("gone", "it is not pending, and the partition is too large to search for its release"))
+            }
+        }
+    }
+}
+
+/// Takes a handle, or the value of an `hq-delayed` header.
+fn parse(text: &str) -> Result<(Handle, u32), Refusal> {
+    let (handle, index) = trim(text).split_once('.').unwrap_or((trim(text), "0"));
+    let handle = handle.parse().map_err(Refusal::invalid)?;
+    Ok((handle, index.parse().map_err(|_| Refusal::invalid("invalid handle: expected a message number after the dot"))?))
+}

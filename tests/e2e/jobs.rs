@@ -1,0 +1,134 @@
+//! What an operator sees of a worker's jobs: the lists, the lag, and the topics and stack traces of failures.
+
+use hqueue_protocol::generated::{TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration, TRunningJob};
+use hqueue_tests::attempts::attempts;
+use hqueue_tests::gateway::registration;
+use hqueue_tests::http::{Http, text};
+use hqueue_tests::stream::Stream;
+use hqueue_tests::{Broker, PATIENCE, wait};
+use serde_json::{Value, json};
+
+const TRACE: &str = "Traceback:\n\tin send\nOSError: no route";
+
+fn start() -> Broker {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let options =
+        ["--ordering", "key", "--batch-messages", "1", "--retry-min", "1h", "--retry-max", "1h", "--worker-timeout", "5m"];
+    broker.run(&[&["add_subscriber", "q", "s"], &options[..]].concat()).text();
+    broker
+}
+
+fn attach(broker: &Broker, running: Vec<TRunningJob>) -> Stream {
+    let request = TRegistration {
+        worker_i_d: Some("w".to_owned()),
+        connections: Some("4".to_owned()),
+        running: Some(running),
+        ..registration("s", "")
+    };
+    Stream::try_attach(broker, "host-1", request).unwrap().0
+}
+
+/// Puts a job, and waits for its push.
+fn run(broker: &Broker, worker: &mut Stream, topic: &str, key: &str) -> TPush {
+    broker.run(&["put", "q", "--topic", topic, "--key", key, "{}"]).text();
+    worker.pushes().pop().unwrap()
+}
+
+fn fail(worker: &mut Stream, push_id: Option<i64>, failure: TPushFailure, retry_after_ms: Option<i64>) {
+    let result = TPushResult::new(push_id, 0, failure.0, "no route".to_owned(), retry_after_ms, None, TRACE.to_owned());
+    worker.write(&TConsumerFrame::new(vec![result], None, None, None));
+}
+
+fn jobs(broker: &Broker, list: &str, fields: &[&str]) -> Value {
+    let jobs = Http::new(broker).get("queues/q/subscribers/s/jobs");
+    jobs[list].as_array().unwrap().iter().map(|job| fields.iter().map(|field| job[field].clone()).collect::<Value>()).collect()
+}
+
+fn lag_seconds(broker: &Broker) -> f64 {
+    broker.subscription("q", "s").0.lag_seconds.unwrap().into()
+}
+
+#[test]
+fn running_and_waiting_jobs_are_listed() {
+    let mut broker = start();
+    let mut worker = attach(&broker, Vec::new());
+    let deferred = run(&broker, &mut worker, "sms", "b");
+    fail(&mut worker, deferred.push_i_d, TPushFailure::BUSY, Some(600_000));
+    let failed = run(&broker, &mut worker, "mail", "a");
+    fail(&mut worker, failed.push_i_d, TPushFailure::FAILED, None);
+    run(&broker, &mut worker, "report", "c");
+    let fields = ["topic", "key", "reason", "error"];
+    let waiting = json!([["sms", "b", "deferred", "no route"], ["mail", "a", "retrying", "no route"]]);
+    wait("both wait", PATIENCE, || jobs(&broker, "waiting", &fields) == waiting);
+    assert_eq!(
+        jobs(&broker, "running", &["topic", "key", "worker", "attempt"]),
+        json!([["report", "c", "attached://host-1", 1]])
+    );
+    let first = broker.run(&["jobs", "q", "s", "--limit", "1", "--format", "json"]).json_lines().remove(0);
+    assert_eq!(
+        (&first["waiting"][0]["topic"], &first["more_waiting"], &first["more_running"]),
+        (&json!("sms"), &json!(true), &json!(false))
+    );
+    let table = broker.run(&["jobs", "q", "s"]).text();
+    let states: Vec<&str> = table.lines().skip(1).filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(states, ["running", "deferred", "retrying"], "{table}");
+
+    broker.stop();
+    broker.restart();
+    assert_eq!(jobs(&broker, "waiting", &fields), waiting);
+}
+
+#[test]
+fn a_long_job_is_not_lag_but_the_one_behind_it_is() {
+    let broker = start();
+    let mut worker = attach(&broker, Vec::new());
+    run(&broker, &mut worker, "report", "a");
+    wait("the running job has no age", PATIENCE, || lag_seconds(&broker) == 0.0);
+    assert_eq!(broker.subscription("q", "s").lag(), 1);
+    assert_eq!(Http::new(&broker).get("queues/q/lag")["partitions"][0]["lag_seconds"], 0.0);
+    broker.run(&["put", "q", "--topic", "report", "--key", "a", "{}"]).text();
+    wait("the waiting job has an age", PATIENCE, || lag_seconds(&broker) > 0.0);
+}
+
+#[test]
+fn a_job_keeps_its_age_and_topic_across_a_restart() {
+    let mut broker = start();
+    let mut worker = attach(&broker, Vec::new());
+    let id = run(&broker, &mut worker, "report", "a").messages.unwrap().remove(0).id.unwrap();
+    broker.kill();
+    broker.restart();
+    let mut worker = attach(&broker, vec![TRunningJob::new(-1, 0, vec![id], 600_000, 1)]);
+    wait("its age is listed", PATIENCE, || jobs(&broker, "running", &["running_ms"])[0][0].as_i64() >= Some(600_000));
+    fail(&mut worker, Some(-1), TPushFailure::FAILED, None);
+    wait("its failure has the topic", PATIENCE, || attempts(&broker, &["--topic", "report"]).len() == 1);
+}
+
+#[test]
+fn failures_have_their_topic_and_trace() {
+    let mut broker = start();
+    let mut worker = attach(&broker, Vec::new());
+    for topic in ["mail", "sms"] {
+        let push = run(&broker, &mut worker, topic, topic);
+        fail(&mut worker, push.push_i_d, TPushFailure::REJECTED, None);
+    }
+    broker.wait_for_no_lag("q", "s");
+    broker.stop();
+    broker.restart();
+    let [sms] = &attempts(&broker, &["--topic", "sms"])[..] else { panic!("one attempt has the topic") };
+    assert_eq!((text(&sms["topic"]), text(&sms["trace"])), ("sms", TRACE));
+    assert!(broker.run(&["attempts", "q", "s", "--trace"]).text().contains("\n      in send\n"));
+    let http = Http::new(&broker);
+    let explained = http.get(&format!("queues/q/partitions/0/messages/{}/explain", text(&sms["id"])));
+    assert_eq!(explained["subscriptions"][0]["calls"][0]["trace"], TRACE);
+    assert_eq!(http.get("queues/q/subscribers/s/attempts?topic=sms")["attempts"], json!([sms]));
+
+    let letters = http.get("queues/q/subscribers/s/dead-letters?topic=sms")["dead_letters"].clone();
+    assert_eq!(letters.as_array().unwrap().len(), 1, "{letters}");
+    assert_eq!(broker.run(&["dlq", "list", "q", "s", "--topic", "mail", "--format", "json"]).json_lines().len(), 1);
+    assert_eq!(
+        http.post("queues/q/subscribers/s/dead-letters/drop", json!({"filter": {"topic": "mail"}})),
+        json!({"dropped": 1})
+    );
+    assert_eq!(http.get("queues/q/subscribers/s/dead-letters")["dead_letters"], letters);
+}

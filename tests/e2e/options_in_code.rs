@@ -1,0 +1,48 @@
+//! The options that a consumer names when its subscriber exists.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::{TAttached, TErrorCode, TRegistration};
+use hqueue_tests::gateway::registration;
+use hqueue_tests::stream::Stream;
+use hqueue_tests::{Broker, PATIENCE, refusal, wait};
+
+fn request(options: &[(&str, &str)]) -> TRegistration {
+    let options: BTreeMap<_, _> = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    TRegistration { options: Some(options), ..registration("s", "") }
+}
+
+fn attach(broker: &Broker, request: TRegistration) -> thrift::Result<(Stream, TAttached)> {
+    Stream::try_attach(broker, "worker", request)
+}
+
+fn status_warnings(broker: &Broker) -> String {
+    broker.subscription("q", "s").0.warnings.unwrap_or_default().join("\n")
+}
+
+#[test]
+fn a_difference_is_reported_until_the_operator_applies_it() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.run(&["add_subscriber", "q", "s", "--ordering", "none", "--retry-max", "2m"]).text();
+    let (_stream, attached) = attach(&broker, request(&[("Ordering", "KEY"), ("retry_max", "120s")])).unwrap();
+    let [warning] = &attached.warnings.unwrap()[..] else { panic!("there is one warning") };
+    assert!(warning.contains("(ordering is none, not key)"), "{warning}");
+    wait("status has it", PATIENCE, || status_warnings(&broker).contains(warning));
+    broker.run(&["set_subscriber", "q", "s", "--ordering", "key"]).text();
+    wait("status no longer has it", PATIENCE, || !status_warnings(&broker).contains("not in effect"));
+}
+
+#[test]
+fn an_invalid_option_stops_a_new_process_but_not_a_running_one() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let (_, first) = attach(&broker, request(&[("ordering", "key")])).unwrap();
+    assert_eq!(first.warnings, None);
+    for option in [("max-atempts", "3"), ("ordering", "by key"), ("retry-min", "2h")] {
+        assert_eq!(refusal(attach(&broker, request(&[option])).map(drop)).code, TErrorCode::INVALID, "{option:?}");
+    }
+    let returning = TRegistration { queue_i_d: first.queue_i_d, ..request(&[("max-atempts", "3")]) };
+    let (_, attached) = attach(&broker, returning).unwrap();
+    assert!(attached.warnings.unwrap()[0].contains("max-atempts"));
+}
