@@ -1,5 +1,6 @@
 //! A subscriber's state, and the reporting of its failures.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use hqueue_protocol::log_gate::LogGate;
@@ -12,6 +13,8 @@ use crate::error::{Error, ErrorCode};
 
 /// Several brokers may fail in turn, each for its own reason.
 const LINES_PER_INTERVAL: u32 = 4;
+/// A registration has a few warnings at most, but their text can change with each reconnect.
+const REMEMBERED_WARNINGS: usize = 64;
 
 /// Whether a subscriber can receive messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,15 +88,16 @@ pub(super) struct Monitor {
     repeats: LogGate,
     lines: LogGate,
     refusals: LogGate,
-    warnings: LogGate,
+    /// The warnings that have been logged.
+    warnings: Mutex<BTreeSet<String>>,
 }
 
 impl Monitor {
     pub(super) fn new(queue: String, subscriber: String, health: SubscriberHealth, callback: ErrorCallback) -> Self {
         let run = health.0.lock().run + 1;
         *health.0.lock() = Status { state: SubscriberState::Connecting, run, ..Status::default() };
-        let [repeats, lines, refusals, warnings] = [LOG_INTERVAL; 4].map(LogGate::new);
-        Self { queue, subscriber, health, run, callback, repeats, lines, refusals, warnings }
+        let [repeats, lines, refusals] = [LOG_INTERVAL; 3].map(LogGate::new);
+        Self { queue, subscriber, health, run, callback, repeats, lines, refusals, warnings: Mutex::default() }
     }
 
     /// Changes the state unless the run is ending. Returns whether to report an error.
@@ -134,16 +138,16 @@ impl Monitor {
         self.update(|status| (status.state, status.has_connected) = (state, true));
     }
 
-    /// Logs the warnings of a registration, which every owner may repeat.
+    /// Logs each warning of a registration once, although every owner and every reconnect may repeat it.
     pub(super) fn warn(&self, warnings: &[String]) {
-        if !warnings.is_empty() && self.warnings.pass_reason(&warnings.concat()).is_some() {
-            for warning in warnings {
-                tracing::warn!(
-                    queue = self.queue,
-                    subscriber = self.subscriber,
-                    warning,
-                    "the broker warns about this subscription"
-                );
+        let Self { queue, subscriber, .. } = self;
+        let mut logged = self.warnings.lock();
+        if logged.len() > REMEMBERED_WARNINGS {
+            logged.retain(|warning| warnings.contains(warning));
+        }
+        for warning in warnings {
+            if logged.insert(warning.clone()) {
+                tracing::warn!(queue, subscriber, warning, "the broker warns about this subscription");
             }
         }
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_metadata::MAX_CONNECTIONS;
@@ -20,6 +19,7 @@ use super::health::{Monitor, SubscriberHealth};
 use super::hung::Hung;
 use super::limit::Share;
 use super::listening::ListenOptions;
+use super::old_broker;
 use super::reachability;
 use super::registration::Registration;
 use super::running::Running;
@@ -27,13 +27,10 @@ use super::sequencer::DeliveryOrder;
 use super::service::SubscriberService;
 use super::subscription::Subscription;
 use super::zookeeper::SubscriberZooKeeper;
-use crate::error::{Error, ErrorCode};
+use crate::error::Error;
 use crate::hqueue::HQueue;
 use crate::listener::Listeners;
 use crate::queue::Queue;
-
-/// How long brokers may take to notice a subscriber that has registered in ZooKeeper.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Ready = oneshot::Sender<Result<(), Error>>;
 
@@ -53,7 +50,7 @@ pub struct HQueueSubscriber {
     is_attached: bool,
     listen: ListenOptions,
     connections: Option<u16>,
-    order: Option<DeliveryOrder>,
+    options: BTreeMap<String, String>,
     health: SubscriberHealth,
     running: Option<Arc<Running>>,
     bound: Option<SocketAddr>,
@@ -78,7 +75,7 @@ impl HQueueSubscriber {
             is_attached: false,
             listen: ListenOptions::default(),
             connections: None,
-            order: None,
+            options: BTreeMap::new(),
             health: SubscriberHealth::default(),
             running: None,
             bound: None,
@@ -125,12 +122,23 @@ impl HQueueSubscriber {
         self
     }
 
-    /// Chooses which messages are consumed in parallel. [`start`](Self::start) stores it as the subscription's `ordering` option, so
-    /// all processes of one name should agree. Default: the option is left alone. An attached subscriber then follows it, and in a listening
-    /// one calls for one partition never overlap.
+    /// Chooses which messages a new subscriber consumes in parallel. It sets the [option](Self::option) `ordering`, so an existing
+    /// subscriber keeps its stored ordering, except on a broker before 0.1.2.
+    ///
+    /// An attached subscriber follows the stored ordering. A listening one also keeps this ordering among the calls that it receives,
+    /// and by default never overlaps the calls for one partition.
     #[must_use]
-    pub fn ordering(mut self, order: DeliveryOrder) -> Self {
-        self.order = Some(order);
+    pub fn ordering(self, order: DeliveryOrder) -> Self {
+        self.option(DeliveryOrder::OPTION, order.option())
+    }
+
+    /// Sets an option of a new subscriber, named as on the command line without the dashes: `.option("max-attempts", "5")`.
+    ///
+    /// An invalid option fails [`start`](Self::start). An existing subscriber keeps its stored options, and a difference is logged as
+    /// a warning. Change them with [`Admin::set_subscriber`](crate::Admin::set_subscriber).
+    #[must_use]
+    pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.options.insert(name.into(), value.into());
         self
     }
 
@@ -154,7 +162,9 @@ impl HQueueSubscriber {
         if let Some(count) = self.connections.filter(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
         }
-        let order = self.order.or((!self.is_attached).then_some(DeliveryOrder::Partition));
+        let in_code = self.options.get(DeliveryOrder::OPTION).map(|order| DeliveryOrder::of_option(order.as_bytes()));
+        // Only an attached subscriber can rely on every push to name the stored ordering.
+        let order = (!self.is_attached).then(|| in_code.unwrap_or_default());
         let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
         let consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
         let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());
@@ -185,7 +195,7 @@ impl HQueueSubscriber {
             Some(self.start_listening(running, ready).await?)
         };
         registered.await.map_err(|_| Error::Unreachable("the subscriber stopped before it was registered".to_owned()))??;
-        self.store_ordering().await?;
+        old_broker::store_ordering(&self.hqueue.admin(), &running.monitor, &self.options).await?;
         if let Some(share) = &running.consumer.share {
             share.read_call_timeout(&self.hqueue.admin(), &self.queue, &self.subscription.name).await;
         }
@@ -197,7 +207,7 @@ impl HQueueSubscriber {
         TRegistration {
             connections: self.connection_count().map(|count| count.to_string()),
             connections_is_default: self.connection_count().map(|_| self.connections.is_none()),
-            options: self.options(),
+            options: (!self.options.is_empty()).then(|| self.options.clone()),
             filter: self.filter.to_wire(),
             ..self.subscription.registration(String::new())
         }
@@ -206,10 +216,6 @@ impl HQueueSubscriber {
     /// With a limit on listeners, more pushes than that would only wait.
     fn connection_count(&self) -> Option<u16> {
         self.connections.or(self.hqueue.limit.as_ref().map(|limit| limit.listeners.min(MAX_CONNECTIONS)))
-    }
-
-    fn options(&self) -> Option<BTreeMap<String, String>> {
-        self.order.map(|order| [("ordering".to_owned(), order.option().to_owned())].into())
     }
 
     fn start_attached(&self, running: &Running, ready: Ready) -> Result<(), Error> {
@@ -259,21 +265,6 @@ impl HQueueSubscriber {
                 }
             }));
             Ok(bound)
-        })
-    }
-
-    fn store_ordering(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async move {
-            let Some(options) = self.options() else { return Ok(()) };
-            let began = tokio::time::Instant::now();
-            loop {
-                match self.hqueue.admin().set_subscriber(&self.queue, &self.subscription.name, &options).await {
-                    Err(error) if error.code() == Some(ErrorCode::NotFound) && began.elapsed() < DISCOVERY_TIMEOUT => {
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                    }
-                    result => return result,
-                }
-            }
         })
     }
 

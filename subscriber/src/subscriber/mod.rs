@@ -11,6 +11,7 @@ mod hub;
 mod hung;
 mod limit;
 mod listening;
+mod old_broker;
 mod orphans;
 mod outbox;
 mod overdue;

@@ -28,6 +28,9 @@ pub enum DeliveryOrder {
 }
 
 impl DeliveryOrder {
+    /// The name of the subscription option.
+    pub(super) const OPTION: &str = "ordering";
+
     /// Any other value is taken for the strictest order.
     pub(super) fn of_option(value: &[u8]) -> Self {
         [Self::Key, Self::None].into_iter().find(|order| order.option().as_bytes() == value).unwrap_or_default()
