@@ -101,6 +101,7 @@
 //!
 //! | To | Use |
 //! |---|---|
+//! | run background jobs with typed arguments | [`tasks`] |
 //! | consume a whole batch at once | [`BatchListener`] with [`Listeners::batch`] |
 //! | run a handler that blocks | [`Listeners::blocking`] |
 //! | answer "busy", or reject a message permanently | [`ConsumeError`] |
@@ -178,6 +179,8 @@ mod put;
 mod queue;
 mod scan;
 mod subscriber;
+pub mod tasks;
+mod trace;
 mod url;
 
 pub use hqueue_metadata::Compression;
@@ -189,10 +192,10 @@ pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
 pub use self::admin::{
-    Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation,
-    KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec,
-    QueueStatus, QueueSummary, RedriveReport, Redriven, SkippedKey, SubscriberChanges, SubscriberSpec, SubscriptionReport,
-    SubscriptionStatus, WhenFull,
+    Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedExplanation,
+    DelayedPut, Explanation, KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges, QueueDescription,
+    QueueReport, QueueSpec, QueueStatus, QueueSummary, RedriveReport, Redriven, SkippedKey, SubscriberChanges, SubscriberSpec,
+    SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use crate::consume_error::{BatchError, ConsumeError};
 use crate::delivery::Delivery;
 use crate::message::Message;
+use crate::trace;
 
 /// Consumes messages. Written with an `async fn`, or as a closure `|message: &Message| -> Result<(), E>`.
 ///
@@ -33,6 +34,9 @@ use crate::message::Message;
 /// the rest of the batch to all listeners. Delivery is at least once, so listeners must be idempotent.
 ///
 /// To answer "busy" or to reject a message permanently, use [`ConsumeError`] as the error type.
+///
+/// An attached subscriber sends the causes of an error to the broker as its trace. They are the sources of a
+/// `Box<dyn Error + Send + Sync>`, or what any other type prints with `{:#}`, as `anyhow::Error` does.
 ///
 /// Calls for different partitions run in parallel. Calls for one partition never do, unless
 /// the [ordering](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
@@ -102,7 +106,7 @@ impl<L: MessageListener> BatchListener for EachMessage<L> {
     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
         for (index, message) in messages.iter().enumerate() {
             Delivery::check(index)?;
-            let call = async { self.0.consume(message).await.map_err(|error| ConsumeError::from_listener(&error)) };
+            let call = async { self.0.consume(message).await.map_err(|error| declined(&error)) };
             catch_panic(call).await.map_err(|error| error.at(index))?;
         }
         Ok(())
@@ -121,7 +125,7 @@ where
         let (listener, messages) = (Arc::clone(&self.0), messages.to_vec());
         let consume = move |(index, message): (usize, Message)| {
             Delivery::check(index)?;
-            let call = AssertUnwindSafe(|| listener(&message).map_err(|error| ConsumeError::from_listener(&error)));
+            let call = AssertUnwindSafe(|| listener(&message).map_err(|error| declined(&error)));
             std::panic::catch_unwind(call).unwrap_or_else(|panic| Err(panicked(&*panic))).map_err(|error| error.at(index))
         };
         tokio::task::spawn_blocking(Delivery::carry(|| messages.into_iter().enumerate().try_for_each(consume)))
@@ -201,7 +205,15 @@ impl Listeners {
     }
 }
 
-async fn catch_panic<E: From<ConsumeError>>(call: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+fn declined<E: Display + 'static>(error: &E) -> ConsumeError {
+    let declined = ConsumeError::from_listener(error);
+    if !declined.is_busy() {
+        trace::record(error);
+    }
+    declined
+}
+
+pub(crate) async fn catch_panic<E: From<ConsumeError>>(call: impl Future<Output = Result<(), E>>) -> Result<(), E> {
     AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|panic| Err(panicked(&*panic).into()))
 }
 

@@ -1,5 +1,6 @@
 //! How far the listeners have come in a push. Its stream reads this to take back the messages that have not started.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -16,6 +17,8 @@ pub(crate) struct Progress {
     is_given_back: AtomicBool,
     /// The broker has cancelled a worker's job.
     pub(crate) cancelled: Notify,
+    /// The trace of the failure that ended the push.
+    pub(crate) trace: OnceLock<String>,
 }
 
 impl Progress {

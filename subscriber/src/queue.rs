@@ -12,7 +12,7 @@ use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc::{Method, Publish, PublishNamed};
 use parking_lot::Mutex;
 
-use crate::admin::{DelayedPut, Explanation};
+use crate::admin::{DelayedExplanation, DelayedPut, Explanation};
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::put::{
@@ -201,6 +201,11 @@ impl Queue {
     /// Reports what has happened to a message, for each subscriber.
     pub async fn explain(&self, partition: i16, id: MessageId) -> Result<Explanation, Error> {
         self.hqueue.admin().explain_message(self.name(), partition, id, None).await
+    }
+
+    /// Like [`explain`](Self::explain), for the [handle](Published::handle) of a delayed put.
+    pub async fn explain_delayed(&self, handle: &str) -> Result<DelayedExplanation, Error> {
+        self.hqueue.admin().explain_delayed(self.name(), handle, None).await
     }
 
     fn encode(&self, messages: &[NewMessage], key: Option<&Bytes>, extra: usize) -> Result<PutArgs, Error> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc;
 
-use super::Admin;
+use super::{Admin, DelayedExplanation};
 use crate::error::{Error, ErrorCode};
 
 /// A pending delayed put, from [`Admin::list_delayed`](crate::Admin::list_delayed).
@@ -54,6 +54,25 @@ impl Admin {
         let after_handle = after.unwrap_or_default().to_owned();
         let args = rpc::ListSchedulesArgs { queue_name: queue.into(), after_handle, limit: limit.into() };
         Ok(self.call_named::<rpc::ListSchedules>(&args).await?.into_iter().map(DelayedPut::from).collect())
+    }
+
+    /// Like [`explain_message`](Self::explain_message), for the [handle](crate::Published::handle) of a delayed put. Once the put is
+    /// released, this explains its first message, or message N with `HANDLE.N`.
+    pub async fn explain_delayed(
+        &self,
+        queue: &str,
+        handle: &str,
+        subscriber: Option<&str>,
+    ) -> Result<DelayedExplanation, Error> {
+        let subscriber = subscriber.unwrap_or_default().into();
+        let args = rpc::ExplainDelayedArgs { queue_name: queue.into(), handle: handle.to_owned(), subscriber };
+        match self.client.call::<rpc::ExplainDelayed>(&args).await {
+            Err(error) if error.is_unknown_method() => Err(Error::Refused {
+                code: ErrorCode::WrongState,
+                message: "the broker cannot explain a delayed put; upgrade it".to_owned(),
+            }),
+            explanation => DelayedExplanation::read(explanation?),
+        }
     }
 
     pub(crate) async fn find_named(&self, queue: &str, name: &str, key: Option<&[u8]>) -> Result<Option<DelayedPut>, Error> {

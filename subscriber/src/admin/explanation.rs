@@ -24,6 +24,20 @@ pub struct Explanation {
     pub subscriptions: Vec<MessageStanding>,
 }
 
+/// The status of a delayed put.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DelayedExplanation {
+    /// `delayed`: the put is pending; `cancelled`: it was cancelled or replaced; or the [state](Explanation::state) of its message.
+    pub state: String,
+    /// A human-readable summary.
+    pub text: String,
+    /// When a pending put is due, in milliseconds since 1970 UTC.
+    pub deliver_at_ms: Option<i64>,
+    /// The status of the message, once the put has been released.
+    pub message: Option<Explanation>,
+}
+
 /// The delivery status of a message for one subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessageStanding {
@@ -51,7 +65,7 @@ pub struct MessageStanding {
     pub wait_ms: Option<i64>,
     /// Its id in the dead-letter queue.
     pub letter: Option<MessageId>,
-    /// The most recent calls that included it, oldest first. Limited to those that the broker still has in memory.
+    /// The most recent calls that included it, oldest first. Limited to those that the broker still has.
     pub calls: Vec<CallDetails>,
 }
 
@@ -79,6 +93,17 @@ impl Explanation {
             text: read.text.unwrap_or_default(),
             topic: read.topic.map(Bytes::from),
             subscriptions: standings.collect(),
+        })
+    }
+}
+
+impl DelayedExplanation {
+    pub(super) fn read(read: TExplanation) -> Result<Self, Error> {
+        Ok(Self {
+            state: read.state.clone().unwrap_or_default(),
+            text: read.text.clone().unwrap_or_default(),
+            deliver_at_ms: read.deliver_at_ms,
+            message: read.id.is_some().then(|| Explanation::read(read)).transpose()?,
         })
     }
 }

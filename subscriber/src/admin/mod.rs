@@ -25,7 +25,7 @@ use self::dead_letters::letter_ids;
 pub use self::dead_letters::{RedriveReport, Redriven, SkippedKey};
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
-pub use self::explanation::{CallDetails, Explanation, MessageStanding};
+pub use self::explanation::{CallDetails, DelayedExplanation, Explanation, MessageStanding};
 pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};

@@ -111,7 +111,10 @@ fn read_list<T>(
 #[derive(Debug)]
 pub(super) enum Answer {
     Consumed(usize),
-    Failed(BatchError),
+    Failed {
+        failure: BatchError,
+        trace: Option<String>,
+    },
     /// The messages after the consumed and the kept ones are given back.
     Kept {
         consumed: usize,
@@ -121,6 +124,11 @@ pub(super) enum Answer {
 
 impl Answer {
     pub(super) const GIVEN_BACK: Self = Self::Kept { consumed: 0, kept: 0 };
+
+    /// Declines a push that has reached no listener.
+    pub(super) const fn declined(error: ConsumeError) -> Self {
+        Self::Failed { failure: error.at(0), trace: None }
+    }
 }
 
 /// A `TRunningJob` without its id.
@@ -180,12 +188,14 @@ impl ConsumerFrames {
 
     pub(super) fn add(&mut self, id: i64, answer: &Answer) {
         let out = &mut self.results;
-        let (Answer::Consumed(consumed) | Answer::Failed(BatchError { consumed, .. }) | Answer::Kept { consumed, .. }) = answer;
+        let (Answer::Consumed(consumed)
+        | Answer::Failed { failure: BatchError { consumed, .. }, .. }
+        | Answer::Kept { consumed, .. }) = answer;
         number(out, 1, Kind::I64, id);
         count(out, 2, *consumed);
         match answer {
             Answer::Consumed(_) => {}
-            Answer::Failed(failure) => write_failure(out, &failure.error),
+            Answer::Failed { failure, trace } => write_failure(out, &failure.error, trace.as_deref()),
             Answer::Kept { kept, .. } => count(out, 6, *kept),
         }
         Binary::write_end(out);
@@ -207,7 +217,7 @@ impl ConsumerFrames {
     }
 }
 
-fn write_failure(out: &mut Vec<u8>, error: &ConsumeError) {
+fn write_failure(out: &mut Vec<u8>, error: &ConsumeError, trace: Option<&str>) {
     let (failure, reason) = match error {
         ConsumeError::Failed(reason) => (TPushFailure::FAILED, reason.as_str()),
         ConsumeError::Busy => (TPushFailure::BUSY, ""),
@@ -219,6 +229,10 @@ fn write_failure(out: &mut Vec<u8>, error: &ConsumeError) {
     Binary::write_string(out, reason.as_bytes().get(..MAX_REASON_BYTES).unwrap_or(reason.as_bytes()));
     if let ConsumeError::RetryAfter { delay, .. } = error {
         number(out, 5, Kind::I64, millis(*delay));
+    }
+    if let Some(trace) = trace {
+        Binary::write_field(out, Kind::String, 7, 0);
+        Binary::write_string(out, trace.as_bytes());
     }
 }
 

@@ -78,7 +78,8 @@ impl Job {
                 Answer::Kept { consumed: consumed.saturating_sub(self.delivery.progress.reported()), kept: 0 }
             }
             Err(BatchError { consumed, error }) if consumed < self.end => {
-                Answer::Failed(error.at(consumed.saturating_sub(self.delivery.progress.reported())))
+                let failure = error.at(consumed.saturating_sub(self.delivery.progress.reported()));
+                Answer::Failed { failure, trace: self.delivery.progress.trace.get().cloned() }
             }
             _ => Answer::Consumed(self.held().len()),
         }
@@ -127,14 +128,14 @@ impl Pushes {
         self.note_push(first.partition, &messages);
         let mut state = self.state.lock();
         if state.is_closing {
-            return self.outbox.answer(id, &Answer::Failed(ConsumeError::Busy.into()));
+            return self.outbox.answer(id, &Answer::declined(ConsumeError::Busy));
         } else if self.consumer.sequencer.retries_hung(first, delivery.attempt) {
             // This cannot wait for the push's task, because the hung job may be blocking the application's runtime.
             let error = ConsumeError::failed("an earlier run of this job was given up and has not returned");
-            return self.outbox.answer(id, &Answer::Failed(error.into()));
+            return self.outbox.answer(id, &Answer::declined(error));
         } else if self.consumer.overdue.is_full() {
             let reason = "too many of its listeners are still running after their jobs were given up".to_owned();
-            return self.outbox.answer(id, &Answer::Failed(ConsumeError::Unavailable(reason).into()));
+            return self.outbox.answer(id, &Answer::declined(ConsumeError::Unavailable(reason)));
         }
         delivery.stopping = Some(Arc::clone(&self.consumer.stopping));
         delivery.lease = self.worker.as_ref().map(|worker| Arc::clone(&worker.lease));

@@ -10,7 +10,9 @@ mod read;
 mod secured;
 mod service;
 mod subscribe;
+mod tasks;
 
+use hqueue::tasks::Tasks;
 use hqueue::{Listeners, Position, Queue, Scan, Subscription};
 
 use crate::support::{Broker, eventually};
@@ -25,6 +27,7 @@ fn the_page_prints_exactly_these_examples() {
     let printed: Vec<&str> = blocks.map(|rest| rest.split_once("```").unwrap().0).collect();
     let compiled = [
         include_str!("put.rs"),
+        include_str!("tasks.rs"),
         include_str!("produce.rs"),
         include_str!("subscribe.rs"),
         include_str!("batch.rs"),
@@ -66,5 +69,16 @@ async fn the_service_relays_and_stops() {
     service::serve(&broker.connect().await, consumed(&orders, "billing")).await.unwrap();
     let mut invoices = broker.connect().await.queue("invoices").unwrap().queue_scanner(Scan::all()).await.unwrap();
     assert_eq!(invoices.next().await.unwrap().unwrap().value, "order 17");
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn the_tasks_are_enqueued_and_run() {
+    let mut broker = Broker::start().await;
+    let jobs = Tasks::with_client("jobs", &broker.connect().await);
+    tasks::sign_up(&jobs, "acme").await.unwrap();
+    let queue = jobs.queue().await.unwrap();
+    tasks::work(&jobs, "localhost".to_owned(), consumed(&queue, "tasks")).await.unwrap();
+    assert_eq!(jobs.cancel("trial", Some("acme")).await, Ok(true));
     broker.stop().await;
 }

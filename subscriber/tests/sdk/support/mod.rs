@@ -2,6 +2,8 @@
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
 pub mod cluster;
+pub mod log;
+pub mod lossy;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

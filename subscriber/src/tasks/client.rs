@@ -1,0 +1,122 @@
+//! Enqueues and cancels jobs.
+
+use std::time::Duration;
+
+use hqueue_protocol::stored::Naming;
+use serde::Serialize;
+
+use super::connection::Connection;
+use super::options::key_of_name;
+use super::put::JobPut;
+use super::{JobOptions, Recording, Task, Worker};
+use crate::{Error, HQueue, Published, Queue};
+
+/// The jobs of one queue. Clones share the connection.
+///
+/// A missing queue is created on first use, which needs the `admin` grant.
+#[derive(Clone, Debug)]
+pub struct Tasks {
+    connection: Connection,
+    recording: Option<Recording>,
+}
+
+impl Tasks {
+    /// Connects on first use to `HQUEUE_CONNECT`, by default `hqueue://127.0.0.1:9190`. Like the `hqueue` command, it also reads
+    /// `HQUEUE_TLS`, `HQUEUE_TLS_CA`, `HQUEUE_TLS_CERT`, `HQUEUE_TLS_KEY`, and `HQUEUE_TOKEN_FILE` or `HQUEUE_TOKEN`.
+    #[must_use]
+    pub fn new(queue: impl Into<String>) -> Self {
+        Self { connection: Connection::new(queue.into(), None), recording: None }
+    }
+
+    /// Uses `client`, and reads no environment variables.
+    #[must_use]
+    pub fn with_client(queue: impl Into<String>, client: &HQueue) -> Self {
+        Self { connection: Connection::new(queue.into(), Some(client.clone())), recording: None }
+    }
+
+    /// For unit tests: records enqueues and cancels, and never connects. Jobs are validated as usual, except for what the broker
+    /// checks, such as cron expressions and size limits.
+    #[must_use]
+    pub fn recording() -> (Self, Recording) {
+        let recording = Recording::new();
+        (Self { recording: Some(recording.clone()), ..Self::new("") }, recording)
+    }
+
+    /// Sets the number of partitions with which a missing queue is created. The default is 4.
+    #[must_use]
+    pub fn partitions(mut self, count: u16) -> Self {
+        self.connection.spec.partitions = count.into();
+        self
+    }
+
+    /// Sets how long a queue that this creates keeps a job, in whole seconds. The default is 7 days.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.connection.spec.ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
+        self
+    }
+
+    /// Sets how long an enqueue or a cancel is retried while the broker is unreachable or restarting. The default is 30 s. The last try
+    /// can take 5 s longer.
+    #[must_use]
+    pub fn retry_for(mut self, limit: Duration) -> Self {
+        self.connection.retry_for = limit;
+        self
+    }
+
+    /// Enqueues a job to run now. It is durable when this returns.
+    ///
+    /// All tries have one idempotency key, so the job is stored once. To stay within the default deduplication window, they end 90 s
+    /// after one whose outcome is unknown. If the queue has a shorter window, keep [`retry_for`](Self::retry_for) below it.
+    pub async fn enqueue<A: Serialize>(&self, task: &Task<A>, argument: &A) -> Result<Published, Error> {
+        self.enqueue_with(task, argument, &JobOptions::new()).await
+    }
+
+    /// Like [`enqueue`](Self::enqueue), with a key, a time, a name or a schedule.
+    ///
+    /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until it is due, since
+    /// it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.
+    pub async fn enqueue_with<A: Serialize>(
+        &self,
+        task: &Task<A>,
+        argument: &A,
+        options: &JobOptions,
+    ) -> Result<Published, Error> {
+        let put = JobPut::new(task, argument, options.clone())?;
+        match &self.recording {
+            Some(recording) => recording.enqueue(put),
+            None => Box::pin(self.connection.enqueue(&put)).await,
+        }
+    }
+
+    /// Cancels the delayed job or the schedule that has this name and key, and returns whether one was pending.
+    ///
+    /// If a reply is lost and the job comes due meanwhile, the answer is unknown, and this fails.
+    pub async fn cancel(&self, name: &str, key: Option<&str>) -> Result<bool, Error> {
+        let stored_key = key_of_name(name, key);
+        Naming::check_name(name, stored_key.as_bytes()).map_err(Error::Invalid)?;
+        match &self.recording {
+            Some(recording) => Ok(recording.cancel(name, key)),
+            None => Box::pin(self.connection.cancel(name, stored_key)).await,
+        }
+    }
+
+    /// The underlying queue, for example to [explain](Queue::explain) a job by the id or the [handle](Queue::explain_delayed) that
+    /// `enqueue` has returned.
+    pub async fn queue(&self) -> Result<Queue, Error> {
+        self.connection()?.queue().await
+    }
+
+    /// Returns a worker for this queue, without handlers.
+    #[must_use]
+    pub fn worker(&self) -> Worker {
+        Worker::new(self.clone())
+    }
+
+    pub(super) fn connection(&self) -> Result<&Connection, Error> {
+        match self.recording {
+            Some(_) => Err(Error::Invalid("these tasks are being recorded, and have no broker".to_owned())),
+            None => Ok(&self.connection),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! When and in which order a job runs.
+
+use std::time::{Duration, SystemTime};
+
+use crate::IfPending;
+
+/// The key, time, name or schedule of a job. By default it runs now, independently of all others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobOptions {
+    pub key: Option<String>,
+    pub delay: Option<Duration>,
+    pub deliver_at: Option<SystemTime>,
+    pub name: Option<String>,
+    pub if_pending: IfPending,
+    pub cron: Option<String>,
+    pub time_zone: Option<String>,
+    pub every: Option<Duration>,
+}
+
+impl JobOptions {
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Jobs with the same key run one at a time, in order. Without a key, or with an empty one, a job has its name as its key, or else
+    /// a random one.
+    #[must_use]
+    pub fn key(self, key: impl Into<String>) -> Self {
+        Self { key: Some(key.into()), ..self }
+    }
+
+    /// Holds the job for up to a year.
+    #[must_use]
+    pub fn delay(self, delay: Duration) -> Self {
+        Self { delay: Some(delay), ..self }
+    }
+
+    /// Holds the job until a time up to a year ahead.
+    #[must_use]
+    pub fn deliver_at(self, time: SystemTime) -> Self {
+        Self { deliver_at: Some(time), ..self }
+    }
+
+    /// Names a delayed job or a schedule. At most one per key and name is pending, and [`Tasks::cancel`](super::Tasks::cancel) cancels it.
+    #[must_use]
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: Some(name.into()), ..self }
+    }
+
+    /// Chooses what happens if a job with this key and name is pending.
+    #[must_use]
+    pub fn if_pending(self, if_pending: IfPending) -> Self {
+        Self { if_pending, ..self }
+    }
+
+    /// Repeats a named job at the times of a cron expression with five fields.
+    #[must_use]
+    pub fn cron(self, expression: impl Into<String>) -> Self {
+        Self { cron: Some(expression.into()), ..self }
+    }
+
+    /// The IANA time zone of the cron expression. The default is UTC.
+    #[must_use]
+    pub fn time_zone(self, zone: impl Into<String>) -> Self {
+        Self { time_zone: Some(zone.into()), ..self }
+    }
+
+    /// Repeats a named job at an interval from 1 second to 366 days.
+    #[must_use]
+    pub fn every(self, interval: Duration) -> Self {
+        Self { every: Some(interval), ..self }
+    }
+
+    pub(super) const fn is_schedule(&self) -> bool {
+        self.cron.is_some() || self.every.is_some()
+    }
+
+    /// The key and the name, which together identify a named job.
+    pub(super) fn identity(&self) -> Option<(&str, &str)> {
+        self.name.as_deref().map(|name| (key_of_name(name, self.key.as_deref()), name))
+    }
+}
+
+pub(super) fn key_of_name<'a>(name: &'a str, key: Option<&'a str>) -> &'a str {
+    key.filter(|key| !key.is_empty()).unwrap_or(name)
+}

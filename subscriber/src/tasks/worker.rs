@@ -1,0 +1,149 @@
+//! Starts and stops the subscriber that runs jobs.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::num::NonZeroU16;
+use std::pin::pin;
+use std::sync::Arc;
+
+use hqueue_metadata::MAX_CONNECTIONS;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::connection::Connection;
+use super::dispatch::Dispatcher;
+use super::put::JobPut;
+use super::retry::Wait;
+use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
+use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscription};
+
+/// The workers of every SDK share this subscriber.
+const SUBSCRIBER: &str = "tasks";
+
+/// Runs the jobs of a queue, as its subscriber `tasks`. A job whose task has no handler here is left for another worker.
+#[derive(Debug)]
+pub struct Worker {
+    tasks: Tasks,
+    dispatcher: Dispatcher,
+    schedules: Vec<JobPut>,
+    concurrency: Option<u16>,
+    options: BTreeMap<String, String>,
+}
+
+impl Worker {
+    pub(super) fn new(tasks: Tasks) -> Self {
+        Self { tasks, dispatcher: Dispatcher::default(), schedules: Vec::new(), concurrency: None, options: BTreeMap::new() }
+    }
+
+    /// Runs the jobs of `task` with an async function, or a closure that returns a future. Fails if the name already has a handler.
+    ///
+    /// A panic, or a value that does not deserialize, is a failure of the job. The future is dropped if the job is given up.
+    pub fn handle<A, F>(mut self, task: &Task<A>, handler: impl Fn(A) -> F + Send + Sync + 'static) -> Result<Self, Error>
+    where
+        A: DeserializeOwned + 'static,
+        F: Future<Output = TaskResult> + Send + 'static,
+    {
+        self.dispatcher.add(task, handler)?;
+        Ok(self)
+    }
+
+    /// Has [`run`](Self::run) declare the schedule of a task. `options` need a cron expression or an interval, and have neither a name nor
+    /// a key, since both are the task's name. Use [`Tasks::enqueue_with`] for further schedules.
+    pub fn schedule<A: Serialize>(mut self, task: &Task<A>, argument: &A, options: &JobOptions) -> Result<Self, Error> {
+        let name = task.name();
+        if !options.is_schedule() || options.name.is_some() || options.key.is_some() {
+            return Err(Error::Invalid(format!(
+                "the schedule of task {name} needs a cron expression or an interval, and no name or key"
+            )));
+        }
+        if self.schedules.iter().any(|schedule| schedule.task == name) {
+            return Err(Error::Invalid(format!("task {name} already has a schedule")));
+        }
+        self.schedules.push(JobPut::new(task, argument, options.clone().name(name))?);
+        Ok(self)
+    }
+
+    /// Wraps every handler, for tracing or clean-up. The hook awaits the future that it is given, and its own result counts. It replaces
+    /// an earlier hook.
+    #[must_use]
+    pub fn around<F>(mut self, hook: impl Fn(Job, TaskFuture) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = TaskResult> + Send + 'static,
+    {
+        self.dispatcher.hook = Some(Box::new(move |job, handler| Box::pin(hook(job, handler))));
+        self
+    }
+
+    /// Runs at most `count` jobs (1 to 256) at a time. By default, the subscriber's `connections` option decides.
+    #[must_use]
+    pub fn concurrency(self, count: u16) -> Self {
+        Self { concurrency: Some(count), ..self }
+    }
+
+    /// Sets an [option](HQueueSubscriber::option) of a new subscriber.
+    #[must_use]
+    pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.options.insert(name.into(), value.into());
+        self
+    }
+
+    /// Runs jobs until `shutdown` completes, and then gives the running ones about 30 s to finish. The client's other subscribers go on.
+    ///
+    /// It waits for a broker that is unreachable, and fails on a permanent error such as an invalid option or a denied grant.
+    pub async fn run(self, shutdown: impl Future) -> Result<(), Error> {
+        let Self { tasks, dispatcher, schedules, concurrency, options } = self;
+        let limit = concurrency.map(check_concurrency).transpose()?;
+        let connection = tasks.connection()?;
+        let mut shutdown = pin!(shutdown);
+        let mut client = tokio::select! {
+            client = Wait::new(&connection.spec.name).run(|| connection.client()) => client?.clone(),
+            _ = &mut shutdown => return Ok(()),
+        };
+        // In a group of its own, the worker stops no other subscriber of the client.
+        client.subscribers = Arc::default();
+        if let Some(limit) = limit {
+            client = client.limit_listeners(limit);
+        }
+        let queue = client.queue(&connection.spec.name)?;
+        let known = dispatcher.names();
+        let subscription = Subscription::new(SUBSCRIBER).from(Position::Earliest);
+        let mut subscriber =
+            queue.create_subscriber(subscription, Listeners::one(dispatcher)).attach().ordering(DeliveryOrder::Key);
+        subscriber = concurrency.into_iter().fold(subscriber, HQueueSubscriber::connections);
+        subscriber = options.into_iter().fold(subscriber, |subscriber, (name, value)| subscriber.option(name, value));
+        let work = Box::pin(async {
+            // Jobs come first, because a full queue may refuse a schedule until they have run.
+            start(connection, &mut subscriber).await?;
+            schedules::declare(&queue, &schedules).await?;
+            schedules::report_stale(&client.admin(), queue.name(), &known, &schedules).await;
+            std::future::pending::<Result<Infallible, Error>>().await
+        });
+        let result = tokio::select! {
+            stopped = client.run(shutdown) => stopped,
+            Err(error) = work => Err(error),
+        };
+        if result.is_err() {
+            subscriber.stop("the worker has failed").await;
+        }
+        result
+    }
+}
+
+fn check_concurrency(count: u16) -> Result<NonZeroU16, Error> {
+    let invalid = || Error::Invalid(format!("a concurrency of {count}: expected 1 to {MAX_CONNECTIONS}"));
+    NonZeroU16::new(count).filter(|count| count.get() <= MAX_CONNECTIONS).ok_or_else(invalid)
+}
+
+async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber) -> Result<(), Error> {
+    let mut wait = Wait::new(&connection.spec.name);
+    loop {
+        let started = async {
+            connection.ensure_queue().await?;
+            subscriber.start().await
+        };
+        match started.await {
+            Ok(()) => return Ok(()),
+            Err(error) => wait.after(error).await?,
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The causes of a listener's error, which the broker shows as the trace of the attempt.
+
+use std::any::Any;
+use std::error::Error;
+use std::fmt::Display;
+use std::iter::successors;
+
+use crate::delivery::Delivery;
+
+/// The broker keeps no more.
+const MAX_BYTES: usize = 4096;
+/// Ends a chain of sources that is a cycle.
+const MAX_CAUSES: usize = 256;
+const GAP: &str = "\n...\n";
+
+/// Adds the error's causes, if it has any, to the result of the current push. The first trace of a push stays.
+pub(crate) fn record<E: Display + 'static>(error: &E) {
+    if let Some(delivery) = Delivery::current()
+        && let Some(trace) = causes(error)
+    {
+        delivery.progress.trace.get_or_init(|| shorten(trace));
+    }
+}
+
+/// A listener's error need only implement `Display`. Its sources are therefore reachable only in a box, or in the alternate format.
+fn causes<E: Display + 'static>(error: &E) -> Option<String> {
+    let any: &dyn Any = error;
+    let trace = match any.downcast_ref::<Box<dyn Error + Send + Sync>>() {
+        Some(boxed) => {
+            let sources = successors(boxed.source(), |&cause| cause.source()).take(MAX_CAUSES);
+            sources.fold(boxed.to_string(), |trace, cause| format!("{trace}\ncaused by: {cause}"))
+        }
+        None => format!("{error:#}"),
+    };
+    (trace != error.to_string()).then_some(trace)
+}
+
+/// Keeps the start, which says what failed, and the end, which has the root cause.
+fn shorten(trace: String) -> String {
+    if trace.len() <= MAX_BYTES {
+        return trace;
+    }
+    let half = (MAX_BYTES - GAP.len()) / 2;
+    let start = (0..=half).rev().find_map(|end| trace.get(..end)).unwrap_or_default();
+    let end = (trace.len() - half..).find_map(|start| trace.get(start..)).unwrap_or_default();
+    format!("{start}{GAP}{end}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt;
+
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("cannot send")]
+    struct Outer(#[source] std::io::Error);
+
+    struct Report;
+
+    impl Display for Report {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str(if f.alternate() { "cannot send: refused" } else { "cannot send" })
+        }
+    }
+
+    #[test]
+    fn only_an_error_with_causes_has_a_trace() {
+        let boxed: Box<dyn Error + Send + Sync> = Outer(std::io::Error::other("refused")).into();
+        assert_eq!(causes(&boxed).as_deref(), Some("cannot send\ncaused by: refused"));
+        assert_eq!(causes(&Report).as_deref(), Some("cannot send: refused"));
+        assert_eq!(causes(&"cannot send"), None);
+    }
+
+    #[test]
+    fn a_long_trace_keeps_whole_characters_of_both_ends() {
+        assert_eq!(shorten("x".repeat(MAX_BYTES)).len(), MAX_BYTES);
+        let short = shorten(format!("first{}last", "\u{1f980}".repeat(MAX_BYTES)));
+        assert!(short.starts_with("first") && short.ends_with("last") && short.contains(GAP));
+        assert!((MAX_BYTES - 8..=MAX_BYTES).contains(&short.len()));
+    }
+}

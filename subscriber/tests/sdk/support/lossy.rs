@@ -1,0 +1,55 @@
+//! A proxy in front of a broker that can lose a reply.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use hqueue::HQueue;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::Broker;
+
+/// It ends with the test's runtime.
+#[derive(Clone, Default)]
+pub struct Lossy(Arc<Mutex<Option<&'static str>>>);
+
+impl Lossy {
+    pub async fn connect(broker: &Broker) -> (Self, HQueue) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("hqueue://{}", listener.local_addr().unwrap());
+        let address = broker.address();
+        let lossy = Self::default();
+        let proxy = lossy.clone();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(proxy.clone().forward(client, TcpStream::connect(&address).await.unwrap()));
+            }
+        });
+        (lossy, HQueue::connect(&url).await.unwrap())
+    }
+
+    /// Closes the connection in place of the next reply to this method.
+    pub fn lose_reply(&self, method: &'static str) {
+        assert_eq!(self.0.lock().unwrap().replace(method), None, "the previous reply has not come");
+    }
+
+    async fn forward(self, mut client: TcpStream, mut broker: TcpStream) -> io::Result<()> {
+        let (mut requests, mut to_client) = client.split();
+        let (mut replies, mut to_broker) = broker.split();
+        let reply = async {
+            loop {
+                let length = replies.read_u32().await?;
+                let mut frame = vec![0; length as usize];
+                replies.read_exact(&mut frame).await?;
+                if self.0.lock().unwrap().take_if(|method| String::from_utf8_lossy(&frame).contains(*method)).is_some() {
+                    return Ok(());
+                }
+                to_client.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?;
+            }
+        };
+        tokio::select! {
+            copied = tokio::io::copy(&mut requests, &mut to_broker) => copied.map(drop),
+            ended = reply => ended,
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The task layer.
+
+mod enqueue;
+mod grants;
+mod recording;
+mod schedules;
+mod worker;
+
+use std::time::Duration;
+
+use hqueue::tasks::{Task, Tasks};
+use hqueue::{Message, Scan};
+use serde::{Deserialize, Serialize};
+
+use crate::support::eventually;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const GREET: Task<Greeting> = Task::new("greet");
+static REPORT: Task<()> = Task::new("report");
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Greeting {
+    name: String,
+}
+
+fn greeting(name: &str) -> Greeting {
+    Greeting { name: name.to_owned() }
+}
+
+async fn stored(tasks: &Tasks) -> Vec<Message> {
+    let mut scanner = tasks.queue().await.unwrap().queue_scanner(Scan::all()).await.unwrap();
+    let mut messages = Vec::new();
+    while let Some(message) = scanner.next().await.unwrap() {
+        messages.push(message);
+    }
+    messages
+}
+
+async fn consumed(tasks: &Tasks) {
+    eventually("no lag", || async { tasks.queue().await.unwrap().lag("tasks").await == Ok(0) }).await;
+}

@@ -1,0 +1,39 @@
+//! Recording and validation, which need no broker.
+
+use hqueue::Error;
+use hqueue::tasks::{JobOptions, Task, Tasks};
+use serde_json::json;
+
+use super::{GREET, HOUR, REPORT, greeting};
+
+#[tokio::test]
+async fn enqueues_and_cancels_are_recorded() {
+    let (tasks, recording) = Tasks::recording();
+    let trial = JobOptions::new().key("acme").name("trial").delay(HOUR);
+    tasks.enqueue_with(&GREET, &greeting("a"), &trial).await.unwrap();
+    assert_eq!([tasks.cancel("trial", None).await, tasks.cancel("trial", Some("acme")).await], [Ok(false), Ok(true)]);
+    let [job] = &recording.jobs()[..] else { panic!("expected one job") };
+    assert_eq!((&*job.task, &job.arguments, &job.options), ("greet", &json!({"name": "a"}), &trial));
+    assert_eq!(recording.cancels()[1].key.as_deref(), Some("acme"));
+}
+
+#[tokio::test]
+async fn mistakes_are_invalid() {
+    let (tasks, recording) = Tasks::recording();
+    let worker = || tasks.worker().handle(&REPORT, |()| async { Ok(()) }).unwrap();
+    let hourly = JobOptions::new().every(HOUR);
+    let results = [
+        tasks.enqueue(&Task::new("number"), &7).await.map(drop),
+        tasks.enqueue(&Task::new(""), &()).await.map(drop),
+        tasks.enqueue(&REPORT.max_attempts(0), &()).await.map(drop),
+        tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("no time")).await.map(drop),
+        tasks.enqueue_with(&REPORT, &(), &hourly).await.map(drop),
+        tasks.cancel("", None).await.map(drop),
+        worker().handle(&REPORT, |()| async { Ok(()) }).map(drop),
+        worker().schedule(&REPORT, &(), &JobOptions::new().delay(HOUR)).map(drop),
+        worker().schedule(&REPORT, &(), &hourly).unwrap().schedule(&REPORT, &(), &hourly).map(drop),
+        worker().run(async {}).await,
+    ];
+    assert!(results.iter().all(|result| matches!(result, Err(Error::Invalid(_)))), "{results:#?}");
+    assert_eq!(recording.jobs(), []);
+}

@@ -1,0 +1,34 @@
+//! The schedules in a worker's code.
+
+use std::future::pending;
+
+use hqueue::ErrorCode;
+use hqueue::tasks::{JobOptions, Task, Tasks};
+
+use super::{GREET, HOUR, REPORT, greeting};
+use crate::support::log::Warnings;
+use crate::support::{Broker, eventually};
+
+#[tokio::test]
+async fn a_worker_declares_its_schedules_and_reports_only_those_that_left_the_code() {
+    let warnings = Warnings::of_queue("tasks-schedules");
+    let mut broker = Broker::start().await;
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("tasks-schedules", &client);
+    let hourly = |name: &str| JobOptions::new().name(name).every(HOUR);
+    tasks.enqueue_with(&GREET, &greeting("a"), &hourly("greet")).await.unwrap();
+    tasks.enqueue_with(&GREET, &greeting("a"), &hourly("greet").key("acme")).await.unwrap();
+    tasks.enqueue_with(&Task::new("removed"), &(), &hourly("orphan")).await.unwrap();
+
+    let nightly = JobOptions::new().cron("0 3 * * *").time_zone("Europe/Berlin");
+    let worker = tasks.worker().handle(&GREET, |_| async { Ok(()) }).unwrap().schedule(&REPORT, &(), &nightly).unwrap();
+    worker.run(eventually("the report", || async { !warnings.containing("").is_empty() })).await.unwrap();
+    let [line] = &warnings.containing("")[..] else { panic!("expected one warning") };
+    assert!(["count=2", "greet (task greet)", "orphan (task removed)"].iter().all(|part| line.contains(part)), "{line}");
+    assert_eq!(client.admin().list_schedules("tasks-schedules", None, 10).await.unwrap().len(), 4);
+    assert_eq!(tasks.cancel("report", None).await, Ok(true));
+
+    let worker = tasks.worker().schedule(&REPORT, &(), &JobOptions::new().cron("often")).unwrap();
+    assert_eq!(worker.run(pending::<()>()).await.unwrap_err().code(), Some(ErrorCode::Invalid));
+    broker.stop().await;
+}
