@@ -8,11 +8,17 @@ pytest.register_assert_rewrite("application", "cluster", "support")
 
 from application import Application, Launch
 from cluster import run_zookeeper
+from parts import needs, select
 from support import ADAPTERS, Adapter, Broker, Join, Own
 
 
 def pytest_addoption(parser):
     parser.addoption("--language", action="append", choices=list(ADAPTERS))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "needs(*parts): the test needs these optional parts of the protocol")
+    config.addinivalue_line("markers", "without(*parts): the test is for SDKs that omit these parts")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -24,7 +30,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_generate_tests(metafunc):
-    metafunc.parametrize("language", metafunc.config.getoption("language") or list(ADAPTERS))
+    if "language" in metafunc.fixturenames:
+        metafunc.parametrize("language", metafunc.config.getoption("language") or list(ADAPTERS))
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    select(items)
 
 
 @pytest.fixture
@@ -58,6 +69,6 @@ def join(own: Own) -> Join:
     return lambda: own(Broker("broker", "--zookeeper", root, "--session-timeout", "7s"))
 
 
-@pytest.fixture(params=["listen", "listen-batch"])
+@pytest.fixture(params=["listen", pytest.param("listen-batch", marks=needs("batch-listeners"))])
 def listen(request):
     return request.param

@@ -23,6 +23,8 @@ ADAPTERS = {
     "rust": [os.environ.get("HQUEUE_RUST_ADAPTER", HERE / "../../target/debug/examples/conformance")],
     "java": [HERE / "java/adapter"],
     "python": [sys.executable, "-X", "utf8", HERE / "python/adapter.py"],
+    "go": [HERE / "go/adapter"],
+    "typescript": [HERE / "typescript/adapter"],
 }
 
 
@@ -111,13 +113,21 @@ class Broker(testing.Broker):
     def rows(self, *arguments):
         return [json.loads(line) for line in self.run(*arguments, "--format", "json").splitlines()]
 
+    def connect(self) -> hqueue_sdk.Client:
+        """Starting the `hqueue` command costs far more CPU than a call, so the most frequent steps use a client."""
+        return hqueue_sdk.connect(self.url, tls=False, token="")
+
+    def create_queue(self, name: str, partitions: int = 1) -> None:
+        with self.connect() as client:
+            client.ensure_queue(name, partitions=partitions, ttl=86400)
+
     def put(self, *values, flags=()):
         self.run("put", "q", "--topic", "t", *flags, *values)
 
     def put_to_each(self, partitions: int, pattern: str) -> list[str]:
         """Puts `pattern`, formatted with the partition's number, into each partition, and returns the values."""
         values = [pattern.format(partition) for partition in range(partitions)]
-        with hqueue_sdk.connect(self.url, tls=False, token="") as client:
+        with self.connect() as client:
             for partition, value in enumerate(values):
                 client.queue("q").put("t", value, partition=partition)
         return values
@@ -136,7 +146,8 @@ class Broker(testing.Broker):
         return self.rows("status", "q")[0]["subscriptions"][0]
 
     def wait_until_consumed(self):
-        wait("no lag", lambda: self.subscription()["lag_messages"] == 0)
+        with self.connect() as client:
+            wait("no lag", lambda: client.queue("q").lag("s").messages == 0)
 
     def close(self):
         print("the broker logged last:", *(self.directory / "log").read_text().splitlines()[-30:], sep="\n")

@@ -4,6 +4,7 @@ import time
 
 import pytest
 from application import Application, Launch
+from parts import needs
 from support import Broker, frozen, wait
 
 REFUSED = ["raise", "WRONG_STATE"]
@@ -20,7 +21,18 @@ def app(broker: Broker, launch: Launch) -> Application:
     return app
 
 
-def test_a_flush_fails_for_unreported_failures_and_for_those_of_its_caller(broker: Broker, app: Application) -> None:
+def test_a_flush_fails_for_unreported_failures(broker: Broker, app: Application) -> None:
+    broker.run("disable", "orders")
+    app.call("send refused", "sender")
+    assert app.attempt("flush") == REFUSED
+    broker.run("enable", "orders")
+    app.call("send stored")
+    app.call("flush")
+    assert [row["value"] for row in broker.rows("scan", "orders")] == ["first", "stored"]
+
+
+@needs("flush-per-caller")
+def test_a_flush_fails_for_reported_failures_of_its_caller(broker: Broker, app: Application) -> None:
     broker.run("disable", "orders")
     for caller in ("a", "b"):
         app.call(f"send from-{caller}", caller)
@@ -34,10 +46,13 @@ def test_a_flush_fails_for_unreported_failures_and_for_those_of_its_caller(broke
         app.call("flush", caller)
 
 
-def test_a_flush_that_times_out_forgets_no_failure(broker: Broker, app: Application) -> None:
+@pytest.mark.parametrize("is_reported", [False, pytest.param(True, marks=needs("flush-per-caller"))], ids=["unreported", "reported"])
+def test_a_flush_that_times_out_forgets_no_failure(broker: Broker, app: Application, is_reported: bool) -> None:
     broker.run("disable", "orders")
     app.call("send refused")
-    assert app.attempt("flush", "bystander") == REFUSED
+    app.wait_for("error", "refused")
+    if is_reported:
+        assert app.attempt("flush", "bystander") == REFUSED
     broker.run("enable", "orders")
     with frozen(broker):
         app.call("send slow")
@@ -81,6 +96,7 @@ def test_a_close_that_times_out_fails_and_logs_what_is_left(broker: Broker, app:
         assert sum(app.finish().logged_drops()) == 3
 
 
+@needs("exit-flush")
 def test_an_exit_stores_unsent_messages_or_logs_them(broker: Broker, app: Application) -> None:
     with frozen(broker):
         for n in range(10):
@@ -93,6 +109,7 @@ def test_an_exit_stores_unsent_messages_or_logs_them(broker: Broker, app: Applic
     assert len(broker.rows("scan", "orders")[1:]) + sum(app.logged_drops()) >= 10
 
 
+@needs("exit-flush")
 def test_an_exit_without_a_broker_ends_and_logs_the_unsent_messages(broker: Broker, app: Application) -> None:
     broker.kill()
     for value in "abc":

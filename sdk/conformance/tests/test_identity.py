@@ -5,6 +5,7 @@ import socket
 import pytest
 from application import Launch
 from cluster import share_queue
+from parts import needs
 from proxy import Proxy
 from support import Broker, Join, Load, Own, Start, wait
 
@@ -36,7 +37,13 @@ def network(join: Join, own: Own) -> Network:
     return Network(join, own)
 
 
-@pytest.fixture(params=[None, "configured", "learned"], ids=["current", "old-configured", "old-learned"])
+@pytest.fixture(
+    params=[
+        pytest.param(None, id="current"),
+        pytest.param("configured", id="old-configured", marks=needs("old-brokers")),
+        pytest.param("learned", id="old-learned", marks=needs("old-brokers")),
+    ]
+)
 def any_version(request: pytest.FixtureRequest, network: Network) -> None:
     """Also runs the test with a broker that lacks `identify` at either address."""
     if request.param:
@@ -67,6 +74,7 @@ def produce_until_called(load: Load, proxy: Proxy, methods: set[str]) -> None:
 
 
 @pytest.mark.usefixtures("any_version")
+@needs("direct-puts")
 def test_a_producer_checks_every_connection_to_an_owner(network: Network, foreign: Broker, start: Start) -> None:
     load = Load(start(network.configured.url, "produce", "q"))
     produce_until_called(load, network.learned, PUTS)
@@ -77,6 +85,7 @@ def test_a_producer_checks_every_connection_to_an_owner(network: Network, foreig
     load.check_stored(network.first)
 
 
+@needs("direct-puts", "old-brokers")
 def test_a_refusal_from_another_installation_fails_no_message(network: Network, broker: Broker, start: Start) -> None:
     network.learned.hide("identify")
     network.learned.redirect(broker.address)

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 from application import Launch
+from cluster import share_queue
+from parts import needs
 from proxy import Proxy
-from support import Adapter, Broker, Own, Start, frozen, wait
+from support import Adapter, Broker, Join, Own, Start, frozen, wait
 
 
 @pytest.fixture
@@ -136,6 +138,19 @@ def test_a_hung_job_becomes_a_dead_letter_and_the_next_message_runs(broker: Brok
     assert worker.finish().values("begin") == ["hung/hang1", "next", "last"]
 
 
+def test_a_job_that_succeeds_after_it_was_given_up_does_not_run_again(broker: Broker, work: Start, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1000")
+    worker = work(broker.url)
+    broker.put("slow/hang1", "next")
+    wait("the warning", lambda: worker.logged("a job was given up"))
+    (tmp_path / "1").touch()
+    broker.wait_until_consumed()
+    assert worker.finish().values("begin") == ["slow/hang1", "next"]
+    assert broker.rows("dlq", "list", "q", "s") == []
+
+
+@needs("batch-listeners")
 def test_a_hung_batch_holds_up_none_of_its_messages(broker: Broker, work: Start, tmp_path: Path) -> None:
     broker.create_queue("q")
     broker.add_subscriber("--max-run-time", "1s")
@@ -148,7 +163,22 @@ def test_a_hung_batch_holds_up_none_of_its_messages(broker: Broker, work: Start,
     (tmp_path / "1").touch()
 
 
-def test_the_health_check_fails_while_jobs_that_were_given_up_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
+def test_the_health_check_fails_while_hung_jobs_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1")
+    app = launch(broker.url, GATES=tmp_path)
+    app.call("subscribe q s concurrency=1")
+    broker.put("hung/hang1")
+    app.wait_for_state("REFUSED", "CLIENT")
+    app.wait_for("callback", "CLIENT")
+    (tmp_path / "1").touch()
+    app.wait_for_state("ACTIVE", "CLIENT")
+    broker.put("next")
+    app.wait_for("done", "next")
+
+
+@needs("shared-limit")
+def test_the_health_check_fails_while_hung_jobs_of_another_subscriber_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
     for queue in ("q", "idle"):
         broker.create_queue(queue)
     broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1")
@@ -214,6 +244,26 @@ def test_slow_jobs_leave_their_batch_and_learn_of_a_stop(broker: Broker, work: S
     assert sorted(worker.values("begin")) == sorted(["first", *slow, *quick])
 
 
+def test_a_worker_that_is_busy_at_one_broker_leaves_the_jobs_of_another_to_others(join: Join, launch: Launch, work: Start, tmp_path: Path) -> None:
+    first, second = join(), join()
+    share_queue(first, second, partitions=2)
+    first.add_subscriber("--ordering", "none")
+    busy = launch(first.url, GATES=tmp_path)
+    busy.call("subscribe q s concurrency=1")
+    busy.wait_for_state("ACTIVE")
+    first.put("long/until1", flags=["--partition", "0"])
+    busy.wait_for("begin")
+    first.put("job", flags=["--partition", "1"])
+    free = work(first.url)
+    free.wait_for("done", "job")
+    free.finish()
+    first.put("later", flags=["--partition", "1"])
+    (tmp_path / "1").touch()
+    busy.wait_for("done", "later")
+    assert busy.values("begin") == ["long/until1", "later"]
+
+
+@needs("shared-limit")
 def test_a_worker_without_a_free_thread_leaves_jobs_to_others(broker: Broker, launch: Launch, work: Start, tmp_path: Path) -> None:
     for queue in ("slow", "q"):
         broker.create_queue(queue)

@@ -4,6 +4,7 @@ import signal
 import time
 
 from application import Launch
+from parts import needs
 from proxy import Proxy
 from support import TIMEOUT, Broker, Own, Start, most_at_once, wait
 
@@ -98,6 +99,7 @@ def test_sigterm_drains_all_subscribers_together_and_starts_no_further_message(b
         assert subscription["lag_messages"] == len(unfinished)
 
 
+@needs("shared-limit", "old-brokers")
 def test_waiting_for_a_thread_costs_no_attempt_with_an_older_broker(broker: Broker, launch: Launch, own: Own) -> None:
     app = launch(own(Proxy(broker.address, hides_workers=True)).url, 1)
     for queue in ("slow", "q"):
@@ -115,6 +117,7 @@ def test_waiting_for_a_thread_costs_no_attempt_with_an_older_broker(broker: Brok
     assert most_at_once(app) == 1
 
 
+@needs("shared-limit")
 def test_a_backlog_does_not_starve_another_subscriber(broker: Broker, launch: Launch) -> None:
     broker.create_queue("q", 4)
     broker.create_queue("quiet")

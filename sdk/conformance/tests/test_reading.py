@@ -5,6 +5,7 @@ import time
 import pytest
 from application import Application, Launch
 from cluster import share_queue
+from parts import needs
 from proxy import Proxy
 from support import Broker, Join, Own, frozen
 
@@ -13,6 +14,7 @@ def take(app: Application, count: int) -> list[str]:
     return sorted(app.call("next")[0] for _ in range(count))
 
 
+@needs("pulling")
 def test_a_pull_commits_and_follows_added_partitions(broker: Broker, launch: Launch) -> None:
     broker.create_queue("q", 2)
     app = launch(broker.url)
@@ -27,6 +29,7 @@ def test_a_pull_commits_and_follows_added_partitions(broker: Broker, launch: Lau
     assert take(app, 1) == ["added"]
 
 
+@needs("pulling")
 def test_a_pull_reads_ahead_a_bounded_number_of_bytes(broker: Broker, own: Own, launch: Launch) -> None:
     broker.create_queue("q", 32)
     broker.put_to_each(32, "{:x<4000000}")
@@ -39,6 +42,7 @@ def test_a_pull_reads_ahead_a_bounded_number_of_bytes(broker: Broker, own: Own, 
     assert sum(proxy.reply_sizes) < 97_000_000
 
 
+@needs("pulling")
 def test_offline_partitions_do_not_stop_a_pull_of_the_others(join: Join, launch: Launch) -> None:
     first, second = join(), join()
     owners = share_queue(first, second, partitions=80)
@@ -50,7 +54,7 @@ def test_offline_partitions_do_not_stop_a_pull_of_the_others(join: Join, launch:
     assert take(app, 1) == ["available"]
 
 
-@pytest.mark.parametrize("reader", ["pull q s", "scanner q"], ids=["pull", "scan"])
+@pytest.mark.parametrize("reader", [pytest.param("pull q s", marks=needs("pulling")), "scanner q"], ids=["pull", "scan"])
 def test_a_reader_of_a_recreated_queue_fails_or_skips_nothing(broker: Broker, launch: Launch, reader: str) -> None:
     broker.create_queue("q", 4)
     broker.put("old", flags=["--partition", "1"])

@@ -3,6 +3,7 @@
 import pytest
 from application import Launch
 from cluster import share_queue
+from parts import needs
 from support import Broker, Join, frozen, most_at_once, wait
 
 
@@ -18,7 +19,9 @@ def test_the_filter_of_the_operator_stays(broker: Broker, launch: Launch) -> Non
     assert app.values("done") == ["in-1"]
 
 
-@pytest.mark.parametrize("call", ["subscribe q s topic=other ordering=key", "pull q s topic=other"], ids=["push", "pull"])
+@pytest.mark.parametrize(
+    "call", ["subscribe q s topic=other ordering=key", pytest.param("pull q s topic=other", marks=needs("pulling"))], ids=["push", "pull"]
+)
 def test_the_filter_of_an_earlier_process_is_replaced(broker: Broker, launch: Launch, call: str) -> None:
     broker.create_queue("q")
     earlier, later = launch(broker.url), launch(broker.url)
@@ -30,7 +33,7 @@ def test_the_filter_of_an_earlier_process_is_replaced(broker: Broker, launch: La
     later.wait_for("done", "wanted")
 
 
-@pytest.mark.parametrize("call", ["subscribe", "pull"])
+@pytest.mark.parametrize("call", ["subscribe", pytest.param("pull", marks=needs("pulling"))])
 def test_a_filter_that_skips_waiting_messages_is_logged(broker: Broker, launch: Launch, call: str) -> None:
     broker.create_queue("q")
     broker.add_subscriber("--topic", "t")
@@ -44,7 +47,7 @@ def test_the_default_concurrency_follows_the_operator(broker: Broker, launch: La
     broker.create_queue("q", 24)
     broker.add_subscriber("--connections", "2", "--call-timeout", "10m")
     values = broker.put_to_each(6, "{}/sleep200")
-    app = launch(broker.url, 32)
+    app = launch(broker.url)
     app.call("subscribe q s")
     app.wait_for("done", *values)
     assert most_at_once(app) <= 2
