@@ -1,0 +1,239 @@
+package hqueue
+
+import (
+	"slices"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/backoff"
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+const (
+	// Larger batches and calls are no faster, and take longer to repeat. A single larger message goes alone.
+	maxBatchBytes    = 1 << 20
+	maxBatchMessages = 10_000
+	maxCallBytes     = 4 << 20
+	// requestBytes covers the fields of a request other than its messages.
+	requestBytes = 64
+)
+
+// A partition sends one batch at a time, which keeps the order without pipelined requests.
+type partition struct {
+	number int
+	// batches were cut from waiting. There are several only after a split. The first may have been sent.
+	batches      []*batch
+	waiting      []*Delivery
+	lastSequence int64
+	// isEnlisted means that it waits in a lane, is in a call, or pauses after a failure.
+	isEnlisted bool
+	isFailing  bool
+	pauses     backoff.Backoff
+}
+
+type batch struct {
+	deliveries []*Delivery
+	// sequence is assigned when the batch is first sent.
+	sequence    int64
+	isInFlight  bool
+	maybeStored bool
+}
+
+// A lane carries the requests for one owner's partitions, one call at a time, through a configured broker. It has a connection of
+// its own, so that an owner that is down delays no other.
+type lane struct {
+	link   *link
+	ready  []*partition
+	isBusy bool
+}
+
+// Except for call, the methods of Producer in this file need its mutex.
+
+func (p *Producer) enlist(part *partition) {
+	if part.isEnlisted || len(part.batches)+len(part.waiting) == 0 {
+		return
+	}
+	part.isEnlisted = true
+	owner := ""
+	if part.number < len(p.layout.owners) {
+		owner = p.layout.owners[part.number]
+	}
+	l := p.layout.lanes[owner]
+	if l == nil {
+		l = &lane{link: newLink(p.queue.client.brokers)}
+		p.layout.lanes[owner] = l
+	}
+	l.ready = append(l.ready, part)
+}
+
+func (p *Producer) closeUnusedLanes() {
+	for owner, l := range p.layout.lanes {
+		if !l.isBusy && len(l.ready) == 0 && !slices.Contains(p.layout.owners, owner) {
+			l.link.close()
+			delete(p.layout.lanes, owner)
+		}
+	}
+}
+
+// dispatch starts a call in every idle lane that has something to send.
+func (p *Producer) dispatch() {
+	for _, l := range p.layout.lanes {
+		if l.isBusy || len(l.ready) == 0 {
+			continue
+		}
+		var requests []publishRequest
+		size := 0
+		for _, part := range l.ready {
+			request := part.nextRequest()
+			if size += request.size; size > maxCallBytes && len(requests) > 0 {
+				break
+			}
+			request.batch.isInFlight = true
+			requests = append(requests, request)
+		}
+		l.ready = l.ready[len(requests):]
+		l.isBusy = true
+		go p.call(l, requests)
+	}
+}
+
+// A publishRequest holds what a call needs of a batch, so that it can be encoded without the mutex.
+type publishRequest struct {
+	partition *partition
+	batch     *batch
+	messages  []wire.Fields
+	size      int
+}
+
+func (part *partition) nextRequest() publishRequest {
+	if len(part.batches) == 0 {
+		part.cutBatch()
+	}
+	b := part.batches[0]
+	if b.sequence == 0 {
+		part.lastSequence++
+		b.sequence = part.lastSequence
+	}
+	request := publishRequest{partition: part, batch: b, messages: make([]wire.Fields, len(b.deliveries)), size: requestBytes}
+	for i, d := range b.deliveries {
+		request.messages[i] = d.message
+		request.size += len(d.message) + 1
+	}
+	return request
+}
+
+func (part *partition) cutBatch() {
+	count := 0
+	size := 0
+	for _, d := range part.waiting {
+		if size += len(d.message); count == maxBatchMessages || (size > maxBatchBytes && count > 0) {
+			break
+		}
+		count++
+	}
+	part.batches = []*batch{{deliveries: slices.Clone(part.waiting[:count])}}
+	clear(part.waiting[:count])
+	part.waiting = part.waiting[count:]
+}
+
+func (p *Producer) call(l *lane, requests []publishRequest) {
+	encoded := make([]wire.Fields, len(requests))
+	size := 0
+	for i, r := range requests {
+		size += r.size
+		encoded[i] = make(wire.Fields, 0, r.size).Structs(wire.PublishRequestMessages, r.messages...).
+			I16(wire.PublishRequestPartitionID, r.partition.number).
+			String(wire.PublishRequestProducerID, p.id).
+			I64(wire.PublishRequestSequenceNumber, r.batch.sequence)
+	}
+	arguments := make(wire.Fields, 0, size+requestBytes+len(p.queue.name)).
+		String(wire.PublishManyArgsQueueName, p.queue.name).
+		Structs(wire.PublishManyArgsRequests, encoded...)
+	outcomes, err := invoke(p.life, l.link, "publishMany", arguments, wire.DecodeOutcomes)
+	if err == nil && len(outcomes) != len(requests) {
+		err = badReply("publishMany")
+	}
+
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.life.Err() != nil {
+		return
+	}
+	l.isBusy = false
+	for i, r := range requests {
+		r.batch.isInFlight = false
+		switch {
+		case err != nil:
+			p.handleFailure(r.partition, asError(err))
+		case outcomes[i].Error != nil:
+			p.handleFailure(r.partition, brokerError(outcomes[i].Error))
+		case len(outcomes[i].Result.IDs) != len(r.messages):
+			p.handleFailure(r.partition, badReply("publishMany"))
+		default:
+			p.handleSuccess(r.partition, outcomes[i].Result.IDs)
+		}
+	}
+	p.dispatch()
+}
+
+func (p *Producer) handleSuccess(part *partition, ids []wire.ID) {
+	for i, d := range part.batches[0].deliveries {
+		p.finish(d, Receipt{Partition: part.number, ID: ID(ids[i])}, nil)
+	}
+	part.isFailing = false
+	part.pauses = backoff.Backoff{}
+	p.proceed(part, part.batches[1:])
+}
+
+func (p *Producer) handleFailure(part *partition, err *Error) {
+	b := part.batches[0]
+	b.maybeStored = b.maybeStored || err.MaybeStored
+	count := len(b.deliveries)
+	switch {
+	case (err.Code == CodeTooLarge || err.Code == CodeNoSpace) && count > 1 && !b.maybeStored:
+		halves := []*batch{{deliveries: b.deliveries[:count/2]}, {deliveries: b.deliveries[count/2:]}}
+		p.proceed(part, append(halves, part.batches[1:]...))
+	case !err.isTransient():
+		// The queue may have been created again with fewer partitions.
+		p.layout.readAt = time.Time{}
+		p.fail(b.deliveries, err, b.maybeStored)
+		p.proceed(part, part.batches[1:])
+	case time.Now().After(b.deliveries[count-1].deadline):
+		p.fail(b.deliveries, err, b.maybeStored)
+		part.waiting = p.failExpired(part.waiting, err)
+		p.proceed(part, part.batches[1:])
+	default:
+		part.isFailing = true
+		time.AfterFunc(part.pauses.Next(), func() {
+			p.mutex.Lock()
+			defer p.mutex.Unlock()
+			p.proceed(part, part.batches)
+			p.dispatch()
+		})
+	}
+}
+
+// proceed lines a partition up again with these batches, if it has anything to send.
+func (p *Producer) proceed(part *partition, batches []*batch) {
+	part.batches = slices.Clone(batches)
+	part.isEnlisted = false
+	// Messages without a key would otherwise avoid an idle partition for ever.
+	part.isFailing = part.isFailing && len(part.batches)+len(part.waiting) > 0
+	p.enlist(part)
+}
+
+// abandon fails every unfinished message.
+func (p *Producer) abandon(err *Error) {
+	for _, part := range p.layout.partitions {
+		for _, b := range part.batches {
+			p.fail(b.deliveries, err, b.maybeStored || b.isInFlight)
+		}
+		p.fail(part.waiting, err, false)
+		part.batches = nil
+		part.waiting = nil
+	}
+	for _, l := range p.layout.lanes {
+		l.ready = nil
+	}
+	p.fail(p.unplaced, err, false)
+	p.unplaced = nil
+}

@@ -1,0 +1,151 @@
+package hqueue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+const (
+	defaultPartitions = 4
+	defaultTTL        = 7 * 24 * time.Hour
+)
+
+// A Client holds the connections to one cluster. Create one for the life of the program, and close it before the program exits.
+type Client struct {
+	brokers  *brokers
+	reporter *reporter
+	// Replies arrive in order, so puts have their own connection, where a slow call such as createQueue cannot delay them.
+	puts  *link
+	calls *link
+
+	mutex     sync.Mutex
+	isClosing bool
+	workers   map[*Worker]bool
+	producers map[*Producer]bool
+}
+
+// NewClient checks the settings and reads the credentials, but connects only on first use.
+func NewClient(config Config) (*Client, error) {
+	addresses, err := parseAddresses(config.URL)
+	if err != nil {
+		return nil, err
+	}
+	if config.Timeout < 0 {
+		return nil, errorf("Timeout must not be negative")
+	}
+	credentials, err := newCredentials(config)
+	if err != nil {
+		return nil, err
+	}
+	b := &brokers{addresses: addresses, credentials: credentials, timeout: cmp.Or(config.Timeout, defaultTimeout)}
+	return &Client{
+		brokers:   b,
+		reporter:  &reporter{configured: config.Logger, onError: config.OnError},
+		puts:      newLink(b),
+		calls:     newLink(b),
+		workers:   map[*Worker]bool{},
+		producers: map[*Producer]bool{},
+	}, nil
+}
+
+// Connect is like [NewClient], but tries each broker once, and fails if none answers. The context covers only that.
+func Connect(ctx context.Context, config Config) (*Client, error) {
+	c, err := NewClient(config)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.puts.get(ctx); err != nil {
+		c.puts.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// A Queue is a client's handle on one queue.
+type Queue struct {
+	client *Client
+	name   string
+}
+
+// Name returns the queue's name.
+func (q *Queue) Name() string {
+	return q.name
+}
+
+// Queue makes no call, so a missing queue is reported by its first use, with CodeNotFound.
+func (c *Client) Queue(name string) *Queue {
+	return &Queue{client: c, name: name}
+}
+
+// QueueOptions are the settings of a new queue.
+type QueueOptions struct {
+	// Partitions is 1 to 32,767. The default is 4.
+	Partitions int
+	// TTL is how long a message is kept, in whole seconds. The default is 7 days.
+	TTL time.Duration
+}
+
+// EnsureQueue creates a queue if it is missing. An existing queue is left as it is, and needs no admin grant.
+func (c *Client) EnsureQueue(ctx context.Context, name string, options QueueOptions) (*Queue, error) {
+	partitions := cmp.Or(options.Partitions, defaultPartitions)
+	ttl := cmp.Or(options.TTL, defaultTTL)
+	if partitions < 1 || partitions > math.MaxInt16 || ttl < time.Second {
+		return nil, errorf("a queue needs 1 to %d partitions, and a TTL of at least one second", math.MaxInt16)
+	}
+	_, err := request(ctx, c.calls, repeatable, "describeQueue", wire.Fields{}.String(wire.DescribeQueueArgsQueueName, name), wire.Void)
+	if CodeOf(err) == CodeNotFound {
+		spec := wire.Fields{}.String(wire.QueueSpecName, name).
+			I32(wire.QueueSpecPartitions, partitions).
+			I64(wire.QueueSpecTTLSeconds, int64(ttl/time.Second)).
+			Map(wire.QueueSpecConfiguration, nil)
+		_, err = request(ctx, c.calls, repeatable, "createQueue", wire.Fields{}.Struct(wire.CreateQueueArgsSpec, spec), wire.Void)
+	}
+	if err != nil && CodeOf(err) != CodeExists {
+		return nil, err
+	}
+	return c.Queue(name), nil
+}
+
+// Close drains the client's workers together, then closes its producers, and then its connections. Handlers can put until they return.
+// The producers get the client's Timeout to store their messages. To wait for another time, close them first.
+func (c *Client) Close() error {
+	c.mutex.Lock()
+	c.isClosing = true
+	workers := slices.Collect(maps.Keys(c.workers))
+	c.mutex.Unlock()
+	for _, w := range workers {
+		w.stop()
+	}
+	var failures []error
+	for _, w := range workers {
+		failures = append(failures, w.Wait())
+	}
+
+	c.mutex.Lock()
+	producers := slices.Collect(maps.Keys(c.producers))
+	c.producers = nil
+	c.mutex.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), c.brokers.timeout)
+	defer cancel()
+	for _, p := range producers {
+		failures = append(failures, p.Close(ctx))
+	}
+	c.puts.close()
+	c.calls.close()
+	return errors.Join(failures...)
+}
+
+// locked runs a function that reads or changes the client's workers and producers.
+func (c *Client) locked(change func()) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	change()
+}

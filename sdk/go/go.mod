@@ -1,0 +1,3 @@
+module hqueue.invalid/sdk/go
+
+go 1.25.0

@@ -1,0 +1,159 @@
+package hqueue
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+	"hqueue.invalid/sdk/go/internal/worker"
+)
+
+const (
+	// repeatLogAfter keeps a long outage visible without filling the log.
+	repeatLogAfter = 30 * time.Second
+	// maxWarnings is far more than one registration gets. A warning that is forgotten is merely logged again.
+	maxWarnings = 100
+)
+
+// A State describes a worker, for health checks.
+type State string
+
+const (
+	// StateActive means that the worker is attached to every broker that owns one of its partitions.
+	StateActive State = "ACTIVE"
+	// StateConnecting means that a broker is out of reach, or that the queue is missing. The worker keeps trying.
+	StateConnecting State = "CONNECTING"
+	// StateRefused means that credentials or settings are not accepted, or that handlers which ignore their contexts fill every slot.
+	// The worker keeps trying, but waiting alone may not help.
+	StateRefused State = "REFUSED"
+	// StateStopping means that the worker is draining.
+	StateStopping State = "STOPPING"
+	// StateStopped means that the worker is not running.
+	StateStopped State = "STOPPED"
+)
+
+// Health is the condition of a worker.
+type Health struct {
+	State State
+	// LastError is the latest background error, or nil. It stays after the worker has recovered.
+	LastError error
+}
+
+// health needs the worker's mutex.
+type health struct {
+	lastError error
+	// refusing holds the addresses whose last answer was a refusal.
+	refusing   map[string]bool
+	quietUntil map[failureKind]time.Time
+	warnings   []string
+}
+
+// Failures of one kind share a rate limit in the log.
+type failureKind struct {
+	address   string
+	event     string
+	code      Code
+	isRefusal bool
+}
+
+// Health returns the worker's condition, without calling a broker.
+func (w *Worker) Health() Health {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	return Health{State: w.state(), LastError: w.health.lastError}
+}
+
+func (w *Worker) state() State {
+	switch {
+	case w.life.Err() != nil:
+		return StateStopped
+	case w.running.Err() != nil:
+		return StateStopping
+	case w.machine.IsBlocked():
+		return StateRefused
+	case len(w.missingOwners()) == 0:
+		return StateActive
+	case len(w.health.refusing) > 0:
+		return StateRefused
+	default:
+		return StateConnecting
+	}
+}
+
+func (w *Worker) noteFailure(address, event string, err *Error) {
+	kind := failureKind{address, event, err.Code, err.isRefusal()}
+	now := time.Now()
+	w.mutex.Lock()
+	h := &w.health
+	delete(h.refusing, address)
+	if kind.isRefusal {
+		h.refusing[address] = true
+	}
+	// While the worker is refused, the last error says why.
+	if kind.isRefusal || len(h.refusing) == 0 {
+		h.lastError = err
+	}
+	maps.DeleteFunc(h.quietUntil, func(_ failureKind, until time.Time) bool { return now.After(until) })
+	_, isQuiet := h.quietUntil[kind]
+	if !isQuiet {
+		h.quietUntil[kind] = now.Add(repeatLogAfter)
+	}
+	w.mutex.Unlock()
+
+	w.queue.client.reporter.report(err)
+	level := slog.LevelWarn
+	if kind.isRefusal {
+		level = slog.LevelError
+	}
+	if !isQuiet {
+		// A slow log must not delay the next attempt to attach.
+		go func() { w.logger().Log(context.WithoutCancel(w.life), level, event, "address", address, "error", err) }()
+	}
+}
+
+// noteBlocked needs the mutex.
+func (w *Worker) noteBlocked() {
+	if w.isDraining {
+		return
+	}
+	err := errorf("subscriber %s of queue %s cannot run jobs: every slot is held by an abandoned job that has not returned", w.subscriber, w.queue.name)
+	w.health.lastError = err
+	w.queue.client.reporter.report(err)
+	go func() { w.logger().Error(err.Error()) }()
+}
+
+// logGivenUp needs the mutex.
+func (w *Worker) logGivenUp(job *worker.Job) {
+	id, since := job.Running()
+	ranFor := time.Since(since).Round(time.Millisecond)
+	go func() {
+		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", ID(id).String(), "ran_for", ranFor)
+	}()
+}
+
+func (w *Worker) logFailure(message *Message, verdict wire.Verdict) {
+	logger := w.logger().With("topic", message.Topic, "partition", message.Partition, "id", message.ID.String(), "attempt", message.Attempt)
+	if verdict.Trace != "" {
+		logger = logger.With("trace", verdict.Trace)
+	}
+	logger.Warn("hqueue: the handler failed", "error", verdict.Reason)
+}
+
+// logWarnings logs each warning once, although the brokers repeat them at every attach.
+func (w *Worker) logWarnings(warnings []string) {
+	for _, text := range warnings[:min(len(warnings), maxWarnings)] {
+		w.mutex.Lock()
+		known := w.health.warnings
+		isNew := !slices.Contains(known, text)
+		if isNew {
+			w.health.warnings = append(known[max(0, len(known)+1-maxWarnings):], text)
+		}
+		w.mutex.Unlock()
+		if isNew {
+			w.logger().Warn("hqueue: " + text)
+		}
+	}
+}

@@ -1,0 +1,171 @@
+package worker
+
+import (
+	"slices"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+// maxReports is twice what can run when a stream ends. A job whose result is forgotten is merely repeated.
+const maxReports = 2 * MaxConcurrency
+
+// A report is a finished job whose result a broker may have missed.
+type report struct {
+	name       wire.RunningJob
+	result     wire.Result
+	finishedAt time.Time
+}
+
+func (job *Job) isOrphan() bool {
+	return job.stream == nil && !job.isAbandoned
+}
+
+// HasRunningOrphan reports whether a job is running that has lost its stream or its owner. A worker that drains attaches only for those.
+func (m *Machine) HasRunningOrphan() bool {
+	return slices.ContainsFunc(m.active, (*Job).isOrphan)
+}
+
+// HasJobToName reports whether an owner may be waiting to hear of a job.
+func (m *Machine) HasJobToName(now time.Time) bool {
+	m.expireReports(now)
+	return len(m.reports) > 0 || m.HasRunningOrphan()
+}
+
+func (m *Machine) expireReports(now time.Time) {
+	m.reports = slices.DeleteFunc(m.reports, func(r report) bool { return now.Sub(r.finishedAt) >= rememberFor })
+}
+
+func (m *Machine) names(now time.Time) []wire.RunningJob {
+	m.expireReports(now)
+	var names []wire.RunningJob
+	for _, job := range m.active {
+		if job.isOrphan() {
+			names = append(names, job.name(now))
+		}
+	}
+	for _, finished := range m.reports {
+		names = append(names, finished.name)
+	}
+	return names
+}
+
+// moved handles a push whose result this stream's broker no longer takes.
+func (m *Machine) moved(s *Stream, id int64, now time.Time) {
+	job := s.jobs[id]
+	switch {
+	case id < 0:
+		// The broker has forgotten the job, although its partition may come back.
+		m.retell(s, func(other int64) bool { return other == id }, now)
+	case job == nil:
+		if i := slices.IndexFunc(s.unconfirmed, func(r report) bool { return r.name.PushID == id }); i >= 0 {
+			m.adoptReport(s.unconfirmed[i])
+			s.unconfirmed = slices.Delete(s.unconfirmed, i, i+1)
+			if i < s.sent {
+				s.sent--
+			}
+		}
+	case job.hasBegun:
+		m.adopt(job, now)
+	default:
+		m.giveBack(job)
+		m.abandon(job, now)
+	}
+}
+
+// adopt makes an orphan of a running job.
+func (m *Machine) adopt(job *Job, now time.Time) {
+	delete(job.stream.jobs, job.push.ID)
+	m.lastOrphanID--
+	job.push.ID = m.lastOrphanID
+	job.stream = nil
+	job.end = job.consumed + 1
+	for _, s := range m.streams {
+		m.sendName(s, job.name(now))
+	}
+}
+
+// adoptReport names and answers a job that has already finished.
+func (m *Machine) adoptReport(finished report) {
+	m.lastOrphanID--
+	finished.name.PushID = m.lastOrphanID
+	finished.result.PushID = m.lastOrphanID
+	for _, s := range m.streams {
+		m.sendName(s, finished.name)
+	}
+	m.publish(finished)
+}
+
+// publish sends the result of an orphan on every stream, and keeps it for later ones.
+func (m *Machine) publish(finished report) {
+	for _, s := range m.streams {
+		m.send(s, finished.result)
+	}
+	m.reports = append(m.reports[max(0, len(m.reports)+1-maxReports):], finished)
+}
+
+// retell names the chosen orphans on a stream, and answers those that have finished.
+func (m *Machine) retell(s *Stream, isChosen func(id int64) bool, now time.Time) {
+	for _, name := range m.names(now) {
+		if isChosen(name.PushID) {
+			m.sendName(s, name)
+		}
+	}
+	for _, finished := range m.reports {
+		if isChosen(finished.name.PushID) {
+			m.send(s, finished.result)
+		}
+	}
+}
+
+// introduceOrphans tells a new stream what its registration did not: the results, and what has changed meanwhile.
+func (m *Machine) introduceOrphans(s *Stream, registered []wire.RunningJob, now time.Time) {
+	current := m.names(now)
+	for _, name := range current {
+		if !hasName(registered, name.PushID) {
+			m.sendName(s, name)
+		}
+	}
+	for _, finished := range m.reports {
+		m.send(s, finished.result)
+	}
+	for _, name := range registered {
+		if !hasName(current, name.PushID) {
+			m.send(s, wire.Result{PushID: name.PushID, GivesBack: true})
+		}
+	}
+}
+
+func hasName(names []wire.RunningJob, id int64) bool {
+	return slices.ContainsFunc(names, func(name wire.RunningJob) bool { return name.PushID == id })
+}
+
+func (m *Machine) cancelOrphan(origin *Stream, id int64, now time.Time) {
+	m.reports = slices.DeleteFunc(m.reports, func(r report) bool { return r.name.PushID == id })
+	for _, job := range m.active {
+		if job.isOrphan() && job.push.ID == id {
+			m.withdraw(job, origin, now)
+		}
+	}
+}
+
+// withdraw abandons an orphan, and tells the brokers not to wait for it, except for the one that has cancelled it.
+func (m *Machine) withdraw(job *Job, except *Stream, now time.Time) {
+	m.abandon(job, now)
+	for _, s := range m.streams {
+		if s != except {
+			m.send(s, wire.Result{PushID: job.push.ID, GivesBack: true})
+		}
+	}
+}
+
+// notePushToOrphans draws the conclusions from a push: the owner of its partition has heard the results, and has not adopted a job that
+// the push repeats.
+func (m *Machine) notePushToOrphans(pushed *Job, now time.Time) {
+	m.reports = slices.DeleteFunc(m.reports, func(r report) bool { return r.name.Partition == pushed.Partition })
+	for _, job := range m.active {
+		if job.isOrphan() && job.Partition == pushed.Partition && shares(pushed.held(), job.held(), idOf) {
+			m.withdraw(job, nil, now)
+		}
+	}
+}

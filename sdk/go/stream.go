@@ -1,0 +1,144 @@
+package hqueue
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+	"hqueue.invalid/sdk/go/internal/worker"
+)
+
+const (
+	// silentIntervals is from docs/protocol.md.
+	silentIntervals = 5
+	// Brokers ask for a heartbeat every second. These bounds keep a nonsensical interval from spinning or disabling the timers.
+	minHeartbeat = 10 * time.Millisecond
+	maxHeartbeat = time.Minute
+	// lastWriteWithin bounds how long a worker that has ended tries to send its last frame.
+	lastWriteWithin = time.Second
+	// maxUnsent is far more results than a broker can be waiting for. It bounds the memory if one pushes without reading.
+	maxUnsent = 64 * worker.MaxConcurrency
+)
+
+var errNotReading = errors.New("the broker does not read its results")
+
+// A stream moves frames between a socket and the machine.
+type stream struct {
+	socket    *socket
+	state     *worker.Stream
+	heartbeat time.Duration
+	hasOutput chan struct{}
+	ended     chan struct{}
+	// broker is the address that the broker advertises, which may differ from the one that was dialed.
+	broker string
+	// owners needs the worker's mutex.
+	owners []string
+}
+
+// openStream needs the mutex.
+func (w *Worker) openStream(socket *socket, registered worker.Registration, attached wire.Attached) {
+	heartbeat := min(max(time.Duration(attached.HeartbeatMs)*time.Millisecond, minHeartbeat), maxHeartbeat)
+	socket.maxSilence = silentIntervals * heartbeat
+	s := &stream{
+		socket:    socket,
+		state:     w.machine.Attached(registered, heartbeat, time.Now()),
+		heartbeat: heartbeat,
+		hasOutput: make(chan struct{}, 1),
+		ended:     make(chan struct{}),
+		broker:    attached.Address,
+		owners:    attached.Owners,
+	}
+	w.streams[s.state] = s
+	w.followConcurrency(attached.Connections)
+	w.writers.Go(func() { w.write(s) })
+	go w.read(s)
+}
+
+func (w *Worker) followConcurrency(connections int) {
+	if w.followsOperator && connections > 0 {
+		w.machine.SetLimit(connections, time.Now())
+	}
+}
+
+func (w *Worker) read(s *stream) {
+	var err error
+	for err == nil {
+		err = w.receive(s)
+	}
+	close(s.ended)
+	s.socket.close()
+
+	w.mutex.Lock()
+	delete(w.streams, s.state)
+	w.machine.Lost(s.state, time.Now())
+	w.owners.last = s.owners
+	w.owners.lastFailed = s.socket.address
+	w.followOwners()
+	isExpected := w.isDraining
+	w.unlock()
+	if !isExpected {
+		w.noteFailure(s.socket.address, "hqueue: lost a stream, and is trying to attach again", callError(s.socket.address, err, false))
+	}
+}
+
+func (w *Worker) receive(s *stream) error {
+	data, err := wire.ReadFrame(s.socket.reader)
+	if err != nil {
+		return err
+	}
+	frame, err := wire.DecodeBrokerFrame(data)
+	if err != nil {
+		return err
+	}
+	w.mutex.Lock()
+	defer w.unlock()
+	w.followConcurrency(frame.Connections)
+	w.machine.Received(s.state, frame, time.Now())
+	if frame.Owners != nil {
+		s.owners = frame.Owners
+	}
+	if frame.Owners != nil || len(frame.Moved) > 0 {
+		w.followOwners()
+	}
+	if frame.Error != nil {
+		return frame.Error
+	}
+	if s.state.Unsent() > maxUnsent {
+		return errNotReading
+	}
+	return nil
+}
+
+// write sends results and heartbeats. Results that become ready during a write share the next one.
+func (w *Worker) write(s *stream) {
+	defer s.socket.close()
+	// A write that is stuck must not hold up the end of the worker. Otherwise it ends when the reader gives up on the broker.
+	defer context.AfterFunc(w.life, func() { _ = s.socket.raw.SetWriteDeadline(time.Now().Add(lastWriteWithin)) })()
+	// The margin keeps a late timer within the interval.
+	ticker := time.NewTicker(s.heartbeat * 4 / 5)
+	defer ticker.Stop()
+	var buffer []byte
+	for {
+		w.mutex.Lock()
+		isLast := w.life.Err() != nil
+		frame := w.machine.TakeFrame(s.state, time.Now())
+		w.mutex.Unlock()
+		buffer = frame.Append(buffer[:0])
+		if _, err := s.socket.conn.Write(buffer); err != nil {
+			// The reader may still find the broker's last frame, which says why the stream ends.
+			await(w.life, s.ended)
+			return
+		}
+		if isLast {
+			return
+		}
+		select {
+		case <-s.hasOutput:
+		case <-ticker.C:
+		case <-w.life.Done():
+		case <-s.ended:
+			return
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package hqueue
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+	"hqueue.invalid/sdk/go/internal/worker"
+)
+
+const (
+	defaultConcurrency  = 16
+	defaultDrainTimeout = 30 * time.Second
+)
+
+// SubscribeOptions are the settings of a worker. Subscribing changes only what they name.
+type SubscribeOptions struct {
+	// Concurrency is how many messages this worker handles at a time, from 1 to 256. The default is the subscription's option
+	// connections if an operator has set one, and otherwise 16.
+	Concurrency int
+	// Start is where a new subscriber starts, as in [ScanOptions]. The default is latest.
+	Start string
+	// Filter selects the subscriber's messages. All of its workers must name the same one.
+	Filter Filter
+	// Options are those of docs/options.md, such as "ordering": "key". They apply when the subscriber is created. If it exists, they
+	// are validated, and a difference from the stored ones is logged.
+	Options map[string]string
+	// DrainTimeout is how long running handlers get once the worker stops. The default is 30 seconds.
+	DrainTimeout time.Duration
+}
+
+// Subscribe runs a worker until the context ends, and returns when it has drained. It is [Queue.StartWorker] and [Worker.Wait] in one.
+func (q *Queue) Subscribe(ctx context.Context, subscriber string, handler Handler, options SubscribeOptions) error {
+	w, err := q.StartWorker(ctx, subscriber, handler, options)
+	if err != nil {
+		return err
+	}
+	return w.Wait()
+}
+
+// StartWorker attaches a worker to a subscriber, which it creates if that is missing. It fails if no broker accepts the worker.
+// After that the worker reconnects by itself, whatever happens, until the context ends or the client is closed. Then it drains.
+func (q *Queue) StartWorker(ctx context.Context, subscriber string, handler Handler, options SubscribeOptions) (*Worker, error) {
+	if handler == nil || options.Concurrency < 0 || options.Concurrency > worker.MaxConcurrency || options.DrainTimeout < 0 {
+		return nil, errorf("a worker needs a handler, a Concurrency of 1 to %d and a DrainTimeout that is not negative", worker.MaxConcurrency)
+	}
+	w := newWorker(ctx, q, subscriber, handler, options)
+	isClosing := false
+	q.client.locked(func() {
+		if isClosing = q.client.isClosing; !isClosing {
+			q.client.workers[w] = true
+		}
+	})
+	var err error = errorf("%w", ErrClosed)
+	if !isClosing {
+		err = w.attachFirst()
+	}
+	go w.drainWhenStopped(cmp.Or(options.DrainTimeout, defaultDrainTimeout))
+	if err != nil {
+		w.stop()
+		<-w.done
+		return nil, err
+	}
+	return w, nil
+}
+
+// A registration is the part of an attach that never changes.
+type registration struct {
+	method     string
+	fields     wire.Fields
+	consumerID string
+}
+
+func newRegistration(subscriber string, options SubscribeOptions) registration {
+	fields := wire.Fields{}.String(wire.RegistrationSubscriber, subscriber).
+		String(wire.RegistrationAddress, "").
+		NoI16s(wire.RegistrationPartitions).
+		OptionalString(wire.RegistrationStartPosition, options.Start).
+		String(wire.RegistrationConnections, strconv.Itoa(cmp.Or(options.Concurrency, defaultConcurrency))).
+		Flag(wire.RegistrationConnectionsIsDefault, options.Concurrency == 0).
+		Map(wire.RegistrationOptions, options.Options).
+		String(wire.RegistrationWorkerID, rand.Text())
+	fields, method := options.Filter.appendTo(fields, wire.RegistrationTopics, wire.RegistrationFilter, "attach")
+	return registration{method: method, fields: fields, consumerID: newConsumerID()}
+}
+
+var notInConsumerID = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
+
+// newConsumerID returns HOST-PROCESS-RANDOM, within the limit of 128 characters.
+func newConsumerID() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.64s-%d-%.8s", notInConsumerID.ReplaceAllString(cmp.Or(host, "go"), "_"), os.Getpid(), rand.Text())
+}
+
+func (r registration) arguments(queue, queueID string, running []wire.RunningJob) wire.Fields {
+	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).RunningJobs(wire.RegistrationRunning, running)
+	return wire.Fields{}.String(wire.AttachArgsQueueName, queue).Struct(wire.AttachArgsRegistration, fields).String(wire.AttachArgsConsumerID, r.consumerID)
+}
