@@ -114,7 +114,7 @@ func checkPartitions(partitions []int) error {
 func (s *scanner) readPartition(ctx context.Context, yield func(*Message) bool) (goesOn bool, err error) {
 	defer s.closeScanner(ctx)
 	for {
-		page, err := retry(ctx, s.link.brokers.timeout, repeatable, func() ([]wire.Message, error) { return s.readPage(ctx) })
+		page, err := retry(ctx, s.link.brokers.timeout, repeatable, func() ([]wire.Message, error) { return s.readPage(ctx, true) })
 		if err != nil || len(page) == 0 {
 			return err == nil, err
 		}
@@ -127,7 +127,7 @@ func (s *scanner) readPartition(ctx context.Context, yield func(*Message) bool) 
 	}
 }
 
-func (s *scanner) readPage(ctx context.Context) ([]wire.Message, error) {
+func (s *scanner) readPage(ctx context.Context, mayRenew bool) ([]wire.Message, error) {
 	p, err := s.link.get(ctx)
 	if err != nil {
 		return nil, err
@@ -144,9 +144,9 @@ func (s *scanner) readPage(ctx context.Context) ([]wire.Message, error) {
 		s.link.brokers.avoid(p.socket.address)
 	}
 	p.retire()
-	// An open scanner may outlive its lease, its queue, or the token of its connection.
-	if wasOpen && (failure.Code == CodeNotFound || failure.Code == CodeUnauthenticated) {
-		return s.readPage(ctx)
+	// A scanner may outlive its lease or its queue, and a connection its token.
+	if mayRenew && ((wasOpen && failure.Code == CodeNotFound) || failure.Code == CodeUnauthenticated) {
+		return s.readPage(ctx, false)
 	}
 	return nil, err
 }
@@ -173,8 +173,7 @@ func (s *scanner) readPageOn(ctx context.Context, p *pipeline) ([]wire.Message, 
 }
 
 func (s *scanner) openScanner(ctx context.Context, p *pipeline) error {
-	// The link's call replaces a connection whose token has been rotated. The retry that follows then finds the new one.
-	identity, err := identify(ctx, s.link, s.queue.name)
+	identity, err := identify(ctx, p, s.queue.name)
 	if err != nil {
 		return err
 	}

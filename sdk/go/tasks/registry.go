@@ -1,0 +1,119 @@
+// Package tasks runs typed background jobs on HQueue. A task is a name and an argument type, and a job is one stored call of it.
+// docs/jobs.md has the rules, which are the same in every SDK, so that one language can enqueue for another.
+package tasks
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	hqueue "hqueue.invalid/sdk/go"
+)
+
+const (
+	defaultRetryFor = 30 * time.Second
+	// maxRetryFor keeps every try well within the default deduplication window of two minutes.
+	maxRetryFor = time.Minute
+)
+
+// A Config holds the settings of a [Registry].
+type Config struct {
+	// Client is the client to use. By default the registry creates one from the environment on first use.
+	Client *hqueue.Client
+	// Queue is used to create the queue if it is missing.
+	Queue hqueue.QueueOptions
+	// RetryFor is how long an enqueue or a cancel may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
+	RetryFor time.Duration
+	// Around wraps every task, for tracing and clean-up. It must call run, and should return its error.
+	Around func(ctx context.Context, message *hqueue.Message, run func(context.Context) error) error
+	// Logger gets the worker's warnings, and those of a client that the registry creates. The default is [slog.Default].
+	Logger *slog.Logger
+}
+
+// A Registry defines, enqueues and runs the tasks of one queue. It is safe for concurrent use.
+type Registry struct {
+	queue  string
+	config Config
+
+	mutex  sync.Mutex
+	client *hqueue.Client
+	// handlers has an entry for each defined task, which is nil until the task has a handler.
+	handlers  map[string]*handler
+	recording *Recording
+	// isRunning covers all of Run, and worker is set once that has attached.
+	isRunning bool
+	worker    *hqueue.Worker
+	// startError says why Run is still waiting.
+	startError error
+}
+
+// New returns a registry for a queue. It needs no broker, so it can initialize a package variable. It panics if RetryFor is out of range.
+func New(queue string, config Config) *Registry {
+	if config.RetryFor == 0 {
+		config.RetryFor = defaultRetryFor
+	}
+	if config.RetryFor < time.Second || config.RetryFor > maxRetryFor {
+		panic("tasks: RetryFor must be 1 to 60 seconds")
+	}
+	return &Registry{queue: queue, config: config, client: config.Client, handlers: map[string]*handler{}}
+}
+
+// Queue returns the queue of the jobs, for example to explain a receipt. It fails only if the environment's settings are invalid.
+func (r *Registry) Queue() (*hqueue.Queue, error) {
+	client, err := r.connect()
+	if err != nil {
+		return nil, err
+	}
+	return client.Queue(r.queue), nil
+}
+
+// Close closes the client that the registry has created, if any, which drains the worker. A later call creates another.
+func (r *Registry) Close() error {
+	r.mutex.Lock()
+	client := r.client
+	r.mutex.Unlock()
+	if client == r.config.Client {
+		return nil
+	}
+	// Running tasks can still enqueue through this client while it drains.
+	err := client.Close()
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	if r.client == client {
+		r.client = nil
+	}
+	return err
+}
+
+func (r *Registry) connect() (*hqueue.Client, error) {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	if r.client != nil {
+		return r.client, nil
+	}
+	client, err := hqueue.NewClient(hqueue.Config{Logger: r.config.Logger})
+	r.client = client
+	return client, err
+}
+
+func (r *Registry) logger() *slog.Logger {
+	logger := r.config.Logger
+	if logger == nil {
+		logger = slog.Default()
+	}
+	return logger.With("queue", r.queue)
+}
+
+// withQueue creates the queue only if the call finds it missing, so that an existing one needs no further grant or round trip.
+func withQueue[T any](ctx context.Context, r *Registry, client *hqueue.Client, call func(*hqueue.Queue) (T, error)) (T, error) {
+	result, err := call(client.Queue(r.queue))
+	if hqueue.CodeOf(err) != hqueue.CodeNotFound || maybeStored(err) {
+		return result, err
+	}
+	queue, err := client.EnsureQueue(ctx, r.queue, r.config.Queue)
+	if err != nil {
+		return result, err
+	}
+	return call(queue)
+}

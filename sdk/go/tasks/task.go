@@ -1,0 +1,134 @@
+package tasks
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	hqueue "hqueue.invalid/sdk/go"
+)
+
+// A Task is a kind of job whose argument has the type A, which encoding/json must write as an object. Use struct{} for none.
+type Task[A any] struct {
+	registry *Registry
+	name     string
+}
+
+// Define adds a task to a registry. A program that only enqueues it needs no handler. Define panics if the name is invalid or taken.
+func Define[A any](registry *Registry, name string) *Task[A] {
+	if err := (hqueue.Put{Topic: name}).Validate(); err != nil {
+		panic(fmt.Sprintf("tasks: invalid task name %q: %v", name, err))
+	}
+	registry.mutex.Lock()
+	defer registry.mutex.Unlock()
+	if _, isTaken := registry.handlers[name]; isTaken {
+		panic(fmt.Sprintf("tasks: there is already a task named %q", name))
+	}
+	registry.handlers[name] = nil
+	return &Task[A]{registry: registry, name: name}
+}
+
+// Name returns the task's name, which is the topic of its jobs.
+func (t *Task[A]) Name() string {
+	return t.name
+}
+
+// HandleOptions say how a worker runs a task.
+type HandleOptions struct {
+	// Attempts lowers the subscription's max-attempts for this task. A failure on the last attempt then counts as a rejection.
+	Attempts int
+	// Cron with TimeZone, or Every, makes [Registry.Run] declare a schedule that runs the task with the zero argument.
+	// They are as in [hqueue.Put].
+	Cron     string
+	TimeZone string
+	Every    time.Duration
+}
+
+// Handle sets the function that runs the task's jobs. Its context and result are those of a [hqueue.Handler].
+// Call it before [Registry.Run]. It panics if the task has a handler, or the options are invalid.
+func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, options HandleOptions) {
+	if run == nil || options.Attempts < 0 {
+		panic(fmt.Sprintf("tasks: task %q needs a function, and Attempts must not be negative", t.name))
+	}
+	h := &handler{attempts: options.Attempts, run: func(ctx context.Context, value []byte) error {
+		var argument A
+		decoder := json.NewDecoder(bytes.NewReader(value))
+		// A field that a newer producer has added must not be lost silently. The retry may reach a newer worker.
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(&argument); err != nil {
+			return fmt.Errorf("the arguments do not fit task %s: %w", t.name, err)
+		}
+		return run(ctx, argument)
+	}}
+	if options.Cron != "" || options.TimeZone != "" || options.Every != 0 {
+		h.schedule = &hqueue.Put{Topic: t.name, Value: []byte("{}"), Name: t.name, Cron: options.Cron, TimeZone: options.TimeZone, Every: options.Every}
+		if err := h.schedule.Validate(); err != nil {
+			panic(fmt.Sprintf("tasks: invalid schedule of task %q: %v", t.name, err))
+		}
+	}
+	t.registry.mutex.Lock()
+	defer t.registry.mutex.Unlock()
+	if t.registry.handlers[t.name] != nil {
+		panic(fmt.Sprintf("tasks: task %q already has a handler", t.name))
+	}
+	t.registry.handlers[t.name] = h
+}
+
+// JobOptions say when and in which order a job runs. The fields are as in [hqueue.Put].
+type JobOptions struct {
+	// Key makes jobs run one at a time, in order. The default is Name, or else a random key.
+	Key         string
+	Headers     map[string]string
+	Delay       time.Duration
+	DeliverAt   time.Time
+	Name        string
+	KeepPending bool
+	Cron        string
+	TimeZone    string
+	Every       time.Duration
+}
+
+// Enqueue stores a job to run now, and returns when it is durable. It retries while no broker answers, and never stores the job twice.
+// If it gives up, its [*hqueue.Error] says whether the job may have been stored.
+func (t *Task[A]) Enqueue(ctx context.Context, argument A) (hqueue.Receipt, error) {
+	return t.EnqueueWith(ctx, argument, JobOptions{})
+}
+
+// EnqueueWith is like [Task.Enqueue], with options.
+func (t *Task[A]) EnqueueWith(ctx context.Context, argument A, options JobOptions) (hqueue.Receipt, error) {
+	value, err := json.Marshal(argument)
+	if err != nil {
+		return hqueue.Receipt{}, fmt.Errorf("the argument of task %s: %w", t.name, err)
+	}
+	if !isObject(value) {
+		return hqueue.Receipt{}, fmt.Errorf("the argument of task %s must be a JSON object, and this %T is not", t.name, argument)
+	}
+	put := hqueue.Put{
+		Topic:       t.name,
+		Value:       value,
+		Key:         options.Key,
+		Headers:     options.Headers,
+		Delay:       options.Delay,
+		DeliverAt:   options.DeliverAt,
+		Name:        options.Name,
+		KeepPending: options.KeepPending,
+		Cron:        options.Cron,
+		TimeZone:    options.TimeZone,
+		Every:       options.Every,
+	}
+	if err := put.Validate(); err != nil {
+		return hqueue.Receipt{}, err
+	}
+	if recording := t.registry.currentRecording(); recording != nil {
+		recording.addJob(RecordedJob{Task: t.name, Argument: argument, Value: value, Options: options})
+		return hqueue.Receipt{}, nil
+	}
+	return t.registry.put(ctx, put)
+}
+
+// isObject reports whether valid JSON is an object.
+func isObject(value []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(value), []byte("{"))
+}
