@@ -1,0 +1,61 @@
+// What the adapter reads and prints, and its scripted handler.
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Busy, type HandlerContext, HQueueError, type Message, Reject, type Sent } from "hqueue-sdk";
+
+const BROKER_CODES = "INVALID NOT_FOUND EXISTS WRONG_STATE TOO_LARGE OFFLINE NO_SPACE BUSY FAILED UNAUTHENTICATED FORBIDDEN".split(" ");
+const POLL_MS = 20;
+
+const handled = new Map<string, number>();
+
+export async function* input(): AsyncGenerator<string[]> {
+  for await (const line of createInterface({ input: process.stdin })) yield line.split(" ");
+}
+
+export function say(...words: (string | number | undefined)[]): void {
+  process.stdout.write(`${words.map((word) => word ?? "-").join(" ")}\n`);
+}
+
+export function exit(status: number): void {
+  process.stdout.write("", () => process.exit(status));
+}
+
+export function code(error: unknown): string {
+  return error instanceof HQueueError && BROKER_CODES.includes(error.code) ? error.code : "CLIENT";
+}
+
+/** Splits each word NAME=VALUE. */
+export function pairs(words: string[]): [string, string][] {
+  return words.map((word) => [word.slice(0, word.indexOf("=")), word.slice(word.indexOf("=") + 1)]);
+}
+
+export function report(value: string, sent: Sent): void {
+  sent.receipt.then(
+    (receipt) => say("ok", value, receipt.partition, receipt.id),
+    (error) => say("error", value, code(error)),
+  );
+}
+
+export async function handle(message: Message, { signal, stopping }: HandlerContext): Promise<void> {
+  const value = message.text();
+  say("begin", value, message.partition, message.id, message.key, message.attempt);
+  const [name, ...steps] = value.split("/");
+  const count = handled.get(value) ?? 0;
+  handled.set(value, count + 1);
+  const [, step, number] = /^([a-z]*)(.*)$/.exec(steps[count] ?? "") ?? [];
+  if (step === "fail") throw new Error(`failed ${name}`);
+  if (step === "reject") throw new Reject(`rejected ${name}`);
+  if (step === "busy") throw new Busy(`busy ${name}`, { retryAfterMs: number ? Number(number) : undefined });
+  if (step === "sleep") await sleep(Number(number));
+  while ((step === "until" || step === "hang") && !existsSync(join(process.env.GATES ?? "", number))) {
+    if (step === "until" && (signal.aborted || stopping.aborted)) {
+      say(signal.aborted ? "abandoned" : "stopping", value);
+      throw new Busy();
+    }
+    await sleep(POLL_MS);
+  }
+  say("done", value);
+}

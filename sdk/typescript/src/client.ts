@@ -1,0 +1,103 @@
+// The entry point: a client of one cluster.
+
+import { checkInteger, checkNumber, checkText, MAX_PARTITIONS } from "./check";
+import { hasCode, type HQueueError } from "./errors";
+import * as F from "./fields";
+import { Log, type Logger } from "./log";
+import { parseUrl } from "./net/address";
+import { type CredentialOptions, loadSecrets } from "./net/credentials";
+import type { CallOptions } from "./net/link";
+import { type Queue, SessionQueue } from "./queue";
+import { Session } from "./session";
+import { ignorable } from "./time";
+import { Writer } from "./wire/writer";
+
+export interface ClientOptions extends CredentialOptions {
+  /** `hqueue://HOST:PORT[,HOST:PORT]`. By default `HQUEUE_CONNECT`, or else `127.0.0.1:9190`. */
+  url?: string | undefined;
+  /** How long a call may take, including its retries. By default 30 s. */
+  timeoutMs?: number | undefined;
+  /** How long to wait for a broker to accept a connection and answer. By default 5 s. */
+  connectTimeoutMs?: number | undefined;
+  /** Gets the SDK's warnings and errors. By default `console`. */
+  logger?: Logger | undefined;
+  /** Is told of errors in the background: failed connections and refusals of workers, and messages that a producer has dropped. */
+  onError?: ((error: HQueueError) => unknown) | undefined;
+}
+
+/** The settings of a queue that has to be created. */
+export interface QueueOptions {
+  /** By default 4. */
+  partitions?: number | undefined;
+  /** How long a message is kept. By default 7 days. */
+  ttlMs?: number | undefined;
+}
+
+const DEFAULT_URL = "127.0.0.1:9190";
+export const DEFAULT_TIMEOUT_MS = 30_000;
+const DEFAULT_CONNECT_TIMEOUT_MS = 5000;
+const DEFAULT_PARTITIONS = 4;
+const DEFAULT_TTL_MS = 7 * 86_400_000;
+
+let sessionOf: (client: Client) => Session;
+
+/** One client serves a whole process. While it has no worker and nothing to send, it does not keep the process alive. */
+export class Client {
+  readonly #session: Session;
+
+  static {
+    sessionOf = (client) => client.#session;
+  }
+
+  /** Creates a client that connects on first use. A string is the URL. */
+  constructor(options: ClientOptions | string = {}) {
+    const given = typeof options === "string" ? { url: options } : options;
+    const settings = {
+      addresses: parseUrl(given.url || process.env.HQUEUE_CONNECT || DEFAULT_URL),
+      secrets: loadSecrets(given, process.env),
+      timeoutMs: checkNumber("timeoutMs", given.timeoutMs ?? DEFAULT_TIMEOUT_MS, 1),
+      connectTimeoutMs: checkNumber("connectTimeoutMs", given.connectTimeoutMs ?? DEFAULT_CONNECT_TIMEOUT_MS, 1),
+    };
+    this.#session = new Session(settings, new Log(given.logger, given.onError));
+  }
+
+  /** Makes no call, so the queue need not exist yet. */
+  queue(name: string): Queue {
+    return new SessionQueue(this.#session, checkText("the name of a queue", name));
+  }
+
+  /** Creates the queue if it is missing. A queue that exists keeps its settings, and needs no admin grant. */
+  async ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
+    const queue = this.queue(name);
+    const spec = new Writer()
+      .data(F.QUEUE_SPEC_NAME, name)
+      .i32(F.QUEUE_SPEC_PARTITIONS, checkInteger("partitions", options.partitions ?? DEFAULT_PARTITIONS, 1, MAX_PARTITIONS))
+      .i64(F.QUEUE_SPEC_TTL_SECONDS, Math.round(checkNumber("ttlMs", options.ttlMs ?? DEFAULT_TTL_MS, 1000) / 1000))
+      .dataMap(F.QUEUE_SPEC_CONFIGURATION, []);
+    const link = this.#session.queries;
+    try {
+      await link.call("describeQueue", new Writer().data(F.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name).finish(), true, options);
+      return queue;
+    } catch (error) {
+      if (!hasCode(error, "NOT_FOUND")) throw error;
+    }
+    try {
+      await link.call("createQueue", new Writer().struct(F.CREATE_QUEUE_ARGS_SPEC, spec.finish()).finish(), true, options);
+    } catch (error) {
+      if (!hasCode(error, "EXISTS")) throw error;
+    }
+    return queue;
+  }
+
+  /** Drains all workers together, and then closes the producers. Rejects if a producer has a failure to report. */
+  close(): Promise<void> {
+    return ignorable(this.#session.close());
+  }
+}
+
+/** Creates a client, and rejects unless one of its brokers answers. A string is the URL. */
+export async function connect(options: ClientOptions | string = {}): Promise<Client> {
+  const client = new Client(options);
+  await sessionOf(client).puts.once(Infinity, () => Promise.resolve());
+  return client;
+}

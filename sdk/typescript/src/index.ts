@@ -1,0 +1,22 @@
+// The SDK's whole public API. docs/typescript.md is its manual.
+
+export { Client, type ClientOptions, connect, type QueueOptions } from "./client";
+export { Busy, type BusyOptions, type ErrorCode, type ErrorReason, HQueueError, Reject } from "./errors";
+export type { FilterOptions } from "./filter";
+export type { Position } from "./id";
+export type { Logger } from "./log";
+export type { Data, Message } from "./message";
+export type { TlsOptions } from "./net/credentials";
+export type { CallOptions } from "./net/link";
+export type { Producer, ProducerOptions, Sent } from "./producer/producer";
+export type { MessageOptions, PutOptions, Receipt } from "./put";
+export type { Queue } from "./queue";
+export type { ScanOptions } from "./scan";
+export type { Explanation, Lag, Schedule, Standing } from "./status";
+export type { Recording } from "./tasks/recording";
+export type { EnqueueOptions, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./tasks/task";
+export { Tasks, type TasksOptions } from "./tasks/tasks";
+export type { WorkerState } from "./worker/mail";
+export type { Handler, HandlerContext } from "./worker/runner";
+export type { SubscribeOptions, WorkerOptions } from "./worker/subscription";
+export type { Worker } from "./worker/worker";

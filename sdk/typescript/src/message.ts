@@ -1,0 +1,83 @@
+// Messages as they are sent and received.
+
+import { checkData } from "./check";
+import * as F from "./fields";
+import { decodeId } from "./id";
+import type { Struct } from "./wire/reader";
+import { Writer } from "./wire/writer";
+
+/** Bytes, or text that is sent as UTF-8. */
+export type Data = string | Uint8Array;
+
+export interface Message {
+  readonly topic: string;
+  readonly value: Buffer;
+  readonly key: string | undefined;
+  /** The headers as UTF-8 text. The key is the header `hq-key`. */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly partition: number;
+  /** TIMESTAMP:SEQUENCE. It is unique within the partition. */
+  readonly id: string;
+  /** Which attempt to deliver it this is, from 1. In a scan it is always 1. */
+  readonly attempt: number;
+  /** The value as UTF-8 text. */
+  text(): string;
+  /** The value parsed as JSON. */
+  json(): unknown;
+  /** The exact bytes of a header. */
+  headerBytes(name: string): Buffer | undefined;
+}
+
+export const KEY_HEADER = "hq-key";
+const MAX_TOPIC_BYTES = 255;
+
+/** Returns a TMessage. `key` is added to the headers. */
+export function encodeMessage(topic: string, value: Data, headers: Readonly<Record<string, Data>> | undefined, key?: Data): Buffer {
+  if (typeof topic !== "string" || topic === "" || Buffer.byteLength(topic) > MAX_TOPIC_BYTES) {
+    throw new TypeError(`a topic must be a string of 1 to ${MAX_TOPIC_BYTES} bytes`);
+  }
+  const entries = key?.length ? dataEntries({ ...headers, [KEY_HEADER]: key }) : headers && dataEntries(headers);
+  return new Writer()
+    .data(F.MESSAGE_TOPIC, topic)
+    .data(F.MESSAGE_VALUE, checkData("value", value))
+    .dataMap(F.MESSAGE_HEADERS, entries)
+    .finish();
+}
+
+export function dataEntries(headers: Readonly<Record<string, Data>>): [string, Data][] {
+  return Object.entries(headers).map(([name, value]) => [name, checkData(`the header ${name}`, value)]);
+}
+
+export class ReceivedMessage implements Message {
+  readonly topic: string;
+  readonly value: Buffer;
+  readonly key: string | undefined;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly partition: number;
+  readonly id: string;
+  readonly attempt: number;
+  readonly #headers: Map<string, Buffer>;
+
+  constructor(message: Struct, partition: number, attempt: number) {
+    this.#headers = message.bytesMap(F.MESSAGE_HEADERS);
+    this.topic = message.text(F.MESSAGE_TOPIC) ?? "";
+    this.value = message.bytes(F.MESSAGE_VALUE) ?? Buffer.alloc(0);
+    this.headers = Object.fromEntries(Array.from(this.#headers, ([name, value]) => [name, value.toString()]));
+    this.key = this.headers[KEY_HEADER];
+    this.partition = partition;
+    this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
+    this.attempt = attempt;
+  }
+
+  text(): string {
+    return this.value.toString();
+  }
+
+  json(): unknown {
+    return JSON.parse(this.text());
+  }
+
+  headerBytes(name: string): Buffer | undefined {
+    return this.#headers.get(name);
+  }
+}

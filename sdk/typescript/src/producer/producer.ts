@@ -1,0 +1,230 @@
+// A producer's buffer, and the waits for room and for outcomes.
+
+import { checkData, checkNumber, checkPartition } from "../check";
+import { describe, HQueueError } from "../errors";
+import { type Data, encodeMessage, KEY_HEADER } from "../message";
+import type { CallOptions } from "../net/link";
+import { checkSize, type MessageOptions, type Receipt } from "../put";
+import type { Session } from "../session";
+import { abortable, ignorable, now, within } from "../time";
+import { Drops } from "./drops";
+import type { Item } from "./partition";
+import { Sender } from "./sender";
+
+export interface ProducerOptions {
+  /** How long a message is retried, up to 5 minutes. By default 60 s. */
+  retryForMs?: number | undefined;
+  /** `send` waits while this much is unacknowledged. By default 32 MiB. */
+  bufferBytes?: number | undefined;
+}
+
+/** A message that the producer has accepted. */
+export interface Sent {
+  /** Resolves when the message is durable. It may be ignored, since a failure is also logged and fails the next `flush`. */
+  readonly receipt: Promise<Receipt>;
+}
+
+export interface Producer {
+  /**
+   * Resolves once the message is in the buffer, which is at once unless that is full. `signal` and `timeoutMs` end only this wait, and the
+   * message is then never stored. Invalid arguments throw at once.
+   */
+  send(topic: string, value: Data, options?: MessageOptions): Promise<Sent>;
+  /** Waits until all earlier messages are stored or have failed. Rejects if a message has failed that no flush has reported. */
+  flush(options?: CallOptions): Promise<void>;
+  /** Flushes, and takes no more messages. If the wait is cut short, the remaining messages fail. */
+  close(options?: CallOptions): Promise<void>;
+}
+
+const DEFAULT_RETRY_MS = 60_000;
+/** Half of the time for which a broker recognizes a repeated batch. */
+const MAX_RETRY_MS = 300_000;
+const DEFAULT_BUFFER_BYTES = 32 << 20;
+/** Bounds the memory of an application that does not await `send`. */
+const MAX_WAITING_BYTES = 32 << 20;
+/** About what a message's promises and bookkeeping take, so that many small messages are bounded too. */
+const OVERHEAD_BYTES = 768;
+
+interface Flush {
+  readonly lastNumber: number;
+  unsettled: number;
+  error: HQueueError | undefined;
+  done(): void;
+}
+
+export class BatchingProducer implements Producer {
+  readonly #session: Session;
+  readonly #sender: Sender;
+  readonly #drops: Drops;
+  readonly #retryForMs: number;
+  readonly #bufferBytes: number;
+  /** The messages that wait for room, in order, each with the function that ends its wait. */
+  readonly #waiting = new Map<Item, () => void>();
+  readonly #flushes = new Set<Flush>();
+  #usedBytes = 0;
+  #waitingBytes = 0;
+  #lastNumber = 0;
+  #unsettled = 0;
+  #unreported: HQueueError | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(session: Session, queue: string, options: ProducerOptions) {
+    this.#retryForMs = checkNumber("retryForMs", options.retryForMs ?? DEFAULT_RETRY_MS, 0, MAX_RETRY_MS);
+    this.#bufferBytes = checkNumber("bufferBytes", options.bufferBytes ?? DEFAULT_BUFFER_BYTES, 1);
+    this.#session = session;
+    this.#drops = new Drops(session.log, queue);
+    this.#sender = new Sender(session.brokers, queue, (items, error) => this.#release(items, error));
+    session.producers.add(this);
+  }
+
+  send(topic: string, value: Data, options: MessageOptions = {}): Promise<Sent> {
+    const encoded = encodeMessage(topic, value, options.headers, options.key === undefined ? undefined : checkData("key", options.key));
+    const key = options.key?.length ? options.key : options.headers?.[KEY_HEADER];
+    const partition = options.partition === undefined ? undefined : checkPartition(options.partition);
+    checkTimeout(options);
+    this.#lastNumber += 1;
+    this.#unsettled += 1;
+    let item!: Item;
+    const receipt = new Promise<Receipt>((resolve, reject) => {
+      item = {
+        number: this.#lastNumber,
+        encoded,
+        key: key?.length ? Buffer.from(key) : undefined,
+        partition,
+        deadline: 0,
+        resolve,
+        reject,
+      };
+    });
+    return ignorable(this.#accept(item, { receipt: ignorable(receipt) }, options));
+  }
+
+  flush(options: CallOptions = {}): Promise<void> {
+    return ignorable(this.#flush(options));
+  }
+
+  close(options: CallOptions = {}): Promise<void> {
+    checkTimeout(options);
+    // A later call can still cut the wait short.
+    const closing = ignorable(this.#close(options, this.#closing));
+    this.#closing ??= closing;
+    return closing;
+  }
+
+  async #accept(item: Item, sent: Sent, options: CallOptions): Promise<Sent> {
+    try {
+      options.signal?.throwIfAborted();
+      checkSize(item.encoded);
+      if (this.#closing) throw new HQueueError("CLOSED", "the producer is closed");
+      if (this.#waitingBytes >= MAX_WAITING_BYTES) {
+        throw new HQueueError("BUFFER_FULL", "the buffer is full, and too many sends are waiting: await each send", { retryable: true });
+      }
+    } catch (error) {
+      this.#settle([item], asDrop(error));
+      throw error;
+    }
+    if (this.#waiting.size === 0 && this.#usedBytes < this.#bufferBytes) {
+      this.#admit(item);
+      return sent;
+    }
+    this.#waitingBytes += cost(item);
+    const admitted = new Promise<void>((resolve) => this.#waiting.set(item, resolve));
+    try {
+      await limited(Promise.race([admitted, sent.receipt]), options, "the producer's buffer stayed full");
+    } catch (error) {
+      // The message may have found room after the wait was cut short, and is then being sent.
+      if (item.deadline > 0) return sent;
+      if (this.#leaveLine(item)) this.#settle([item], asDrop(error));
+      throw error;
+    }
+    return sent;
+  }
+
+  #admit(item: Item): void {
+    item.deadline = now() + this.#retryForMs;
+    this.#usedBytes += cost(item);
+    this.#sender.add(item);
+  }
+
+  #leaveLine(item: Item): boolean {
+    if (!this.#waiting.delete(item)) return false;
+    this.#waitingBytes -= cost(item);
+    return true;
+  }
+
+  /** Frees the room of messages that have their outcome. */
+  #release(items: Item[], error: HQueueError | undefined): void {
+    for (const item of items) this.#usedBytes -= cost(item);
+    for (const [item, admitted] of this.#waiting) {
+      if (this.#usedBytes >= this.#bufferBytes) break;
+      this.#leaveLine(item);
+      this.#admit(item);
+      admitted();
+    }
+    this.#settle(items, error);
+  }
+
+  #settle(items: Item[], error: HQueueError | undefined): void {
+    if (items.length === 0) return;
+    this.#unsettled -= items.length;
+    if (error) {
+      for (const item of items) item.reject(error);
+      this.#unreported ??= error;
+      this.#drops.add(items.length, error);
+    }
+    for (const flush of this.#flushes) {
+      const covered = items.filter((item) => item.number <= flush.lastNumber).length;
+      if (covered > 0) flush.error ??= error;
+      flush.unsettled -= covered;
+      if (flush.unsettled <= 0) flush.done();
+    }
+  }
+
+  async #flush(options: CallOptions): Promise<void> {
+    checkTimeout(options);
+    let flush!: Flush;
+    const settled = new Promise<void>((done) => {
+      flush = { lastNumber: this.#lastNumber, unsettled: this.#unsettled, error: this.#unreported, done };
+    });
+    this.#flushes.add(flush);
+    try {
+      if (flush.unsettled > 0) await limited(settled, options, "the producer's messages were not stored in time");
+    } finally {
+      this.#flushes.delete(flush);
+    }
+    const error = flush.error ?? this.#unreported;
+    this.#unreported = undefined;
+    if (error) throw error;
+  }
+
+  async #close(options: CallOptions, earlier: Promise<void> | undefined): Promise<void> {
+    try {
+      await (earlier && this.#unsettled === 0 ? undefined : this.#flush(options));
+    } finally {
+      const unsent = [...this.#waiting.keys()].filter((item) => this.#leaveLine(item));
+      const text = "the producer was closed before the message was stored";
+      this.#settle(this.#sender.close(), new HQueueError("CLOSED", text, { maybeStored: true }));
+      this.#settle(unsent, new HQueueError("CLOSED", text));
+      this.#drops.writeRemaining();
+      this.#session.producers.delete(this);
+    }
+  }
+}
+
+function cost(item: Item): number {
+  return item.encoded.length + OVERHEAD_BYTES;
+}
+
+function checkTimeout(options: CallOptions): void {
+  if (options.timeoutMs !== undefined) checkNumber("timeoutMs", options.timeoutMs, 0);
+}
+
+function limited<T>(work: Promise<T>, options: CallOptions, timeoutText: string): Promise<T> {
+  return within(abortable(work, options.signal), options.timeoutMs, () => new HQueueError("TIMEOUT", timeoutText, { retryable: true }));
+}
+
+/** The error of a message that never entered the buffer. */
+function asDrop(error: unknown): HQueueError {
+  if (error instanceof HQueueError) return error;
+  return new HQueueError("TIMEOUT", `the send was aborted: ${describe(error)}`, { retryable: true, cause: error });
+}

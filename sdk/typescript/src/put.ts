@@ -1,0 +1,138 @@
+// Encodes a put, and decodes its result.
+
+import { checkData, checkNumber, checkPartition, checkText } from "./check";
+import { HQueueError } from "./errors";
+import * as F from "./fields";
+import { decodeId } from "./id";
+import { type Data, encodeMessage } from "./message";
+import type { CallOptions } from "./net/link";
+import { MAX_PAYLOAD_BYTES } from "./wire/framing";
+import type { Struct } from "./wire/reader";
+import { Writer } from "./wire/writer";
+
+export interface MessageOptions extends CallOptions {
+  /** Messages with the same key go to the same partition, and stay in order. */
+  key?: Data | undefined;
+  headers?: Readonly<Record<string, Data>> | undefined;
+  /** By default the key selects the partition, or else any is used. */
+  partition?: number | undefined;
+}
+
+export interface PutOptions extends MessageOptions {
+  /** A repeat with the same idempotency key stores nothing, so the SDK can retry after a lost reply. */
+  idempotencyKey?: Data | undefined;
+  /** Holds the message for this long, by the broker's clock. */
+  delayMs?: number | undefined;
+  /** Holds the message until this time. */
+  deliverAt?: Date | undefined;
+  /** Names a delayed put or a schedule. At most one put per key and name is pending. */
+  name?: string | undefined;
+  /** What happens to a pending put with the same key and name. By default it is replaced. */
+  ifPending?: "replace" | "keep" | undefined;
+  /** Repeats the put at the times of this expression of five fields. It requires a name. */
+  cron?: string | undefined;
+  /** The IANA time zone of `cron`. By default UTC. */
+  timeZone?: string | undefined;
+  /** Repeats the put at this interval. It requires a name. */
+  everyMs?: number | undefined;
+}
+
+/** Says where a message is stored. `Queue.explain` takes it, and so does `Queue.cancel` if it has a handle. */
+export interface Receipt {
+  readonly partition: number;
+  /** A delayed message has no id until it is due. */
+  readonly id?: string | undefined;
+  /** Identifies a delayed put. */
+  readonly handle?: string | undefined;
+  /** When a delayed put is due. */
+  readonly deliverAt?: Date | undefined;
+  /** Nothing was stored, because of the idempotency key or `ifPending`. The receipt is that of the earlier put. */
+  readonly duplicate: boolean;
+  /** A pending put had the same key and name, and will not be delivered. */
+  readonly replaced: boolean;
+}
+
+export interface EncodedPut {
+  method: string;
+  args: Buffer;
+  isRepeatable: boolean;
+}
+
+export function checkSize(encoded: Buffer): Buffer {
+  if (encoded.length <= MAX_PAYLOAD_BYTES) return encoded;
+  throw new HQueueError("TOO_LARGE", `a message of ${encoded.length} bytes exceeds the limit of 16 MiB for a request`);
+}
+
+export function encodePut(queue: string, topic: string, value: Data, options: PutOptions): EncodedPut {
+  const { key, partition, idempotencyKey } = options;
+  const naming = encodeNaming(options);
+  const { delayMs, deliverAtMs } = dueTime(options);
+  const request = new Writer()
+    .structs(F.PUBLISH_REQUEST_MESSAGES, [encodeMessage(topic, value, options.headers)])
+    .i16(F.PUBLISH_REQUEST_PARTITION_ID, partition === undefined ? undefined : checkPartition(partition))
+    .data(F.PUBLISH_REQUEST_KEY, key === undefined ? undefined : checkData("key", key))
+    .data(F.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotencyKey === undefined ? undefined : checkData("idempotencyKey", idempotencyKey))
+    .i64(F.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
+    .i64(F.PUBLISH_REQUEST_DELAY_MS, delayMs)
+    .finish();
+  if (!naming) {
+    const args = new Writer().data(F.PUBLISH_ARGS_QUEUE_NAME, queue).struct(F.PUBLISH_ARGS_REQUEST, checkSize(request));
+    return { method: "publish", args: args.finish(), isRepeatable: Boolean(idempotencyKey?.length) };
+  }
+  const args = new Writer()
+    .data(F.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue)
+    .struct(F.PUBLISH_NAMED_ARGS_REQUEST, request)
+    .struct(F.PUBLISH_NAMED_ARGS_NAMING, naming);
+  // A named put that may have been stored may also have been released, which frees its name.
+  return { method: "publishNamed", args: checkSize(args.finish()), isRepeatable: false };
+}
+
+function dueTime({ delayMs, deliverAt, name }: PutOptions): { delayMs?: number; deliverAtMs?: number } {
+  if (delayMs !== undefined && deliverAt !== undefined) throw new TypeError("delayMs and deliverAt cannot be combined");
+  // Zero means "absent" on the wire. A name would be refused, and an interval would start one period later.
+  const least = name === undefined ? 0 : 1;
+  if (delayMs !== undefined) return { delayMs: Math.max(least, Math.ceil(checkNumber("delayMs", delayMs, 0))) };
+  if (deliverAt === undefined) return {};
+  if (!Number.isFinite(deliverAt?.getTime?.())) throw new TypeError("deliverAt must be a valid Date");
+  return { deliverAtMs: Math.max(least, deliverAt.getTime()) };
+}
+
+function encodeNaming(options: PutOptions): Buffer | undefined {
+  const { name, ifPending, cron, timeZone, everyMs } = options;
+  if (name === undefined) {
+    if ((ifPending ?? cron ?? timeZone ?? everyMs) !== undefined) throw new TypeError("ifPending, cron, timeZone and everyMs need a name");
+    return undefined;
+  }
+  if ((options.partition ?? options.idempotencyKey) !== undefined) throw new TypeError("a name excludes partition and idempotencyKey");
+  if ((options.delayMs ?? options.deliverAt ?? cron ?? everyMs) === undefined)
+    throw new TypeError("a name needs delayMs, deliverAt, cron or everyMs");
+  if (ifPending !== undefined && ifPending !== "replace" && ifPending !== "keep")
+    throw new TypeError('ifPending must be "replace" or "keep"');
+  if (timeZone !== undefined && cron === undefined) throw new TypeError("timeZone needs cron");
+  if (cron !== undefined && everyMs !== undefined) throw new TypeError("cron and everyMs cannot be combined");
+  return new Writer()
+    .data(F.NAMING_NAME, checkText("name", name))
+    .bool(F.NAMING_KEEP_PENDING, ifPending === "keep")
+    .data(F.NAMING_CRON, cron === undefined ? undefined : checkText("cron", cron))
+    .data(F.NAMING_TIME_ZONE, timeZone === undefined ? undefined : checkText("timeZone", timeZone))
+    .i64(F.NAMING_EVERY_MS, everyMs === undefined ? undefined : Math.ceil(checkNumber("everyMs", everyMs, 1)))
+    .finish();
+}
+
+export function dateOf(ms: number | undefined): Date | undefined {
+  return ms ? new Date(ms) : undefined;
+}
+
+export function decodeReceipt(result: Struct): Receipt {
+  const id = decodeId(result.structs(F.PUBLISH_RESULT_IDS)[0]);
+  const handle = result.text(F.PUBLISH_RESULT_HANDLE);
+  if (!id && !handle) throw new HQueueError("INTERNAL", "the broker's reply has neither an id nor a handle", { maybeStored: true });
+  return {
+    partition: result.number(F.PUBLISH_RESULT_PARTITION_ID) ?? 0,
+    id,
+    handle,
+    deliverAt: dateOf(result.number(F.PUBLISH_RESULT_DELIVER_AT_MS)),
+    duplicate: result.bool(F.PUBLISH_RESULT_DUPLICATE),
+    replaced: result.bool(F.PUBLISH_RESULT_REPLACED),
+  };
+}

@@ -1,0 +1,38 @@
+// The types of the task layer.
+
+import type { Message } from "../message";
+import type { PutOptions, Receipt } from "../put";
+import type { HandlerContext } from "../worker/runner";
+
+export interface TaskContext extends HandlerContext {
+  /** The job's message, with its `attempt`, `key`, `id` and `headers`. */
+  readonly message: Message;
+}
+
+/** Returning or resolving finishes the job. Throwing fails the attempt, unless the error is `Busy` or `Reject`. */
+export type TaskHandler<Args, Result = unknown> = (args: Args, context: TaskContext) => Result;
+
+/** Wraps every job. It must await `run`, and let its error through. */
+export type TaskHook = (context: TaskContext, run: () => Promise<void>) => unknown;
+
+export interface TaskOptions<Args> {
+  /** Makes a failure final after this many attempts. It can only lower the subscriber's `max-attempts`. */
+  attempts?: number | undefined;
+  /** Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails. */
+  parse?: ((value: unknown) => Args) | undefined;
+}
+
+/** A schedule that `Tasks.run` declares, for a task without arguments. */
+export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
+
+/** Without a key, a job with a name uses that as its key, and any other job gets a random one. */
+export type EnqueueOptions = Omit<PutOptions, "partition" | "idempotencyKey">;
+
+export interface Task<Args, Result = unknown> {
+  /** The topic of its jobs. */
+  readonly name: string;
+  /** Stores a job durably, and retries while the broker is unreachable. The arguments must be a JSON object. */
+  enqueue(args: Args, options?: EnqueueOptions): Promise<Receipt>;
+  /** Runs the handler here, without a broker and without the hook. This is for unit tests. */
+  call(args: Args, context?: Partial<TaskContext>): Promise<Awaited<Result>>;
+}

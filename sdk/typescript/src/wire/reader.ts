@@ -1,0 +1,156 @@
+// Decodes a struct in Thrift's binary protocol. It needs no schema, so fields that a newer broker adds are harmless.
+
+import { BOOL, BYTE, DOUBLE, I16, I32, I64, LIST, MAP, SET, STOP, STRING, STRUCT } from "./types";
+
+/** A map is a list of its keys and values in turn. */
+type Value = number | Buffer | Struct | Value[];
+
+/** Each method reads one field. A field that is missing or has another type counts as absent. */
+export class Struct {
+  readonly #values: Value[];
+  readonly #source: Buffer;
+  readonly #start: number;
+  readonly #end: number;
+
+  constructor(values: Value[], source: Buffer, start: number, end: number) {
+    this.#values = values;
+    this.#source = source;
+    this.#start = start;
+    this.#end = end;
+  }
+
+  encoded(): Buffer {
+    return this.#source.subarray(this.#start, this.#end);
+  }
+
+  has(id: number): boolean {
+    return this.#values[id] !== undefined;
+  }
+
+  number(id: number): number | undefined {
+    const value = this.#values[id];
+    return typeof value === "number" ? value : undefined;
+  }
+
+  bool(id: number): boolean {
+    return Boolean(this.number(id));
+  }
+
+  bytes(id: number): Buffer | undefined {
+    const value = this.#values[id];
+    return value instanceof Buffer ? value : undefined;
+  }
+
+  text(id: number): string | undefined {
+    return this.bytes(id)?.toString();
+  }
+
+  struct(id: number): Struct | undefined {
+    const value = this.#values[id];
+    return value instanceof Struct ? value : undefined;
+  }
+
+  structs(id: number): Struct[] {
+    return this.#list(id).filter((value) => value instanceof Struct);
+  }
+
+  numbers(id: number): number[] {
+    return this.#list(id).filter((value) => typeof value === "number");
+  }
+
+  texts(id: number): string[] {
+    return this.#list(id).map(String);
+  }
+
+  bytesMap(id: number): Map<string, Buffer> {
+    const list = this.#list(id);
+    const map = new Map<string, Buffer>();
+    for (let index = 0; index < list.length; index += 2) {
+      const value = list[index + 1];
+      if (value instanceof Buffer) map.set(String(list[index]), value);
+    }
+    return map;
+  }
+
+  #list(id: number): Value[] {
+    const value = this.#values[id];
+    return Array.isArray(value) ? value : [];
+  }
+}
+
+/** Throws RangeError if the bytes are not a struct. The result shares their memory. */
+export function decode(bytes: Buffer, offset = 0): Struct {
+  return new Reader(bytes, offset).struct();
+}
+
+class Reader {
+  readonly #bytes: Buffer;
+  #offset: number;
+
+  constructor(bytes: Buffer, offset: number) {
+    this.#bytes = bytes;
+    this.#offset = offset;
+  }
+
+  struct(): Struct {
+    const start = this.#offset;
+    const values: Value[] = [];
+    for (let type = this.#byte(); type !== STOP; type = this.#byte()) {
+      const id = this.#bytes.readUInt16BE(this.#advance(2));
+      values[id] = this.#value(type);
+    }
+    return new Struct(values, this.#bytes, start, this.#offset);
+  }
+
+  #value(type: number): Value {
+    const bytes = this.#bytes;
+    switch (type) {
+      case BOOL:
+      case BYTE:
+        return this.#byte();
+      case I16:
+        return bytes.readInt16BE(this.#advance(2));
+      case I32:
+        return bytes.readInt32BE(this.#advance(4));
+      case I64:
+        return bytes.readInt32BE(this.#advance(4)) * 2 ** 32 + this.#size();
+      case DOUBLE:
+        return bytes.readDoubleBE(this.#advance(8));
+      case STRING:
+        return bytes.subarray(this.#advance(this.#size()), this.#offset);
+      case STRUCT:
+        return this.struct();
+      case LIST:
+      case SET:
+        return this.#elements([this.#byte()]);
+      case MAP:
+        return this.#elements([this.#byte(), this.#byte()]);
+      default:
+        throw new RangeError(`unknown Thrift type ${type}`);
+    }
+  }
+
+  #elements(types: number[]): Value[] {
+    const values: Value[] = [];
+    for (let left = this.#size(); left > 0; left -= 1) {
+      for (const type of types) values.push(this.#value(type));
+    }
+    return values;
+  }
+
+  #byte(): number {
+    return this.#bytes.readUInt8(this.#advance(1));
+  }
+
+  #size(): number {
+    return this.#bytes.readUInt32BE(this.#advance(4));
+  }
+
+  /** Returns the offset before the step. */
+  #advance(size: number): number {
+    const start = this.#offset;
+    this.#offset += size;
+    if (this.#offset > this.#bytes.length) throw new RangeError("the frame ends inside a value");
+    return start;
+  }
+}

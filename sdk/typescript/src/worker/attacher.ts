@@ -1,0 +1,88 @@
+// Opens one stream. An address that a broker named is first checked to lead to the same cluster.
+
+import { asHQueueError, HQueueError, tooOld } from "../errors";
+import * as F from "../fields";
+import { isUnspecified } from "../net/address";
+import { type Brokers, identify, type Identity } from "../net/brokers";
+import type { Connection } from "../net/connection";
+import { now } from "../time";
+import { resultOf } from "../wire/framing";
+import type { Struct } from "../wire/reader";
+import { Writer } from "../wire/writer";
+import { encodeJob } from "./frames";
+import type { NamedJob } from "./push";
+import type { Subscription } from "./subscription";
+
+export interface Attachment {
+  connection: Connection;
+  /** The TAttached. */
+  reply: Struct;
+  registered: NamedJob[];
+  sentAt: number;
+}
+
+/** Something answers at a learned address, but it could not be shown to belong to the cluster. */
+export class Unverified extends HQueueError {
+  constructor(address: string, why: string) {
+    super("NETWORK", `the owner at ${address} cannot be used: ${why}`, { retryable: true });
+  }
+}
+
+export class Attacher {
+  readonly #brokers: Brokers;
+  readonly #subscription: Subscription;
+  readonly #jobsToName: () => NamedJob[];
+  /** That of the configured broker that was attached last. */
+  #expected: Identity | undefined;
+  #queueId: string | undefined;
+
+  constructor(brokers: Brokers, subscription: Subscription, jobsToName: () => NamedJob[]) {
+    this.#brokers = brokers;
+    this.#subscription = subscription;
+    this.#jobsToName = jobsToName;
+  }
+
+  async attach(address: string, timeoutMs: number): Promise<Attachment> {
+    const isConfigured = this.#brokers.settings.addresses.includes(address);
+    const deadline = now() + this.#brokers.settings.connectTimeoutMs;
+    let isTrusted = isConfigured;
+    try {
+      if (!isConfigured && isUnspecified(address)) throw new Unverified(address, "that broker has to advertise its own address");
+      return await this.#brokers.dial(address, deadline, async (connection) => {
+        const identity = await identify(connection, this.#subscription.queue, deadline);
+        if (!isConfigured && !isSame(identity, this.#expected)) throw new Unverified(address, "it belongs to another cluster");
+        isTrusted = true;
+        const attachment = await this.#register(connection, timeoutMs);
+        if (isConfigured) this.#expected = identity;
+        return attachment;
+      });
+    } catch (thrown) {
+      const error = asHQueueError(thrown);
+      // A refusal from an unverified address says nothing about the cluster.
+      throw isTrusted || error.code === "NETWORK" || error.code === "TIMEOUT" ? error : new Unverified(address, error.message);
+    }
+  }
+
+  async #register(connection: Connection, timeoutMs: number): Promise<Attachment> {
+    const { queue, method, consumerId } = this.#subscription;
+    const registered = this.#jobsToName();
+    const registration = new Writer()
+      .raw(this.#subscription.registration)
+      .data(F.REGISTRATION_QUEUE_ID, this.#queueId)
+      .structs(F.REGISTRATION_RUNNING, registered.map(encodeJob));
+    const args = new Writer()
+      .data(F.ATTACH_ARGS_QUEUE_NAME, queue)
+      .struct(F.ATTACH_ARGS_REGISTRATION, registration.finish())
+      .data(F.ATTACH_ARGS_CONSUMER_ID, consumerId);
+    const sentAt = now();
+    const reply = resultOf(await connection.call(method, args.finish(), sentAt + timeoutMs));
+    if (!reply.bool(F.ATTACHED_WORKER)) throw tooOld(connection.address);
+    this.#queueId = reply.text(F.ATTACHED_QUEUE_ID) ?? this.#queueId;
+    return { connection, reply, registered, sentAt };
+  }
+}
+
+function isSame(identity: Identity, expected: Identity | undefined): boolean {
+  if (identity.cluster && expected?.cluster) return identity.cluster === expected.cluster;
+  return identity.queueCreatedMs !== undefined && identity.queueCreatedMs === expected?.queueCreatedMs;
+}

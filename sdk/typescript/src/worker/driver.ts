@@ -1,0 +1,169 @@
+// Runs one worker's state machine on the stream thread: feeds it the events of the streams, the application and the clock.
+
+import type { MessagePort } from "node:worker_threads";
+import { asHQueueError, type HQueueError } from "../errors";
+import * as F from "../fields";
+import { Brokers } from "../net/brokers";
+import { afterTimeout, now } from "../time";
+import { Attacher, type Attachment } from "./attacher";
+import { Health } from "./health";
+import { Machine } from "./machine";
+import { type Hiring, type ToApplication, toPlain, type ToStreams } from "./mail";
+import { Owners } from "./owners";
+import type { Push } from "./push";
+import { Starts } from "./starts";
+import type { Stream, StreamEvents } from "./stream";
+import type { Subscription } from "./subscription";
+
+/** A quarter of the time after which a push is slow. */
+const TICK_MS = 50;
+
+export class Driver {
+  readonly #port: MessagePort;
+  readonly #subscription: Subscription;
+  readonly #starts: Starts;
+  readonly #health: Health;
+  readonly #machine: Machine;
+  readonly #owners: Owners;
+  #phase: "starting" | "running" | "draining" | "stopped" = "starting";
+  #ticker: NodeJS.Timeout | undefined;
+  #isFlushScheduled = false;
+  #cancelDrainTimeout: (() => void) | undefined;
+
+  readonly #streamEvents: StreamEvents = {
+    received: (stream, frame, connections) => {
+      this.#followConcurrency(connections);
+      this.#machine.received(stream.lane, frame, now());
+      this.#scheduleFlush();
+    },
+    ownersChanged: () => this.#review(),
+    lost: (stream, error) => {
+      this.#owners.remove(stream);
+      this.#machine.lost(stream.lane, now());
+      if (this.#phase === "running") this.#health.failed(stream.connection.address, "lost a stream, and is trying again", error);
+      this.#review();
+    },
+  };
+
+  constructor({ port, settings, subscription, starts }: Hiring) {
+    const brokers = new Brokers(settings);
+    const jobsToName = () => this.#machine.jobsToName(now());
+    this.#port = port;
+    this.#subscription = subscription;
+    this.#starts = new Starts(starts);
+    this.#health = new Health(subscription.label, (mail) => port.postMessage(mail));
+    this.#machine = new Machine(subscription.concurrency, {
+      offer: (slot, push, from, startBy) => this.#offer(slot, push, from, startBy),
+      seal: (slot) => this.#starts.seal(slot),
+      abandon: (slot, partition, id, runningMs) => {
+        const why = `a job was given up after ${(runningMs / 1000).toFixed(1)} s: partition ${partition}, id ${id}`;
+        this.#health.log("warn", why);
+        this.#post({ kind: "abandon", slot, why });
+      },
+    });
+    this.#owners = new Owners(brokers, new Attacher(brokers, subscription, jobsToName), {
+      wantsStreams: () => this.#wantsStreams(),
+      hasJobsToName: () => jobsToName().length > 0,
+      opened: (stream, attachment) => this.#open(stream, attachment),
+      failed: (address, error) => {
+        this.#health.failed(address, "cannot attach, and keeps trying", error);
+        this.#review();
+      },
+    });
+  }
+
+  start(): void {
+    this.#port.on("message", (mail: ToStreams) => {
+      if (mail.kind === "drain") return this.#drain();
+      this.#machine.finished(mail.slot, mail.consumed, mail.failure, now());
+      this.#scheduleFlush();
+    });
+    this.#port.on("close", () => this.#stop());
+    this.#owners.start().catch((error) => this.#stop(asHQueueError(error)));
+  }
+
+  #post(mail: ToApplication): void {
+    this.#port.postMessage(mail);
+  }
+
+  #offer(slot: number, push: Push, from: number, startBy: number): void {
+    // Posting a view would copy the whole buffer that the socket has read.
+    const { buffer } = new Uint8Array(push.encoded);
+    this.#starts.open(slot, from);
+    this.#port.postMessage({ kind: "offer", slot, push: buffer, from, startBy } satisfies ToApplication, [buffer]);
+  }
+
+  #open(stream: Stream, { reply, registered }: Attachment): void {
+    if (this.#phase === "stopped") {
+      // Without `detach`, the broker would take this for a crash.
+      stream.lane.detach();
+      stream.flush();
+      return stream.connection.close();
+    }
+    const isFirst = this.#phase === "starting";
+    if (isFirst) this.#phase = "running";
+    this.#health.attached(reply.texts(F.ATTACHED_WARNINGS));
+    this.#machine.opened(stream.lane, registered, now());
+    this.#followConcurrency(reply.number(F.ATTACHED_CONNECTIONS));
+    this.#review();
+    if (isFirst) this.#post({ kind: "started" });
+    stream.start(this.#streamEvents);
+  }
+
+  #followConcurrency(connections: number | undefined): void {
+    if (connections && this.#subscription.isDefaultConcurrency) this.#machine.concurrencyChanged(connections, now());
+  }
+
+  #wantsStreams(): boolean {
+    return this.#phase === "running" || (this.#phase === "draining" && this.#machine.hasRunningOrphans);
+  }
+
+  /** Reacts to a change of the streams or the owners, and to the passing of time. */
+  #review(): void {
+    if (this.#phase === "running") this.#health.update(this.#owners.isAttachedToAll, this.#machine.isClogged(now()));
+    if (this.#wantsStreams()) this.#owners.follow();
+    this.#scheduleFlush();
+  }
+
+  /** The results of one turn of the event loop share a frame. */
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
+    setImmediate(() => {
+      this.#isFlushScheduled = false;
+      if (this.#phase === "stopped") return;
+      for (const stream of this.#owners.streams) stream.flush();
+      if (this.#phase === "draining" && this.#owners.streams.size === 0 && this.#machine.isIdle(now())) return this.#stop();
+      if (this.#machine.needsTicks) this.#ticker ??= setTimeout(() => this.#tick(), TICK_MS);
+    });
+  }
+
+  #tick(): void {
+    this.#ticker = undefined;
+    this.#machine.tick(now());
+    this.#review();
+  }
+
+  #drain(): void {
+    if (this.#phase !== "running") return this.#phase === "starting" ? this.#stop() : undefined;
+    this.#phase = "draining";
+    this.#machine.drain();
+    this.#cancelDrainTimeout = afterTimeout(this.#subscription.drainTimeoutMs, () => {
+      this.#machine.giveUp(now());
+      this.#stop();
+    });
+    this.#review();
+  }
+
+  #stop(error?: HQueueError): void {
+    if (this.#phase === "stopped") return;
+    this.#phase = "stopped";
+    clearTimeout(this.#ticker);
+    this.#cancelDrainTimeout?.();
+    for (const stream of this.#owners.streams) {
+      stream.flush();
+      stream.connection.close();
+    }
+    this.#post({ kind: "stopped", ...(error && { error: toPlain(error) }) });
+  }
+}

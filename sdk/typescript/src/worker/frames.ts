@@ -1,0 +1,69 @@
+// Encodes and decodes the frames of a stream.
+
+import * as F from "../fields";
+import { decodeId, encodeId } from "../id";
+import { KEY_HEADER } from "../message";
+import type { Struct } from "../wire/reader";
+import { Writer } from "../wire/writer";
+import type { ConsumerFrame, NamedJob, Push, Result } from "./push";
+
+/** Half of the broker's limit for a frame. Many stack traces at once could exceed that. */
+const RESULTS_BYTES = 512 << 10;
+
+export function decodePush(push: Struct): Push {
+  const messages = push.structs(F.PUSH_MESSAGES);
+  const ordering = push.text(F.PUSH_ORDERING) ?? "";
+  const keyOf = (message: Struct) => message.bytesMap(F.MESSAGE_HEADERS).get(KEY_HEADER)?.toString("latin1") ?? "";
+  return {
+    id: push.number(F.PUSH_PUSH_ID) ?? 0,
+    partition: push.number(F.PUSH_PARTITION_ID) ?? 0,
+    attempt: push.number(F.PUSH_ATTEMPT) ?? 1,
+    ordering,
+    ids: messages.map((message) => decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0"),
+    keys: ordering === "key" ? messages.map(keyOf) : [],
+    encoded: push.encoded(),
+  };
+}
+
+export function encodeJob(job: NamedJob): Buffer {
+  return new Writer()
+    .i64(F.RUNNING_JOB_PUSH_ID, job.id)
+    .i16(F.RUNNING_JOB_PARTITION_ID, job.partition)
+    .structs(F.RUNNING_JOB_IDS, job.ids.map(encodeId))
+    .i64(F.RUNNING_JOB_RUNNING_MS, job.runningMs)
+    .i32(F.RUNNING_JOB_ATTEMPT, job.attempt)
+    .finish();
+}
+
+function encodeResult({ id, consumed, kept, failure }: Result): Buffer {
+  return new Writer()
+    .i64(F.PUSH_RESULT_PUSH_ID, id)
+    .i32(F.PUSH_RESULT_CONSUMED, consumed)
+    .i32(F.PUSH_RESULT_FAILURE, failure?.kind)
+    .data(F.PUSH_RESULT_REASON, failure?.reason || undefined)
+    .i64(F.PUSH_RESULT_RETRY_AFTER_MS, failure?.retryAfterMs)
+    .i32(F.PUSH_RESULT_KEPT, kept)
+    .data(F.PUSH_RESULT_TRACE, failure?.trace)
+    .finish();
+}
+
+/** Returns the frames that carry this content, usually one. */
+export function encodeFrames(frame: ConsumerFrame): Buffer[] {
+  const writers = frame.running.map((job) => new Writer().structs(F.CONSUMER_FRAME_RUNNING, [encodeJob(job)]));
+  const groups: Buffer[][] = [];
+  let bytes = Infinity;
+  for (const result of frame.results.map(encodeResult)) {
+    bytes += result.length;
+    if (bytes > RESULTS_BYTES) {
+      groups.push([]);
+      bytes = result.length;
+    }
+    groups.at(-1)?.push(result);
+  }
+  writers.push(...groups.map((results) => new Writer().structs(F.CONSUMER_FRAME_RESULTS, results)));
+  if (writers.length === 0) writers.push(new Writer());
+  // The slots go first, or the broker would push again what the results give back.
+  writers[frame.results.length > 0 ? frame.running.length : 0]?.i32(F.CONSUMER_FRAME_SLOTS, frame.slots);
+  writers.at(-1)?.bool(F.CONSUMER_FRAME_DETACH, frame.detach);
+  return writers.map((writer) => writer.finish());
+}

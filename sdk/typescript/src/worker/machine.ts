@@ -1,0 +1,262 @@
+// The rules of a worker (docs/protocol.md) as a state machine without I/O, timers or a clock.
+//
+// Each public method is an event. Frames collect in the lanes, from which the caller takes them, and actions go to `Handlers`.
+//
+//   arrives --> waits for a slot --> is offered --> runs --> result
+//                    |                   |           |  after 200 ms: keeps only its running message
+//                    +---- 200 ms -------+           |  stream lost or push moved: named to the brokers
+//                       given back                   |  cancelled: abandoned, and hung 1 s later
+
+import { Lane, MAX_CONCURRENCY } from "./lane";
+import { Memory } from "./memory";
+import { Orphans } from "./orphans";
+import { type BrokerFrame, BUSY, FAILED, type Failure, type NamedJob, type Push, type Result } from "./push";
+import { Run } from "./run";
+
+/** The application's thread, which may be blocked at any time. */
+export interface Handlers {
+  /** Asks it to run the push from this message on. It answers every offer with the event `finished`. */
+  offer(slot: number, push: Push, from: number, startBy: number): void;
+  /** Atomically keeps further messages from starting, and returns the index after the last one that has started. */
+  seal(slot: number): number;
+  /** Tells the handler that its job is abandoned. */
+  abandon(slot: number, partition: number, id: string, runningMs: number): void;
+}
+
+/** How long a message may wait for a slot, for the event loop, or behind the other messages of its push. */
+const SLOW_MS = 200;
+
+const STOPPING: Failure = { kind: BUSY, reason: "the worker is stopping" };
+const CONFLICT: Failure = { kind: BUSY, reason: "the worker is still handling an earlier push" };
+const STILL_HUNG: Failure = { kind: FAILED, reason: "an earlier run of this job was given up and has not returned" };
+
+export class Machine {
+  readonly #handlers: Handlers;
+  readonly #lanes = new Set<Lane>();
+  readonly #orphans = new Orphans(this.#lanes);
+  readonly #memory = new Memory();
+  /** The runs that have a slot. */
+  readonly #slots = new Map<number, Run>();
+  /** Waiting for a slot, in order: pushes, and streams whose slots were lowered. */
+  readonly #line = new Set<Run | Lane>();
+  /** Streams whose turn has come, and since when. Each holds a slot for its next push, or a nearer broker would always take it. */
+  readonly #reserved = new Map<Lane, number>();
+  #concurrency: number;
+  #isDraining = false;
+
+  constructor(concurrency: number, handlers: Handlers) {
+    this.#concurrency = concurrency;
+    this.#handlers = handlers;
+  }
+
+  get needsTicks(): boolean {
+    return this.#slots.size + this.#line.size + this.#reserved.size > 0;
+  }
+
+  /** A draining worker still attaches while this is true. */
+  get hasRunningOrphans(): boolean {
+    return this.#orphans.hasRunning;
+  }
+
+  jobsToName(time: number): NamedJob[] {
+    return this.#orphans.names(time);
+  }
+
+  /** Whether hung jobs fill every slot. */
+  isClogged(time: number): boolean {
+    return this.#slots.size >= this.#concurrency && [...this.#slots.values()].filter((run) => run.isHung(time)).length >= this.#concurrency;
+  }
+
+  /** Whether a drain has no handler left to wait for. */
+  isIdle(time: number): boolean {
+    return [...this.#slots.values()].every((run) => run.isHung(time));
+  }
+
+  opened(lane: Lane, registered: readonly NamedJob[], time: number): void {
+    this.#lanes.add(lane);
+    this.#orphans.introduce(lane, registered, time);
+    if (this.#isDraining) lane.detach();
+  }
+
+  received(lane: Lane, frame: BrokerFrame, time: number): void {
+    if (lane.resumes(time)) this.#line.add(lane);
+    for (const id of frame.cancelled) this.#cancel(lane, id, time);
+    for (const id of frame.moved) this.#move(lane, id, time);
+    lane.unconfirmed.clear();
+    for (const push of frame.pushes) {
+      if (!frame.cancelled.includes(push.id) && !frame.moved.includes(push.id)) this.#admit(lane, push, time);
+    }
+    this.#dispatch(time);
+  }
+
+  lost(lane: Lane, time: number): void {
+    this.#lanes.delete(lane);
+    this.#line.delete(lane);
+    this.#reserved.delete(lane);
+    for (const id of [...lane.unconfirmed.keys(), ...lane.unanswered.keys()]) this.#move(lane, id, time);
+    this.#dispatch(time);
+  }
+
+  /** The application's thread is done with an offer. `consumed` counts from the start of the push. */
+  finished(slot: number, consumed: number, failure: Failure | undefined, time: number): void {
+    const run = this.#slots.get(slot);
+    if (!run) return;
+    this.#slots.delete(slot);
+    const result = this.#resultOf(run, consumed, failure);
+    if (run.abandonedAt !== undefined) {
+      this.#memory.add(run.push.partition, run.push.ids.slice(run.reported, consumed), time);
+    } else if (run.lane) {
+      if (time - run.since > SLOW_MS && consumed === run.end) run.lane.unconfirmed.set(run.push.id, run);
+      this.#answer(run, result);
+    } else {
+      this.#orphans.finish(run, result, time);
+    }
+    this.#dispatch(time);
+  }
+
+  concurrencyChanged(concurrency: number, time: number): void {
+    this.#concurrency = Math.min(concurrency, MAX_CONCURRENCY);
+    this.#dispatch(time);
+  }
+
+  tick(time: number): void {
+    for (const [lane, since] of this.#reserved) {
+      if (time - since >= SLOW_MS) this.#reserved.delete(lane);
+    }
+    for (const run of this.#runs()) {
+      if (run.lane && !run.isSlow && time - run.since >= SLOW_MS) this.#relieve(run, run.lane, time);
+    }
+    this.#dispatch(time);
+  }
+
+  drain(): void {
+    this.#isDraining = true;
+    for (const run of this.#runs()) {
+      if (!this.#seal(run)) this.#answer(run, { id: run.push.id, consumed: run.from, failure: STOPPING });
+    }
+    for (const lane of this.#lanes) lane.detach();
+  }
+
+  /** The drain has timed out. */
+  giveUp(time: number): void {
+    for (const run of this.#runs()) this.#abandon(run, time);
+  }
+
+  #runs(): Run[] {
+    const runs = [...this.#slots.values()];
+    for (const waiting of this.#line) if (waiting instanceof Run) runs.push(waiting);
+    return runs;
+  }
+
+  #admit(lane: Lane, push: Push, time: number): void {
+    const { id } = push;
+    if (push.ids.length === 0) return lane.report({ id, consumed: 0 });
+    for (const run of this.#orphans.supersededBy(push)) this.#abandon(run, time);
+    if (this.#isDraining) return lane.report({ id, consumed: 0, failure: STOPPING });
+    if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
+    const others = this.#runs().filter((run) => run.push.partition === push.partition && !run.isRevoked);
+    if (others.some((run) => run.isRetriedBy(push, time))) return lane.report({ id, consumed: 0, failure: STILL_HUNG });
+    if (others.some((run) => run.holdsUp(push, time))) return lane.report({ id, consumed: 0, failure: CONFLICT });
+    const from = this.#memory.take(push, time);
+    if (from === push.ids.length) return lane.report({ id, consumed: from });
+    const run = new Run(push, from, lane, time);
+    lane.unanswered.set(id, run);
+    if (this.#reserved.delete(lane)) this.#offer(run, lane, time);
+    else this.#line.add(run);
+  }
+
+  /** Gives the free slots to those in line. */
+  #dispatch(time: number): void {
+    if (this.#line.size === 0 || this.#isDraining) return;
+    // A revoked offer that has not been answered shows that the event loop is still blocked.
+    for (const run of this.#slots.values()) if (run.isRevoked) return;
+    for (const next of this.#line) {
+      if (this.#slots.size + this.#reserved.size >= this.#concurrency) return;
+      this.#line.delete(next);
+      if (next instanceof Run) {
+        if (next.lane) this.#offer(next, next.lane, time);
+      } else if (!next.isSuspended(time)) {
+        next.setSlots(MAX_CONCURRENCY);
+        this.#reserved.set(next, time);
+      }
+    }
+  }
+
+  #offer(run: Run, lane: Lane, time: number): void {
+    if (lane.isSuspended(time)) return this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 });
+    let slot = 0;
+    while (this.#slots.has(slot)) slot += 1;
+    run.slot = slot;
+    run.since = time;
+    this.#slots.set(slot, run);
+    this.#handlers.offer(slot, run.push, run.from, lane.startBy);
+  }
+
+  /** Lets no further message of the run start, and returns whether one has. */
+  #seal(run: Run): boolean {
+    this.#line.delete(run);
+    run.started ??= run.slot === undefined ? run.from : this.#handlers.seal(run.slot);
+    return !run.isRevoked;
+  }
+
+  /** Gives back the messages of a slow push that have not started. */
+  #relieve(run: Run, lane: Lane, time: number): void {
+    run.isSlow = true;
+    if (!this.#seal(run)) {
+      this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 });
+      if (this.#reserved.has(lane) || lane.isSuspended(time)) return;
+      lane.setSlots([...lane.unanswered.values()].filter((each) => each.slot !== undefined).length);
+      this.#line.add(lane);
+    } else if (run.end > 1) {
+      const started = run.started ?? run.end;
+      run.narrow(started - 1, started);
+      lane.report({ id: run.push.id, consumed: run.reported, kept: 1 });
+    }
+  }
+
+  #resultOf(run: Run, consumed: number, failure: Failure | undefined): Result {
+    const result = { id: run.push.id, consumed: consumed - run.reported };
+    if (consumed >= run.end) return result;
+    if (failure) return { ...result, failure };
+    return this.#isDraining ? { ...result, failure: STOPPING } : { ...result, kept: 0 };
+  }
+
+  #answer(run: Run, result: Result): void {
+    run.lane?.report(result);
+    this.#unlink(run);
+  }
+
+  #unlink(run: Run): void {
+    run.lane?.unanswered.delete(run.push.id);
+    run.lane = undefined;
+  }
+
+  #cancel(lane: Lane, id: number, time: number): void {
+    const run = id < 0 ? this.#orphans.withdraw(id, lane) : lane.unanswered.get(id);
+    if (run) this.#abandon(run, time);
+  }
+
+  #abandon(run: Run, time: number): void {
+    this.#unlink(run);
+    if (!this.#seal(run) || run.slot === undefined || run.abandonedAt !== undefined) return;
+    run.narrow(run.reported, run.started ?? run.end);
+    run.abandonedAt = time;
+    this.#handlers.abandon(run.slot, run.push.partition, run.lastId, time - run.since);
+  }
+
+  /** Handles a push whose result this stream's broker no longer takes. */
+  #move(lane: Lane, id: number, time: number): void {
+    if (id < 0) return this.#orphans.nameAgain(lane, id, time);
+    const succeeded = lane.unconfirmed.get(id);
+    if (succeeded) {
+      this.#orphans.add(succeeded, time);
+      return this.#orphans.finish(succeeded, this.#resultOf(succeeded, succeeded.end, undefined), time);
+    }
+    const run = lane.unanswered.get(id);
+    if (!run) return;
+    this.#unlink(run);
+    if (!this.#seal(run)) return;
+    run.narrow(run.reported, run.started ?? run.end);
+    this.#orphans.add(run, time);
+  }
+}

@@ -1,0 +1,55 @@
+// The messages between the application's thread and the stream thread. Each worker has a channel of its own.
+
+import type { MessagePort } from "node:worker_threads";
+import { type ErrorDetails, HQueueError } from "../errors";
+import type { Settings } from "../net/brokers";
+import type { Failure } from "./push";
+import type { Subscription } from "./subscription";
+
+/**
+ * - `ACTIVE`: attached to every broker that owns one of its partitions.
+ * - `CONNECTING`: a broker is out of reach, or the queue is missing.
+ * - `REFUSED`: its credentials or settings are not accepted, or hung jobs fill all of its slots.
+ * - `STOPPING`: draining.
+ * - `STOPPED`: it will handle nothing more.
+ */
+export type WorkerState = "ACTIVE" | "CONNECTING" | "REFUSED" | "STOPPING" | "STOPPED";
+
+/** Sent to the stream thread's own port, to add a worker. */
+export interface Hiring {
+  port: MessagePort;
+  settings: Settings;
+  subscription: Subscription;
+  starts: SharedArrayBuffer;
+}
+
+export type ToStreams = { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined } | { kind: "drain" };
+
+export interface Offer {
+  kind: "offer";
+  slot: number;
+  /** A TPush. */
+  push: ArrayBuffer;
+  from: number;
+  startBy: number;
+}
+
+export type ToApplication =
+  | Offer
+  | { kind: "abandon"; slot: number; why: string }
+  | { kind: "log"; level: "warn" | "error"; text: string }
+  | { kind: "error"; error: PlainError; isLast: boolean }
+  | { kind: "state"; state: WorkerState }
+  | { kind: "started" }
+  | { kind: "stopped"; error?: PlainError };
+
+/** An error loses its class and its properties on the way to another thread. */
+export type PlainError = ErrorDetails & { code: string; message: string };
+
+export function toPlain({ code, message, reason, retryable, maybeStored }: HQueueError): PlainError {
+  return { code, message, reason, retryable, maybeStored };
+}
+
+export function fromPlain(error: PlainError): HQueueError {
+  return new HQueueError(error.code, error.message, error);
+}

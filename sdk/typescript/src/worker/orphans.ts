@@ -1,0 +1,104 @@
+// Jobs that have lost their stream or their owner. They keep running, and are named to every broker that the worker is attached to.
+
+import type { Lane } from "./lane";
+import { attemptAt, type NamedJob, type Push, type Result } from "./push";
+import type { Run } from "./run";
+
+const KEEP_RESULT_MS = 600_000;
+/** Keeps a registration small. A result that is forgotten merely repeats its job. */
+const MAX_RESULTS = 512;
+
+interface Orphan {
+  readonly job: Omit<NamedJob, "runningMs">;
+  readonly since: number;
+  /** Set while it runs. */
+  run: Run | undefined;
+  finished: { result: Result; at: number } | undefined;
+}
+
+export class Orphans {
+  readonly #lanes: ReadonlySet<Lane>;
+  readonly #orphans = new Map<number, Orphan>();
+  #lastId = 0;
+
+  constructor(lanes: ReadonlySet<Lane>) {
+    this.#lanes = lanes;
+  }
+
+  get hasRunning(): boolean {
+    return [...this.#orphans.values()].some((orphan) => orphan.run);
+  }
+
+  /** The jobs for a new stream's registration. */
+  names(time: number): NamedJob[] {
+    return this.#current(time).map((orphan) => nameOf(orphan, time));
+  }
+
+  /** Tells a new stream the results, and the jobs that its registration did not have. */
+  introduce(lane: Lane, registered: readonly NamedJob[], time: number): void {
+    const ids = new Set(registered.map((job) => job.id));
+    for (const orphan of this.#current(time)) {
+      if (!ids.delete(orphan.job.id)) lane.name(nameOf(orphan, time));
+      if (orphan.finished) lane.report(orphan.finished.result);
+    }
+    // The broker must not wait for a job that was forgotten while it was being registered.
+    for (const id of ids) lane.report({ id, consumed: 0, kept: 0 });
+  }
+
+  add(run: Run, time: number): void {
+    this.#lastId -= 1;
+    const job = { id: this.#lastId, partition: run.push.partition, ids: run.heldIds(), attempt: attemptAt(run.push.attempt, run.reported) };
+    const orphan = { job, since: run.since, run, finished: undefined };
+    this.#orphans.set(job.id, orphan);
+    for (const lane of this.#lanes) lane.name(nameOf(orphan, time));
+  }
+
+  finish(run: Run, result: Result, time: number): void {
+    const orphan = [...this.#orphans.values()].find((each) => each.run === run);
+    if (!orphan) return;
+    orphan.run = undefined;
+    orphan.finished = { result: { ...result, id: orphan.job.id }, at: time };
+    for (const lane of this.#lanes) lane.report(orphan.finished.result);
+    const finished = this.#current(time).filter((each) => each.finished);
+    for (const each of finished.slice(0, -MAX_RESULTS)) this.#orphans.delete(each.job.id);
+  }
+
+  /** A broker forgets a job that has moved, although its partition may come back. */
+  nameAgain(lane: Lane, id: number, time: number): void {
+    const orphan = this.#orphans.get(id);
+    if (orphan) lane.name(nameOf(orphan, time));
+    if (orphan?.finished) lane.report(orphan.finished.result);
+  }
+
+  /** Forgets a job, and returns its run if that has not finished. */
+  withdraw(id: number, cancelledBy?: Lane): Run | undefined {
+    const run = this.#orphans.get(id)?.run;
+    this.#orphans.delete(id);
+    for (const lane of this.#lanes) {
+      if (run && lane !== cancelledBy) lane.report({ id, consumed: 0, kept: 0 });
+    }
+    return run;
+  }
+
+  /** A push shows that its partition's owner has the results. Returns the running jobs that it repeats, which that owner has not adopted. */
+  supersededBy(push: Push): Run[] {
+    const repeated: Run[] = [];
+    for (const { job, run } of this.#orphans.values()) {
+      if (job.partition !== push.partition || (run && !job.ids.some((id) => push.ids.includes(id)))) continue;
+      this.withdraw(job.id);
+      if (run) repeated.push(run);
+    }
+    return repeated;
+  }
+
+  #current(time: number): Orphan[] {
+    for (const [id, { finished }] of this.#orphans) {
+      if (finished && time - finished.at >= KEEP_RESULT_MS) this.#orphans.delete(id);
+    }
+    return [...this.#orphans.values()];
+  }
+}
+
+function nameOf(orphan: Orphan, time: number): NamedJob {
+  return { ...orphan.job, runningMs: Math.round((orphan.finished?.at ?? time) - orphan.since) };
+}

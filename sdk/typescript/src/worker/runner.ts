@@ -1,0 +1,102 @@
+// Runs the handler over offered pushes, on the application's thread.
+
+import { setMaxListeners } from "node:events";
+import * as F from "../fields";
+import type { Log } from "../log";
+import { type Message, ReceivedMessage } from "../message";
+import { now } from "../time";
+import { decode } from "../wire/reader";
+import { failureOf } from "./failure";
+import type { Offer, ToStreams } from "./mail";
+import { attemptAt, FAILED, type Failure } from "./push";
+import type { Starts } from "./starts";
+
+export interface HandlerContext {
+  /** Aborted when the job is abandoned or the drain times out. Its message may then be running elsewhere. */
+  readonly signal: AbortSignal;
+  /** Aborted when the worker starts to drain. A long job can then save its progress and throw `Busy`. */
+  readonly stopping: AbortSignal;
+}
+
+/** Returning or resolving consumes the message. Throwing fails the attempt, unless the error is `Busy` or `Reject`. */
+export type Handler = (message: Message, context: HandlerContext) => unknown;
+
+/** One call of the handler. Most handlers never read `signal`, which is costly to create, so it is created on demand. */
+class Job {
+  #controller: AbortController | undefined;
+
+  get controller(): AbortController {
+    return (this.#controller ??= new AbortController());
+  }
+}
+
+function contextOf(job: Job, stopping: AbortSignal): HandlerContext {
+  return {
+    stopping,
+    get signal() {
+      return job.controller.signal;
+    },
+  };
+}
+
+export class Runner {
+  readonly #handler: Handler;
+  readonly #starts: Starts;
+  readonly #log: Log;
+  readonly #label: string;
+  readonly #stopping = new AbortController();
+  /** The job that is running in each slot. */
+  readonly #jobs = new Map<number, Job>();
+
+  constructor(handler: Handler, starts: Starts, log: Log, label: string) {
+    this.#handler = handler;
+    this.#starts = starts;
+    this.#log = log;
+    this.#label = label;
+    // Every running handler may listen to it.
+    setMaxListeners(0, this.#stopping.signal);
+  }
+
+  /** Passes the outcome to `answer` without a further await, so that no other handler can block the event loop in between. */
+  async run({ slot, push: encoded, from, startBy }: Offer, answer: (mail: ToStreams) => void): Promise<void> {
+    const push = decode(Buffer.from(encoded));
+    const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
+    const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
+    const stopping = this.#stopping.signal;
+    const handler = this.#handler;
+    let consumed = from;
+    let failure: Failure | undefined;
+    for (const each of push.structs(F.PUSH_MESSAGES).slice(from)) {
+      // The time is checked here, because this thread may wake from a freeze before the stream thread does.
+      if (stopping.aborted || now() > startBy || !this.#starts.claim(slot, consumed)) break;
+      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
+      const job = new Job();
+      this.#jobs.set(slot, job);
+      try {
+        await handler(message, contextOf(job, stopping));
+        consumed += 1;
+      } catch (thrown) {
+        failure = failureOf(thrown);
+        if (failure.kind === FAILED && !job.controller.signal.aborted) {
+          this.#log.write("warn", `${this.#label}: the handler failed on partition ${partition}, id ${message.id}: ${failure.trace}`);
+        }
+        break;
+      }
+    }
+    this.#jobs.delete(slot);
+    answer({ kind: "finished", slot, consumed, failure });
+  }
+
+  abandon(slot: number, why: string): void {
+    this.#jobs.get(slot)?.controller.abort(new DOMException(why, "AbortError"));
+  }
+
+  /** Starts no further message. */
+  drain(): void {
+    this.#stopping.abort(new DOMException("the worker is stopping", "AbortError"));
+  }
+
+  abandonAll(): void {
+    for (const slot of this.#jobs.keys()) this.abandon(slot, "the worker has stopped");
+  }
+}

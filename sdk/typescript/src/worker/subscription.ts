@@ -1,0 +1,74 @@
+// What a worker tells the brokers about its subscriber.
+
+import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
+import { checkInteger, checkNumber, checkText } from "../check";
+import * as F from "../fields";
+import { Filter, type FilterOptions } from "../filter";
+import { type Position, positionText } from "../id";
+import { Writer } from "../wire/writer";
+import { MAX_CONCURRENCY } from "./lane";
+
+export interface WorkerOptions {
+  /** How many handlers run at a time, 1 to 256. By default 16, unless the subscriber has the option `connections`. */
+  concurrency?: number | undefined;
+  /** The options of a new subscriber, named as on the command line, such as `{ "max-attempts": 5 }`. An existing one keeps its own. */
+  options?: Readonly<Record<string, string | number | boolean>> | undefined;
+  /** How long running handlers get to finish when the worker stops. By default 30 s. */
+  drainTimeoutMs?: number | undefined;
+  /** Stops the worker, which then drains. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface SubscribeOptions extends WorkerOptions, FilterOptions {
+  /** Where a new subscriber starts. By default `latest`. */
+  start?: Position | undefined;
+}
+
+/** Plain data, which can be sent to another thread. */
+export interface Subscription {
+  queue: string;
+  /** Names the worker in the log. */
+  label: string;
+  method: string;
+  consumerId: string;
+  /** The fields of the TRegistration that never change. */
+  registration: Uint8Array;
+  concurrency: number;
+  isDefaultConcurrency: boolean;
+  drainTimeoutMs: number;
+}
+
+const DEFAULT_CONCURRENCY = 16;
+const DEFAULT_DRAIN_MS = 30_000;
+/** Leaves room for the rest of a consumer's id, which has at most 128 characters. */
+const MAX_HOST_LENGTH = 100;
+
+export function describeSubscription(queue: string, subscriber: string, options: SubscribeOptions): Subscription {
+  const filter = new Filter(options);
+  const concurrency = checkInteger("concurrency", options.concurrency ?? DEFAULT_CONCURRENCY, 1, MAX_CONCURRENCY);
+  const isDefaultConcurrency = options.concurrency === undefined;
+  const settings = Object.entries(options.options ?? {}).map(([name, value]) => [name, String(value)] as const);
+  const registration = new Writer()
+    .data(F.REGISTRATION_SUBSCRIBER, checkText("subscriber", subscriber))
+    .data(F.REGISTRATION_ADDRESS, "")
+    .dataList(F.REGISTRATION_TOPICS, filter.topics)
+    .i16List(F.REGISTRATION_PARTITIONS, filter.partitions)
+    .data(F.REGISTRATION_START_POSITION, positionText(options.start ?? "latest"))
+    .data(F.REGISTRATION_CONNECTIONS, String(concurrency))
+    .bool(F.REGISTRATION_CONNECTIONS_IS_DEFAULT, isDefaultConcurrency)
+    .dataMap(F.REGISTRATION_OPTIONS, settings)
+    .data(F.REGISTRATION_WORKER_ID, randomBytes(16).toString("hex"))
+    .struct(F.REGISTRATION_FILTER, filter.conditions);
+  const host = hostname().replace(/[^\w.-]/g, "_");
+  return {
+    queue,
+    label: `subscriber ${subscriber} of queue ${queue}`,
+    method: filter.method("attach"),
+    consumerId: `${host.slice(0, MAX_HOST_LENGTH)}-${process.pid}-${randomBytes(6).toString("hex")}`,
+    registration: new Uint8Array(registration.fields()),
+    concurrency,
+    isDefaultConcurrency,
+    drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),
+  };
+}

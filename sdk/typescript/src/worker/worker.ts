@@ -1,0 +1,131 @@
+// A worker as the application sees it. Its streams and its state machine are on the stream thread.
+
+import { MessageChannel, type MessagePort } from "node:worker_threads";
+import { asHQueueError, HQueueError } from "../errors";
+import type { Session } from "../session";
+import { ignorable } from "../time";
+import { hire } from "./host";
+import { fromPlain, type ToApplication, type ToStreams, type WorkerState } from "./mail";
+import { type Handler, Runner } from "./runner";
+import { Starts } from "./starts";
+import { describeSubscription, type SubscribeOptions, type Subscription } from "./subscription";
+
+/** It keeps the process alive until it is closed, and never stops trying to reach the brokers. */
+export interface Worker {
+  /** For health checks. */
+  readonly state: WorkerState;
+  /** The most recent background error. It stays after the worker has recovered. */
+  readonly lastError: HQueueError | undefined;
+  /** Resolves when the worker has stopped, and rejects if the SDK's thread has failed. */
+  readonly closed: Promise<void>;
+  /** Starts no further message, and resolves when the running handlers have finished or the drain has timed out. */
+  close(): Promise<void>;
+}
+
+class ThreadWorker implements Worker {
+  state: WorkerState = "CONNECTING";
+  lastError: HQueueError | undefined;
+  readonly closed: Promise<void>;
+  readonly #session: Session;
+  readonly #runner: Runner;
+  readonly #port: MessagePort;
+  readonly #dismiss: () => void;
+  #onStarted: (() => void) | undefined;
+  #onStopped: (error: HQueueError | undefined) => void = () => undefined;
+  readonly #post = (mail: ToStreams) => this.#port.postMessage(mail);
+
+  constructor(session: Session, subscription: Subscription, handler: Handler, onStarted: () => void) {
+    const starts = new Starts();
+    const { port1, port2 } = new MessageChannel();
+    this.#session = session;
+    this.#runner = new Runner(handler, starts, session.log, subscription.label);
+    this.#port = port1;
+    this.#onStarted = onStarted;
+    this.closed = ignorable(new Promise((resolve, reject) => (this.#onStopped = (error) => (error ? reject(error) : resolve()))));
+    this.#dismiss = hire({ port: port2, settings: session.brokers.settings, subscription, starts: starts.memory }, (error) =>
+      this.#end(error),
+    );
+    port1.on("message", (mail: ToApplication) => this.#receive(mail));
+    session.workers.add(this);
+  }
+
+  close(): Promise<void> {
+    if (this.#isOpen()) {
+      this.state = "STOPPING";
+      this.#post({ kind: "drain" });
+      this.#runner.drain();
+    }
+    return this.closed;
+  }
+
+  #isOpen(): boolean {
+    return this.state !== "STOPPING" && this.state !== "STOPPED";
+  }
+
+  #receive(mail: ToApplication): void {
+    switch (mail.kind) {
+      case "offer":
+        this.#runner.run(mail, this.#post).catch((error) => this.#end(asHQueueError(error)));
+        break;
+      case "abandon":
+        this.#runner.abandon(mail.slot, mail.why);
+        break;
+      case "log":
+        this.#session.log.write(mail.level, mail.text);
+        break;
+      case "error":
+        if (mail.isLast) this.lastError = fromPlain(mail.error);
+        this.#session.log.report(fromPlain(mail.error));
+        break;
+      case "state":
+        if (this.#isOpen()) this.state = mail.state;
+        break;
+      case "started":
+        this.#onStarted?.();
+        this.#onStarted = undefined;
+        break;
+      case "stopped":
+        this.#end(mail.error && fromPlain(mail.error));
+    }
+  }
+
+  #end(error: HQueueError | undefined): void {
+    if (this.state === "STOPPED") return;
+    this.state = "STOPPED";
+    this.#port.close();
+    this.#dismiss();
+    this.#session.workers.delete(this);
+    this.#runner.drain();
+    this.#runner.abandonAll();
+    this.lastError = error ?? this.lastError;
+    // A failure to start is reported by `subscribe`.
+    if (error && !this.#onStarted) {
+      this.#session.log.write("error", `a worker has stopped: ${error.message}`);
+      this.#session.log.report(error);
+    }
+    this.#onStopped(error);
+  }
+}
+
+export async function startWorker(
+  session: Session,
+  queue: string,
+  name: string,
+  handler: Handler,
+  options: SubscribeOptions,
+): Promise<Worker> {
+  if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+  const { signal } = options;
+  const subscription = describeSubscription(queue, name, options);
+  signal?.throwIfAborted();
+  session.checkNotClosing();
+  return new Promise((resolve, reject) => {
+    const worker: Worker = new ThreadWorker(session, subscription, handler, () => resolve(worker));
+    const close = () => void worker.close();
+    signal?.addEventListener("abort", close, { once: true });
+    // These rejections have an effect only if the worker stops before it has started.
+    worker.closed
+      .then(() => reject(signal?.aborted ? signal.reason : new HQueueError("CLOSED", "the client is closed")), reject)
+      .finally(() => signal?.removeEventListener("abort", close));
+  });
+}

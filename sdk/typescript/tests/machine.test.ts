@@ -1,0 +1,115 @@
+// The worker's state machine, with a scripted clock and no I/O. These are the cases that a real broker cannot produce on demand.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Lane } from "../src/worker/lane";
+import { Machine } from "../src/worker/machine";
+import { type BrokerFrame, BUSY, type Push } from "../src/worker/push";
+import { Starts } from "../src/worker/starts";
+
+function push(id: number, sequences: number[], partition = 0): Push {
+  const ids = sequences.map((sequence) => `1:${sequence}`);
+  return { id, partition, attempt: 1, ordering: "partition", ids, keys: [], encoded: new Uint8Array() };
+}
+
+function setUp(concurrency: number) {
+  const starts = new Starts();
+  const actions: string[] = [];
+  const machine = new Machine(concurrency, {
+    offer(slot, { id }, from) {
+      starts.open(slot, from);
+      actions.push(`offer ${id} from ${from}`);
+    },
+    seal: (slot) => starts.seal(slot),
+    abandon: (_slot, _partition, id) => actions.push(`abandon ${id}`),
+  });
+  const open = (time = 0) => {
+    const lane = new Lane(1000, time);
+    machine.opened(lane, [], time);
+    return lane;
+  };
+  const receive = (lane: Lane, time: number, frame: Partial<BrokerFrame>) => {
+    machine.received(lane, { pushes: [], cancelled: [], moved: [], ...frame }, time);
+  };
+  return { machine, starts, actions, open, receive };
+}
+
+test("an offer that a blocked event loop has not claimed goes back, and can no longer be claimed", () => {
+  const { machine, starts, open, receive } = setUp(4);
+  const lane = open();
+  receive(lane, 0, { pushes: [push(1, [0])] });
+  machine.tick(200);
+  assert.deepEqual(lane.take(200), { results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
+  assert.equal(starts.claim(0, 0), false);
+  machine.tick(1000);
+  assert.equal(lane.take(1000), undefined);
+  machine.finished(0, 0, undefined, 1100);
+  assert.deepEqual(lane.take(1100), { results: [], running: [], slots: 256 });
+});
+
+test("a slow push keeps only the message that was claimed last", () => {
+  const { machine, starts, open, receive } = setUp(1);
+  const lane = open();
+  receive(lane, 0, { pushes: [push(1, [0, 1, 2])] });
+  assert.ok(starts.claim(0, 0) && starts.claim(0, 1));
+  machine.tick(200);
+  assert.equal(starts.claim(0, 2), false);
+  machine.finished(0, 2, undefined, 300);
+  assert.deepEqual(lane.take(300)?.results, [
+    { id: 1, consumed: 1, kept: 1 },
+    { id: 1, consumed: 1 },
+  ]);
+});
+
+test("a stream whose slots were lowered gets the next free slot, even if another is quicker", () => {
+  const { machine, starts, actions, open, receive } = setUp(1);
+  const near = open();
+  const far = open();
+  receive(near, 0, { pushes: [push(1, [0])] });
+  starts.claim(0, 0);
+  receive(far, 0, { pushes: [push(2, [0], 1)] });
+  machine.tick(200);
+  machine.finished(0, 1, undefined, 300);
+  receive(near, 301, { pushes: [push(3, [1])] });
+  receive(far, 350, { pushes: [push(4, [0], 1)] });
+  assert.deepEqual(actions, ["offer 1 from 0", "offer 4 from 0"]);
+});
+
+test("a job that has moved is named everywhere, and withdrawn from the others when one broker cancels it", () => {
+  const { starts, actions, open, receive } = setUp(1);
+  const first = open();
+  const second = open();
+  receive(first, 0, { pushes: [push(1, [0, 1])] });
+  starts.claim(0, 0);
+  receive(first, 50, { moved: [1] });
+  const job = { id: -1, partition: 0, ids: ["1:0"], attempt: 1, runningMs: 50 };
+  assert.deepEqual([first.take(50)?.running, second.take(50)?.running], [[job], [job]]);
+  receive(second, 60, { cancelled: [-1] });
+  assert.deepEqual([first.take(60)?.results, second.take(60)], [[{ id: -1, consumed: 0, kept: 0 }], undefined]);
+  assert.equal(actions.at(-1), "abandon 1:0");
+});
+
+test("an abandoned job holds up its partition, and its success is acknowledged once without a second run", () => {
+  const { machine, starts, actions, open, receive } = setUp(2);
+  const lane = open();
+  receive(lane, 0, { pushes: [push(1, [0])] });
+  starts.claim(0, 0);
+  receive(lane, 10, { cancelled: [1], pushes: [push(2, [0, 1])] });
+  assert.equal(lane.take(10)?.results[0].failure?.kind, BUSY);
+  machine.finished(0, 1, undefined, 20);
+  receive(lane, 30, { pushes: [push(3, [0, 1])] });
+  machine.finished(0, 2, undefined, 40);
+  receive(lane, 50, { pushes: [push(4, [0, 1])] });
+  assert.deepEqual(actions, ["offer 1 from 0", "abandon 1:0", "offer 3 from 1", "offer 4 from 0"]);
+});
+
+test("after a freeze, nothing starts until a frame arrives one interval later", () => {
+  const { actions, open, receive } = setUp(1);
+  const lane = open();
+  receive(lane, 3500, { pushes: [push(1, [0])] });
+  assert.deepEqual(lane.take(3500), { results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
+  receive(lane, 4400, {});
+  assert.equal(lane.take(4400), undefined);
+  receive(lane, 4500, {});
+  assert.deepEqual([lane.take(4500)?.slots, actions], [256, []]);
+});

@@ -1,0 +1,79 @@
+// The packed tarball, installed outside the checkout.
+
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { Broker, directory, freePort, PACKAGE, run, until } from "./support";
+
+async function install(t: TestContext): Promise<string> {
+  const project = directory(t);
+  const npm = (...args: string[]) => run("npm", [...args, "--offline", "--silent", "--cache", join(project, "cache")], project);
+  writeFileSync(join(project, "package.json"), '{ "type": "module" }');
+  const tarball = (await npm("pack", PACKAGE)).trim();
+  await npm("install", "--no-audit", "--no-fund", `./${tarball}`);
+  mkdirSync(join(project, "node_modules/@types"));
+  for (const name of ["express", "@types/express", "@types/node"]) {
+    symlinkSync(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
+  }
+  return project;
+}
+
+/** Saves each example under the name in its first line. */
+function saveExamples(project: string): string[] {
+  const page = readFileSync(join(PACKAGE, "../../docs/typescript.md"), "utf8");
+  return [...page.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)].map(([, code, name]) => {
+    writeFileSync(join(project, name), code);
+    return name;
+  });
+}
+
+const BOTH_WAYS = `
+import assert = require("node:assert/strict");
+import required = require("hqueue-sdk");
+
+import("hqueue-sdk").then((imported) => {
+  assert.deepEqual({ ...imported }, { ...required });
+  const error: required.Busy = new imported.Busy("later");
+  console.log(error instanceof required.Busy, Object.keys(imported).join(" "));
+});
+`;
+
+test("the package works outside the checkout", async (t) => {
+  const project = await install(t);
+  const examples = saveExamples(project);
+  assert.deepEqual(examples, ["tasks.ts", "server.ts", "tasks.test.ts", "put.ts", "produce.ts", "worker.ts", "scan.ts"]);
+  writeFileSync(join(project, "both-ways.cts"), BOTH_WAYS);
+  const flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022", "--lib", "es2022"];
+  await run(join(PACKAGE, "node_modules/.bin/tsc"), [...flags, ...examples, "both-ways.cts"], project);
+  const broker = await Broker.start(t);
+  const start = (file: string, env?: Record<string, string>) => broker.node(join(project, file), env);
+
+  await t.test("import and require give the same classes", async () => {
+    assert.equal(await start("both-ways.cjs").succeeds(), "true Busy Client HQueueError Reject Tasks connect\n");
+  });
+
+  await t.test("the manual's examples of messages", async () => {
+    assert.equal(await start("put.js").succeeds(), "stored\ntrue\n");
+    assert.match(await start("produce.js").succeeds(), /^\d+:\d+\n$/);
+    assert.equal(await start("scan.js").succeeds(), 'customer-42 {"order":17}\n');
+    const worker = start("worker.js");
+    await worker.prints("charged order 17");
+    worker.process.kill("SIGTERM");
+    await worker.succeeds();
+    assert.equal(worker.errors, "");
+  });
+
+  await t.test("the manual's examples of tasks", async () => {
+    assert.match(await start("tasks.test.js", { HQUEUE_CONNECT: "not an address" }).succeeds(), /pass 2/);
+    const port = await freePort();
+    const server = start("server.js", { PORT: String(port) });
+    const ask = (path: string, method = "GET") => fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { connection: "close" } });
+    await until("the health check", async () => (await ask("/health").catch(() => undefined))?.ok);
+    assert.equal((await ask("/accounts/ann@example.com", "POST")).status, 201);
+    await server.prints("Welcome to ann@example.com, attempt 1");
+    server.process.kill("SIGTERM");
+    await server.succeeds();
+    assert.equal(server.errors, "");
+  });
+});

@@ -1,0 +1,165 @@
+// Brokers and programs that end with their test.
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { Client, type ClientOptions, type Logger } from "hqueue-sdk";
+
+/** The tests run from tests/build. */
+export const PACKAGE = fileURLToPath(new URL("../..", import.meta.url));
+const BROKER = process.env.HQUEUE_BIN ?? "hqueue";
+const WAIT_MS = 60_000;
+
+// The settings of a real cluster must not reach the tests.
+for (const name of Object.keys(process.env)) {
+  if (name.startsWith("HQUEUE_")) delete process.env[name];
+}
+
+const cleanUps = new WeakMap<TestContext, (() => unknown)[]>();
+
+/** Unlike `t.after`, this runs the last function first. */
+export function atEnd(t: TestContext, cleanUp: () => unknown): void {
+  const stack = cleanUps.get(t) ?? [];
+  if (stack.length === 0) {
+    t.after(async () => {
+      for (const each of stack.reverse()) await each();
+    });
+  }
+  cleanUps.set(t, stack);
+  stack.push(cleanUp);
+}
+
+export async function until<T>(what: string, condition: () => T | Promise<T>): Promise<NonNullable<T>> {
+  const deadline = Date.now() + WAIT_MS;
+  for (;;) {
+    const result = await condition();
+    if (result) return result;
+    assert.ok(Date.now() < deadline, `timed out: ${what}`);
+    await sleep(25);
+  }
+}
+
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
+
+export function directory(t: TestContext): string {
+  const path = mkdtempSync(join(tmpdir(), "hqueue-ts-"));
+  atEnd(t, () => rmSync(path, { recursive: true, force: true }));
+  return path;
+}
+
+export async function run(command: string, args: string[], cwd?: string): Promise<string> {
+  try {
+    return (await promisify(execFile)(command, args, { cwd, timeout: 2 * WAIT_MS })).stdout;
+  } catch (error) {
+    throw new Error(`${String(error)}\n${(error as { stdout?: string }).stdout}`);
+  }
+}
+
+export function hqueue(...args: string[]): Promise<string> {
+  return run(BROKER, args);
+}
+
+export async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await promisify(server.close).call(server);
+  return port;
+}
+
+export class Lines implements Logger {
+  readonly lines: string[] = [];
+  readonly warn = (line: string) => void this.lines.push(line);
+  readonly error = this.warn;
+
+  with(text: string): string[] {
+    return this.lines.filter((line) => line.includes(text));
+  }
+}
+
+export class Program {
+  readonly process: ChildProcess;
+  output = "";
+  errors = "";
+  readonly #closed: Promise<unknown[]>;
+
+  constructor(t: TestContext, command: string, args: string[], env: Record<string, string> = {}) {
+    // Without NODE_TEST_CONTEXT, a program that has tests of its own reports them as usual.
+    this.process = spawn(command, args, { env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env } });
+    this.process.stdout?.on("data", (chunk) => (this.output += chunk));
+    this.process.stderr?.on("data", (chunk) => (this.errors += chunk));
+    this.#closed = once(this.process, "close");
+    atEnd(t, () => this.kill());
+  }
+
+  async prints(text: string): Promise<void> {
+    await until(`the output ${text}`, () => {
+      assert.ok(this.output.includes(text) || this.process.exitCode === null, `it ended before ${text}: ${this.errors}`);
+      return this.output.includes(text);
+    });
+  }
+
+  /** Waits until it has ended by itself, and returns its output. */
+  async succeeds(): Promise<string> {
+    await until("the exit", () => this.process.exitCode !== null || this.process.signalCode);
+    assert.deepEqual(await this.#closed, [0, null], this.errors + this.output);
+    return this.output;
+  }
+
+  async kill(): Promise<void> {
+    this.process.kill("SIGKILL");
+    await this.#closed;
+  }
+}
+
+export class Broker {
+  url = "127.0.0.1:0";
+  program!: Program;
+  readonly #t: TestContext;
+  readonly #flags: string[];
+
+  private constructor(t: TestContext, flags: string[]) {
+    this.#t = t;
+    this.#flags = ["--data", join(directory(t), "data"), "--http", "127.0.0.1:0", ...flags];
+  }
+
+  static async start(t: TestContext, ...flags: string[]): Promise<Broker> {
+    const broker = new Broker(t, flags);
+    await broker.restart();
+    return broker;
+  }
+
+  /** Kills the broker if it runs, and starts it with the same address and data. */
+  async restart(): Promise<void> {
+    await this.program?.kill();
+    const program = new Program(this.#t, BROKER, ["standalone", "--listen", this.url, ...this.#flags]);
+    this.program = program;
+    this.url = await until("the broker", () => /serving on (127\.0\.0\.1:\d+)\D/.exec(program.errors + program.output)?.[1]);
+  }
+
+  run(...args: string[]): Promise<string> {
+    return hqueue(...args, "--connect", this.url);
+  }
+
+  client(options: ClientOptions = {}): Client {
+    const client = new Client({ url: this.url, logger: new Lines(), ...options });
+    atEnd(this.#t, () => client.close().catch(() => undefined));
+    return client;
+  }
+
+  node(file: string, env: Record<string, string> = {}): Program {
+    return new Program(this.#t, process.execPath, [file], { HQUEUE_CONNECT: this.url, ...env });
+  }
+}
