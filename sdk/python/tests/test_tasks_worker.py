@@ -127,7 +127,8 @@ def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(tasks):
     hang.enqueue(False)
     with running(tasks, options={"max-run-time": "1s", "max-attempts": 1}):
         assert cancelled.wait(TIMEOUT)
-    assert loops == [loops[0]] * 2
+        wait(lambda: len(loops) >= 2)
+    assert len(set(loops)) == 1
 
 
 def test_a_worker_waits_for_the_broker(broker, tasks, caplog):
