@@ -46,7 +46,7 @@ def time_to_start(times: Times) -> Figures:
     return {"p50_ms": percentiles[49], "p99_ms": percentiles[98]}
 
 
-# The seconds add up to about 7, so that five rounds of ten systems fit into 8 minutes.
+# The seconds add up to about 7, so that five rounds of twelve systems fit into 10 minutes.
 ENQUEUE_ALONE = Case("enqueue-1", enqueue_rate, seconds=0.8, callers=1, pauses_worker=True)
 ENQUEUE_TOGETHER = Case(f"enqueue-{CONCURRENCY}", enqueue_rate, seconds=1.0, pauses_worker=True)
 START_EMPTY = Case("start-empty", time_to_start, seconds=1.5, interval_us=LOW_RATE_INTERVAL_US)

@@ -10,6 +10,7 @@ from servers import Servers
 
 @dataclass(frozen=True)
 class Program:
+    language: str
     command: tuple[str, ...]
     needs: tuple[str, ...] = ()
     """Arguments of the script `install`."""
@@ -31,20 +32,25 @@ class System:
     store: Store
 
     def is_compared_with(self, other: "System") -> bool:
-        """HQueue on its local log is compared with the peers on Redis, and HQueue on PostgreSQL with those on PostgreSQL."""
+        """HQueue on its local log is compared with the peers on Redis, and HQueue on PostgreSQL with those on PostgreSQL.
+
+        The Python SDK is compared with all of them, and another SDK with those in its language.
+        """
+        if self.program.language not in ("python", other.program.language):
+            return False
         return self.store.is_hqueue and not other.store.is_hqueue and self.store.is_on_postgres == other.store.is_on_postgres
 
 
 def python(file: str) -> Program:
-    return Program((sys.executable, str(SOURCE / "python" / file)))
+    return Program("python", (sys.executable, str(SOURCE / "python" / file)))
 
 
 def node(file: str) -> Program:
-    return Program(("node", str(INSTALLED / "node" / file)), needs=("node",))
+    return Program("typescript", ("node", str(INSTALLED / "node" / file)), needs=("node",))
 
 
 def go(package: str) -> Program:
-    return Program((str(INSTALLED / "go" / package),), needs=("go",))
+    return Program("go", (str(INSTALLED / "go" / package),), needs=("go",))
 
 
 HQUEUE = Store(Servers.hqueue, is_hqueue=True)
@@ -56,6 +62,7 @@ POSTGRES = Store(Servers.postgres, needs=("postgres",), is_on_postgres=True)
 # Systems take turns in this order, so those that are compared are close in time.
 SYSTEMS = [
     System("hqueue", "HQueue", python("with_hqueue.py"), HQUEUE),
+    System("hqueue-typescript", "HQueue, TypeScript", node("with-hqueue.ts"), HQUEUE),
     System("bullmq", "BullMQ, synced", node("with-bullmq.ts"), SYNCED_REDIS),
     System("dramatiq", "Dramatiq, synced", python("with_dramatiq.py"), SYNCED_REDIS),
     System("celery", "Celery, synced", python("with_celery.py"), SYNCED_REDIS),
@@ -64,5 +71,6 @@ SYSTEMS = [
     System("celery-unsynced", "Celery, unsynced", python("with_celery.py"), DEFAULT_REDIS),
     System("hqueue-postgres", "HQueue on PostgreSQL", python("with_hqueue.py"), HQUEUE_ON_POSTGRES),
     System("graphile-worker", "graphile-worker", node("with-graphile-worker.ts"), POSTGRES),
+    System("hqueue-go-postgres", "HQueue on PostgreSQL, Go", go("hqueue"), HQUEUE_ON_POSTGRES),
     System("river", "River", go("river"), POSTGRES),
 ]
