@@ -5,6 +5,6 @@
 // in batches. [Queue.Subscribe] runs a [Handler], and [Queue.Scan] reads without consuming. The package tasks builds typed background
 // jobs on these. Clients, queues, producers and workers are safe for concurrent use.
 //
-// Every error that the package returns is an [*Error]. Options and results are structs that may gain fields, so name the fields in
-// literals. The zero value of an option selects its default.
+// Every error that the package returns is or wraps an [*Error]. Options and results are structs that may gain fields, so name the
+// fields in literals. The zero value of an option selects its default.
 package hqueue

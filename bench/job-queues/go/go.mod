@@ -22,4 +22,7 @@ require (
 	github.com/tidwall/pretty v1.2.1 // indirect
 	github.com/tidwall/sjson v1.2.5 // indirect
 	golang.org/x/text v0.43.0 // indirect
+	hqueue.invalid/sdk/go v0.0.0
 )
+
+replace hqueue.invalid/sdk/go => ../../../sdk/go

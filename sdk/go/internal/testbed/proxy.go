@@ -1,0 +1,84 @@
+package testbed
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"net"
+	"sync"
+	"testing"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+// A Proxy stands in front of a plaintext broker, and can tamper with its frames.
+type Proxy struct {
+	Address string
+
+	mutex sync.Mutex
+	// tamper returns the frame to pass on, or nil to end the connection.
+	tamper func(frame []byte) []byte
+}
+
+// NewProxy starts a proxy that ends with the test.
+func NewProxy(t testing.TB, target string) *Proxy {
+	listener := Must(net.Listen("tcp", "127.0.0.1:0"))
+	t.Cleanup(func() { _ = listener.Close() })
+	p := &Proxy{Address: listener.Addr().String(), tamper: func(frame []byte) []byte { return frame }}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go p.serve(client, target)
+		}
+	}()
+	return p
+}
+
+// Tamper sets the function that changes the broker's frames.
+func (p *Proxy) Tamper(tamper func(frame []byte) []byte) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.tamper = tamper
+}
+
+// LoseReply ends the connection in place of the next reply to a method.
+func (p *Proxy) LoseReply(method string) {
+	isLost := false
+	p.Tamper(func(frame []byte) []byte {
+		if !isLost && bytes.Contains(frame, []byte(method)) {
+			isLost = true
+			return nil
+		}
+		return frame
+	})
+}
+
+func (p *Proxy) serve(client net.Conn, target string) {
+	defer client.Close()
+	broker, err := net.Dial("tcp", target)
+	if err != nil {
+		return
+	}
+	defer broker.Close()
+	go func() {
+		defer broker.Close()
+		_, _ = io.Copy(broker, client)
+	}()
+	for {
+		frame, err := wire.ReadFrame(broker)
+		if err != nil {
+			return
+		}
+		p.mutex.Lock()
+		frame = p.tamper(frame)
+		p.mutex.Unlock()
+		if frame == nil {
+			return
+		}
+		// A failed write is followed by a failed read.
+		_, _ = client.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
+	}
+}

@@ -1,0 +1,174 @@
+package hqueue_test
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/testbed"
+)
+
+var (
+	codeBlock = regexp.MustCompile("(?s)(?:<!-- file: (\\S+) -->\n)?```(\\w+)\n(.*?)```")
+	gitTag    = regexp.MustCompile(`sdk/go/v[\d.]*\d`)
+)
+
+// A reader follows docs/go.md in a directory outside the checkout.
+type reader struct {
+	t           *testing.T
+	directory   string
+	environment []string
+}
+
+func (r *reader) run(directory, script string) string {
+	r.t.Helper()
+	var output, log testbed.Output
+	command := exec.Command("bash", "-euc", script)
+	command.Dir = directory
+	command.Env = r.environment
+	command.Stdout = &output
+	command.Stderr = &log
+	if err := command.Run(); err != nil {
+		r.t.Fatalf("%s: %v\n%s%s", script, err, &output, &log)
+	}
+	return output.String()
+}
+
+// newReader publishes the SDK in a local git repository, for which the page's host name stands. Nothing can reach the network.
+func newReader(t *testing.T, broker *testbed.Broker, tag string) *reader {
+	host := t.TempDir()
+	r := &reader{t: t, directory: t.TempDir(), environment: append(os.Environ(),
+		"HQUEUE_CONNECT="+broker.Address,
+		"GIT_CONFIG_GLOBAL="+os.DevNull,
+		"GIT_CONFIG_COUNT=3",
+		"GIT_CONFIG_KEY_0=url.file://"+host+"/.insteadOf",
+		"GIT_CONFIG_VALUE_0=https://git.example.com/",
+		"GIT_CONFIG_KEY_1=protocol.allow",
+		"GIT_CONFIG_VALUE_1=never",
+		"GIT_CONFIG_KEY_2=protocol.file.allow",
+		"GIT_CONFIG_VALUE_2=always",
+		"GOPROXY=off",
+		"GOSUMDB=off",
+		"GOWORK=off",
+		"GOMODCACHE="+t.TempDir(),
+		"GOFLAGS=-race -modcacherw",
+	)}
+	if err := os.CopyFS(filepath.Join(host, "hqueue.git/sdk/go"), os.DirFS(".")); err != nil {
+		t.Fatal(err)
+	}
+	r.run(host, "cd hqueue.git; git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm SDK; git tag "+tag)
+	return r
+}
+
+func TestTheManual(t *testing.T) {
+	t.Parallel()
+	page := string(testbed.Must(os.ReadFile("../../docs/go.md")))
+	broker := testbed.Start(t)
+	r := newReader(t, broker, gitTag.FindString(page))
+	printed := ""
+	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
+		switch file, language, text := block[1], block[2], block[3]; {
+		case file != "":
+			path := filepath.Join(r.directory, file)
+			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil || os.WriteFile(path, []byte(text), 0o600) != nil {
+				t.Fatal("cannot save", file)
+			}
+		case language == "sh":
+			printed = r.run(r.directory, text)
+		case language != "output" || printed != text:
+			t.Fatalf("the block\n%s\nfollows the output\n%s", text, printed)
+		}
+	}
+	if unformatted := r.run(r.directory, "gofmt -l . && go build -o program ./service"); unformatted != "" {
+		t.Error("not formatted:", unformatted)
+	}
+	checkService(t, broker, r)
+}
+
+// checkService takes the page's service through a crash of the broker, and sends it SIGTERM while it is billing.
+func checkService(t *testing.T, broker *testbed.Broker, r *reader) {
+	free := testbed.Must(net.Listen("tcp", "127.0.0.1:0"))
+	address := free.Addr().String()
+	_ = free.Close()
+	var output testbed.Output
+	service := exec.CommandContext(t.Context(), filepath.Join(r.directory, "program"))
+	service.Env = append(r.environment, "ADDRESS="+address)
+	service.Stdout = &output
+	service.Stderr = &output
+	if err := service.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { t.Log(&output) }()
+	// The server's shutdown would wait for a spare connection that has carried no request.
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	status := func(method, path string) int {
+		response, err := web.Do(testbed.Must(http.NewRequest(method, "http://"+address+path, nil)))
+		if err != nil {
+			return 0
+		}
+		defer response.Body.Close()
+		return response.StatusCode
+	}
+	var ids []string
+	var customers sync.WaitGroup
+	order := func(count int) {
+		for range count {
+			id := fmt.Sprintf("order-%03d", len(ids))
+			ids = append(ids, id)
+			customers.Go(func() {
+				if code := status("POST", "/orders/"+id); code != http.StatusOK {
+					t.Error(id, code)
+				}
+			})
+		}
+	}
+
+	testbed.Until(t, "the service", func() bool { return status("GET", "/health") == http.StatusOK })
+	order(20)
+	testbed.Until(t, "a running job", func() bool { return output.Count("billing order-") > 0 })
+	broker.Kill()
+	order(20)
+	testbed.Until(t, "a failing health check", func() bool { return status("GET", "/health") == http.StatusServiceUnavailable })
+	broker.Restart()
+	customers.Wait()
+	testbed.Until(t, "all bills", func() bool {
+		return !slices.ContainsFunc(ids, func(id string) bool { return output.Count("billed "+id) == 0 })
+	})
+
+	order(1)
+	customers.Wait()
+	testbed.Until(t, "the last job", func() bool { return output.Count("billing "+ids[len(ids)-1]) > 0 })
+	if err := service.Process.Signal(syscall.SIGTERM); err != nil || service.Wait() != nil {
+		t.Error("the service has not ended cleanly")
+	}
+	if output.Count("billed order-") != output.Count("billing order-") {
+		t.Error("a job was cut off")
+	}
+	queue := broker.Client(hqueue.Config{}).Queue("billing")
+	if stored := slices.Sorted(slices.Values(testbed.Values(t, queue, hqueue.ScanOptions{}))); !slices.Equal(stored, ids) {
+		t.Error("stored", strings.Join(stored, " "))
+	}
+	last := testbed.Must(explainKey(t, queue, ids[len(ids)-1]))
+	if state := last.Subscribers["biller"].State; state != "delivered" {
+		t.Error("the drained job is", state)
+	}
+}
+
+func explainKey(t *testing.T, queue *hqueue.Queue, key string) (hqueue.Explanation, error) {
+	for message, err := range queue.Scan(t.Context(), hqueue.ScanOptions{}) {
+		if testbed.Must(message, err).Key == key {
+			return queue.Explain(t.Context(), hqueue.Receipt{Partition: message.Partition, ID: message.ID})
+		}
+	}
+	return hqueue.Explanation{}, fmt.Errorf("%s is not stored", key)
+}
