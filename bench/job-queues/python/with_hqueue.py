@@ -1,4 +1,4 @@
-"""HQueue through its Python SDK, set up as in docs/jobs.md."""
+"""HQueue through the subscribers of its Python SDK."""
 
 import json
 import platform
