@@ -6,6 +6,8 @@ import "./styles/data.css";
 import { render } from "preact";
 import { App } from "./shell/App";
 import { restoreTheme } from "./shell/theme";
+import { protectText } from "./ui/text";
 
+protectText();
 restoreTheme();
 render(<App />, document.getElementById("app") ?? document.body);

@@ -2,10 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "../../tests/console/support/deadline.mjs";
 import { allows } from "../src/api/grants";
 import type { QueueOverview } from "../src/api/types";
+import { revealControls, splitPhrases } from "../src/lib/bidi";
 import { withHistory } from "../src/lib/series";
 import { brokenJsonWarning, trim, typographyWarning } from "../src/lib/typography";
 import { formatDuration, formatSize, parsePartitions, withLocalZone } from "../src/lib/units";
 import { indentJson } from "../src/messages/content";
+import { parseReference } from "../src/messages/reference";
 import { findProblems } from "../src/overview/health";
 import { TrafficHistory } from "../src/overview/history";
 
@@ -84,8 +86,12 @@ test("the worst problem comes first", () => {
   );
 });
 
+test("a job that runs for long is lag, but no problem", () => {
+  assert.deepEqual(findProblems(overview(0, queue({ lag_messages: 5, lag_seconds: 0 }))), []);
+});
+
 test("the broker's history has gaps where it has no samples, and the tab continues it", () => {
-  const samples = [10, 20, 50].map((time_ms) => ({ time_ms, published: 0, delivered: 0, lag_messages: time_ms }));
+  const samples = [10, 20, 50].map((time_ms) => ({ time_ms, published: 0, delivered: 0, failed: 0, lag_messages: time_ms }));
   const live = [48, 52].map((time) => ({ time, delivered: 1, lag: time }));
   assert.deepEqual(
     withHistory({ interval_ms: 10, samples, warnings: [] }, live).map(({ lag }) => lag),
@@ -101,4 +107,35 @@ test("pasted typography is reported, and ordinary text is not", () => {
   assert.equal(trim("\ufeff\u200b q\u00a0"), "q");
   assert.ok(brokenJsonWarning("Value", "{\u201ca\u201d: 1}"));
   for (const text of ['{"a": "\u201cb\u201d"}', "\u201cb\u201d"]) assert.equal(brokenJsonWarning("Value", text), undefined);
+});
+
+test("a job is named by an id, with or without its partition, or by a handle", () => {
+  const handle = "01a2c3d37ed3000101a2c39c90550000";
+  assert.deepEqual(parseReference(" 17:0\n"), { id: "17:0", partition: undefined });
+  for (const text of ["0/17:0", "0 17:0", "0\t17:0"]) assert.deepEqual(parseReference(text), { id: "17:0", partition: 0 });
+  for (const text of [handle, handle.toUpperCase(), `1 ${handle}`]) assert.deepEqual(parseReference(text), { handle });
+  assert.deepEqual(parseReference(`${handle}.12`), { handle: `${handle}.12` });
+  for (const text of ["", "17", "17:", "-1/17:0", "17:0/..", handle.slice(1), `${handle}.`])
+    assert.equal(parseReference(text), undefined, text);
+});
+
+test("every direction control is shown by name, and joiners are kept", () => {
+  for (const code of "061C 200E 200F 202A 202B 202C 202D 202E 2066 2067 2068 2069".split(" ")) {
+    const text = `a${String.fromCharCode(parseInt(code, 16))}b`;
+    assert.equal(revealControls(text), `a<U+${code}>b`);
+    assert.ok(typographyWarning("Topic", text), code);
+  }
+  assert.equal(revealControls("می\u200cشود"), "می\u200cشود");
+});
+
+test("a right-to-left phrase is kept whole, without the text around it", () => {
+  const phrases = (text: string) => splitPhrases(text).filter((_, i) => i % 2);
+  const [one, two] = ["שלום", "مرحبا"];
+  assert.deepEqual(phrases(`failed: ${one} Redis ${two}!; 3 ahead (linger)`), [`${one} Redis ${two}!`]);
+  assert.deepEqual(phrases(`${one} Redis`), [`${one} Redis`]);
+  assert.deepEqual(phrases(`a ${one} 4.02; b`), [`${one} 4.02`]);
+  assert.deepEqual(phrases(`a ${one} (${two}) b`), [`${one} (${two})`]);
+  assert.deepEqual(phrases(`a ${one}"${one} b`), [`${one}"${one}`]);
+  for (const text of [`{"${one}":"${two}"}`, `${one}=${two}`, `${one}\n${two}`, `${one}\u2029${two}`, `(${one}) ${two}`])
+    assert.deepEqual(phrases(text), [one, two], text);
 });

@@ -34,8 +34,8 @@ consoleTest("subscribers of several queues are found, resumed and redriven toget
   await page.getByLabel("Filter subscribers").fill("paused");
   await ui.seesNames(["billing"]);
 
-  await ui.click("Find a queue or subscriber");
-  await ui.fill({ Name: "-us" });
+  await ui.click("Find a queue, subscriber or job");
+  await ui.fill({ "Name, id or handle": "-us" });
   await page.getByRole("option", { name: "b / mail-us" }).click();
   await ui.seesTitle("mail-us");
 });

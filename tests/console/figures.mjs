@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { consoleTest } from "./support/browser.mjs";
 import { eventually } from "./support/wait.mjs";
+import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
 
 consoleTest("lag is shown by partition, and brokers with their resources", async ({ broker, page, ui }) => {
   await broker.createQueue("q", 2);
@@ -21,26 +22,33 @@ consoleTest("lag is shown by partition, and brokers with their resources", async
   await ui.row(/\d+\.\d+\.\d+.*iB of .*iB of /).waitFor();
 });
 
-consoleTest("a chart starts with the broker's history", async ({ broker, page, ui }) => {
+consoleTest("a chart starts with the broker's history", async ({ t, broker, page, ui }) => {
+  const webhook = await startWebhook(t, () => true);
   await broker.createQueue("q");
-  await broker.subscribe("q", "s");
+  await broker.subscribe("q", "s", { addresses: [webhook.url], options: { ...FAST_RETRIES, "max-attempts": "1000000" } });
   await broker.publish("q", ["1", "2", "3"]);
-  // Only the broker can know about this lag, because the tab is opened after it is gone.
-  await eventually(async () => assert.equal((await broker.get("/history")).samples.at(-1)?.lag_messages, 3));
+  // Only the broker can know about this lag and these failures, because the tab is opened after they are gone.
+  await eventually(async () => {
+    const { samples } = await broker.get("/history");
+    assert.ok(samples.some(({ lag_messages, failed }) => lag_messages === 3 && failed >= 0.1));
+  });
   await broker.post("/queues/q/subscribers/s/seek", { position: "latest" });
-  for (const path of ["/", "/queues/q", "/queues/q/subscribers/s"]) {
-    await ui.open(path);
-    const chart = page.getByRole("region", { name: "Lag" });
-    await eventually(async () => {
+  const hoverUntil = (name, legend) =>
+    eventually(async () => {
+      const chart = page.getByRole("region", { name });
       const plot = chart.locator(".u-over");
       await plot.scrollIntoViewIfNeeded();
       const { x, y, width } = await plot.boundingBox();
       for (let offset = width - 1; offset > 0; offset -= width / 20) {
         await page.mouse.move(x + offset, y + 20);
-        if ((await chart.locator(".legend b").textContent()) === "3") return;
+        if (legend.test(await chart.locator(".legend").last().textContent())) return;
       }
-      assert.fail(`no sample with the old lag on ${path}`);
+      assert.fail(`no sample with ${legend} on ${page.url()}`);
     });
+  for (const path of ["/", "/queues/q", "/queues/q/subscribers/s"]) {
+    await ui.open(path);
+    await hoverUntil("Lag", /^Messages 3$/);
+    await hoverUntil("Throughput", /^Failed [\d.]*[1-9]/);
   }
 });
 

@@ -105,6 +105,15 @@ consoleTest(
     assert.doesNotMatch(await page.content(), /confidential|Skip message/);
     const [blocked] = (await broker.get("/queues/orders/subscribers/orders-reader")).blocked_partitions;
     assert.match(blocked.cause, /confidential/);
+
+    await ui.follow(/^Jobs$/);
+    await ui.sees("blocked", page.getByRole("region", { name: "Waiting" }));
+    assert.doesNotMatch(await page.content(), /confidential/);
+    await ui.open("/queues/orders");
+    await ui.findJob(blocked.id);
+    await ui.sees("blocked", page.getByRole("region", { name: "Delivery to orders-reader" }));
+    assert.equal(await page.locator("main button").count(), 0);
+    assert.doesNotMatch(await page.content(), /confidential/);
   },
   SECURED,
 );

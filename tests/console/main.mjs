@@ -8,9 +8,12 @@ describe("console", async () => {
   // A test that has timed out may have left something behind that keeps the process alive.
   after(() => setTimeout(() => process.exit(1), 30_000).unref());
   await import("./bulk.mjs");
+  await import("./direction.mjs");
   await import("./figures.mjs");
   await import("./filters.mjs");
+  await import("./find.mjs");
   await import("./incident.mjs");
+  await import("./jobs.mjs");
   await import("./login.mjs");
   await import("./markup.mjs");
   await import("./messages.mjs");

@@ -198,6 +198,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/delayed/{handle}/explain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Show what has become of a delayed put */
+        get: operations["explain_delayed"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/disable": {
         parameters: {
             query?: never;
@@ -508,6 +525,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the messages that a subscriber is running, and those that wait for another attempt */
+        get: operations["list_jobs"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/messages": {
         parameters: {
             query?: never;
@@ -760,6 +794,10 @@ export interface components {
              * @description The HTTP status, if a webhook responded.
              */
             status?: number | null;
+            /** @description The topic of the first message, if the attempt did not succeed. */
+            topic?: string | null;
+            /** @description The stack trace that the consumer sent. Only the newest failures keep theirs. */
+            trace?: string | null;
             /** @description The `webhook-id` of the first request. */
             webhook_id?: string | null;
         };
@@ -826,6 +864,8 @@ export interface components {
             endpoint: string;
             result: string;
             time: string;
+            /** @description The stack trace that the consumer sent. */
+            trace?: string | null;
         };
         /** @description How one queue, subscriber or schedule differs from its definition. */
         Change: {
@@ -881,6 +921,8 @@ export interface components {
             key?: string | null;
             /** @description Dead-lettered before this time. */
             to?: string | null;
+            /** @description The topic of the original message. */
+            topic?: string | null;
         };
         DeadLetterId: {
             id: string;
@@ -985,6 +1027,9 @@ export interface components {
             dropped: number;
         };
         Explanation: {
+            /** @description When a pending delayed put is due. */
+            deliver_at?: string | null;
+            /** @description Empty for a delayed put that has not been released. */
             id: string;
             /** Format: int32 */
             partition: number;
@@ -1029,6 +1074,44 @@ export interface components {
             /** @description Absent if the fault is in a combination of settings. */
             setting?: string | null;
             subscriber?: string | null;
+        };
+        /** @description A message that a subscriber is working on, or that waits for its next attempt. */
+        Job: {
+            /**
+             * Format: int32
+             * @description The attempt that is running or comes next.
+             */
+            attempt: number;
+            /** @description Absent if the job is running or blocked. */
+            due_at?: string | null;
+            error?: string | null;
+            id: string;
+            key?: string | null;
+            /**
+             * Format: int64
+             * @description How many messages the call has, or how many wait with this one. It includes this one.
+             */
+            messages: number;
+            /** Format: int32 */
+            partition: number;
+            /** @description Why it waits: `retrying`, `deferred` or `blocked` */
+            reason?: string | null;
+            /** Format: int64 */
+            running_ms?: number | null;
+            /** @description The topic and the key are for display: each has at most 256 bytes, and bytes that are not UTF-8 are replaced. */
+            topic?: string | null;
+            worker?: string | null;
+        };
+        Jobs: {
+            /** @description The limit has cut that list short. */
+            more_running: boolean;
+            more_waiting: boolean;
+            /** @description The longest running come first. */
+            running: components["schemas"]["Job"][];
+            /** @description Those that are due next come first. Messages that have not been tried yet are not listed. */
+            waiting: components["schemas"]["Job"][];
+            /** @description Brokers whose jobs are missing. */
+            warnings?: string[];
         };
         /** @description A queue, a subscriber or a schedule that a definition leaves out, or the settings that it leaves out of one. */
         Kept: {
@@ -1296,7 +1379,7 @@ export interface components {
             lag_messages: number;
             /**
              * Format: double
-             * @description The age of the oldest unconsumed message.
+             * @description The age of the oldest unconsumed message, leaving out the jobs that workers are running for the first time.
              */
             lag_seconds: number;
             /** Format: int32 */
@@ -1506,6 +1589,11 @@ export interface components {
              * @description Messages per second.
              */
             delivered: number;
+            /**
+             * Format: float
+             * @description Calls per second that failed or were rejected.
+             */
+            failed: number;
             /** Format: int64 */
             lag_messages: number;
             /**
@@ -1726,6 +1814,8 @@ export type Explanation = components['schemas']['Explanation'];
 export type Fetched = components['schemas']['Fetched'];
 export type History = components['schemas']['History'];
 export type InvalidSetting = components['schemas']['InvalidSetting'];
+export type Job = components['schemas']['Job'];
+export type Jobs = components['schemas']['Jobs'];
 export type Kept = components['schemas']['Kept'];
 export type KeyStatus = components['schemas']['KeyStatus'];
 export type Lag = components['schemas']['Lag'];
@@ -2358,6 +2448,40 @@ export interface operations {
             };
         };
     };
+    explain_delayed: {
+        parameters: {
+            query?: {
+                /** @description The default is all subscribers. */
+                subscriber?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                handle: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Explanation"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     disable_queue: {
         parameters: {
             query?: never;
@@ -2956,6 +3080,8 @@ export interface operations {
                 partition?: number;
                 /** @description A message id, or the `webhook-id` of a request. */
                 id?: string;
+                /** @description Only attempts that did not succeed have a topic. */
+                topic?: string;
                 limit?: number;
             };
             header?: never;
@@ -3026,6 +3152,8 @@ export interface operations {
                 from?: string;
                 /** @description Dead-lettered before this time. */
                 to?: string;
+                /** @description The topic of the original message. */
+                topic?: string;
                 /** @description The value of the `hq-key` header. */
                 key?: string;
                 /** @description Text in the last error. Letter case matters. */
@@ -3123,6 +3251,40 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Redriven"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_jobs: {
+        parameters: {
+            query?: {
+                /** @description The length of each list. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Jobs"];
                 };
             };
             /** @description An error */

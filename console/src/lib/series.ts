@@ -18,15 +18,20 @@ export const append = <S extends { time: number }>(samples: S[], sample: S) => [
   sample,
 ];
 
+/** A tab does not measure everything that the broker does. */
+type ChartSample = Sample<"delivered" | "lag"> & Partial<Sample<"published" | "failed">>;
+
 /** The broker's samples, followed by the later ones of this tab. The line breaks where the broker has none. */
-export function withHistory(history: History | undefined, live: (Sample<"delivered" | "lag"> & { published?: number | null })[]) {
-  const stored = (history?.samples ?? []).flatMap(({ time_ms: time, published, delivered, lag_messages: lag }, i, all) => {
-    const next = (all[i - 1]?.time_ms ?? time) + (history?.interval_ms ?? 0);
-    const gap = next < time ? [{ time: next, published: null, delivered: null, lag: null }] : [];
-    return [...gap, { time, published, delivered, lag }];
-  });
+export function withHistory(history: History | undefined, live: ChartSample[]): ChartSample[] {
+  const stored = (history?.samples ?? []).flatMap(
+    ({ time_ms: time, published, delivered, failed, lag_messages: lag }, i, all) => {
+      const next = (all[i - 1]?.time_ms ?? time) + (history?.interval_ms ?? 0);
+      const gap = next < time ? [{ time: next, published: null, delivered: null, failed: null, lag: null }] : [];
+      return [...gap, { time, published, delivered, failed, lag }];
+    },
+  );
   const recent = live.filter(({ time }) => time > (stored.at(-1)?.time ?? 0));
   // A tab's first sample has no rate yet.
   const known = recent.filter(({ delivered }, i) => i > 0 || delivered !== null || !stored.length);
-  return [...stored, ...known.map((sample) => ({ published: null, ...sample }))];
+  return [...stored, ...known];
 }

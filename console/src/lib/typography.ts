@@ -4,7 +4,7 @@ const CHARACTERS: [RegExp, string][] = [
   [/[\u2018\u2019\u201c-\u201e]/, "a curly quote"],
   [/[\u2010-\u2015\u2212]/, "a typographic dash instead of a hyphen"],
   [/[\u00a0\u2000-\u200a\u202f]/, "a non-breaking or special space"],
-  [/[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060\ufeff]/, "an invisible character"],
+  [/[\u00ad\u200b\u2060\ufeff\p{Bidi_Control}]/u, "an invisible character"],
 ];
 
 /** Removes surrounding whitespace, including the kinds that have no width. */

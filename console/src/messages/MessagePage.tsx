@@ -6,15 +6,13 @@ import { age, timeOfId } from "../lib/format";
 import { messagePath, queuePath, subscriberPath } from "../lib/paths";
 import { Badge, toneOf } from "../ui/Badge";
 import { Card, PageHeader } from "../ui/layout";
-import { openDialog } from "../ui/overlays";
 import { Empty, Loaded, Notice, Restricted } from "../ui/states";
 import { Time } from "../ui/Time";
+import { Trace } from "../ui/Trace";
 import { Payload } from "./Payload";
-import { Resend } from "./Resend";
+import { Retry } from "./Retry";
 
 type Props = MessageRef & { queue: string };
-
-const RESENDABLE = ["delivered", "redriven", "below_checkpoint"];
 
 const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
   Number(a.state === "delivered") - Number(b.state === "delivered");
@@ -70,12 +68,11 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
     ) : (
       <a href={subscriber}>Open subscriber</a>
     );
-  const resend = () => openDialog(<Resend queue={queue} name={status.name} partition={partition} id={id} />);
-  const mayResend = useGrants(queue)("admin") && RESENDABLE.includes(status.state);
+  const state = status.reason === "blocked" ? "blocked" : status.state;
   const actions = (
     <>
       {link}
-      {mayResend && <button onClick={resend}>Send again</button>}
+      <Retry queue={queue} partition={partition} id={id} status={status} />
     </>
   );
   return (
@@ -87,20 +84,21 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
             <strong>Published</strong> to partition {partition}
           </div>
         </li>
-        {status.calls.map(({ time, attempt, endpoint, result }) => (
-          <li>
+        {status.calls.map(({ time, attempt, endpoint, result, trace }) => (
+          <li key={`${time} ${attempt}`}>
             <Time at={time} />
             <div>
               <strong>{attempt ? `Attempt ${attempt}` : "Call"}</strong> to <code>{endpoint}</code>{" "}
               <span class="muted">+{age(Math.max(0, Date.parse(time) - published) / 1000)}</span>
               <p>{result}</p>
+              {trace && <Trace text={trace} />}
             </div>
           </li>
         ))}
-        <li class={toneOf(status.state)}>
+        <li class={toneOf(state)}>
           <span>Now</span>
           <div>
-            <Badge state={status.state} />
+            <Badge state={state} />
             <p>{status.text}</p>
             {status.behind && (
               <a href={`#${messagePath(queue, { partition, id: status.behind })}`}>Open the message it is waiting for</a>

@@ -1,7 +1,7 @@
 import { useHistory } from "../api/figures";
 import { count, rate } from "../lib/format";
 import { withHistory } from "../lib/series";
-import { Chart, COLORS } from "../ui/Chart";
+import { Chart, COLORS, FAILED_LINE } from "../ui/Chart";
 import type { Traffic } from "./history";
 
 export function TrafficCharts({ queue, live }: { queue?: string; live: Traffic[] }) {
@@ -15,6 +15,7 @@ export function TrafficCharts({ queue, live }: { queue?: string; live: Traffic[]
         lines={[
           { field: "published", label: "Published", color: COLORS.blue },
           { field: "delivered", label: "Delivered", color: COLORS.green },
+          FAILED_LINE,
         ]}
       />
       <Chart title="Lag" samples={samples} format={count} lines={[{ field: "lag", label: "Messages", color: COLORS.amber }]} />

@@ -5,6 +5,7 @@ import type { QueueDescription, QueueStatus } from "../api/types";
 import { bytes, count, sum } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { formatDuration } from "../lib/units";
+import { FindJob } from "../messages/FindJob";
 import { MessageBrowser } from "../messages/MessageBrowser";
 import { Publish } from "../messages/Publish";
 import { useCluster } from "../overview/cluster";
@@ -84,6 +85,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
       {(queue) => (
         <>
           <PageHeader title={name} state={queue.state} parents={[["Queues", "/queues"]]}>
+            {may("monitor") && <FindJob queue={name} />}
             {may("produce") && (
               <button class="primary" onClick={() => openDialog(<Publish queue={queue} />)}>
                 <Icon name="plus" />

@@ -3,6 +3,7 @@ import { useResource } from "../api/resource";
 import type { AllSubscribers } from "../api/types";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { navigate } from "../lib/router";
+import { findPath, parseReference } from "../messages/reference";
 import { matching, useCluster } from "../overview/cluster";
 import { fullName } from "../subscriber/BulkActions";
 import { closeDialog, Dialog } from "../ui/overlays";
@@ -10,7 +11,24 @@ import { ErrorNotice } from "../ui/states";
 
 const MAX_RESULTS = 8;
 
-export function Finder() {
+interface Candidate {
+  name: string;
+  path: string;
+}
+
+/** If `text` names a job, optionally after a part of a queue's name, a search for it in each such queue. */
+function jobSearches(text: string, queues: { name: string }[], current?: string): Candidate[] {
+  const words = text.trim().split(/\s+/);
+  const queue = parseReference(text) ? "" : (words.shift() ?? "");
+  const job = words.join(" ");
+  if (!parseReference(job)) return [];
+  return matching(queues, queue)
+    .sort((a, b) => (queue ? a.name.length - b.name.length : Number(b.name === current) - Number(a.name === current)))
+    .map(({ name }) => ({ name: `Find ${job} in ${name}`, path: findPath(name, job) }));
+}
+
+/** `current` is the queue whose page is open. */
+export function Finder({ current }: { current?: string }) {
   const [search, setSearch] = useState({ text: "", selected: 0 });
   const queues = useCluster().data?.queues ?? [];
   const { data, error } = useResource<AllSubscribers>("/subscribers", null);
@@ -18,9 +36,9 @@ export function Finder() {
     ...queues.map(({ name }) => ({ name, path: queuePath(name) })),
     ...(data?.subscribers ?? []).map((row) => ({ name: fullName(row), path: subscriberPath(row.queue, row.name) })),
   ];
-  const found = matching(candidates, search.text)
-    .sort((a, b) => a.name.length - b.name.length)
-    .slice(0, MAX_RESULTS);
+  const named = matching(candidates, search.text).sort((a, b) => a.name.length - b.name.length);
+  const jobs = jobSearches(search.text, queues, current);
+  const found = [...named, ...jobs].slice(0, MAX_RESULTS);
   const open = (path?: string) => {
     if (!path) return;
     closeDialog();
@@ -36,15 +54,15 @@ export function Finder() {
     event.preventDefault();
   };
   return (
-    <Dialog title="Find a queue or subscriber">
+    <Dialog title="Find a queue, subscriber or job">
       <div class="fields">
         <input
           role="combobox"
-          aria-label="Name"
+          aria-label="Name, id or handle"
           aria-expanded
           aria-controls="found"
           aria-activedescendant={`found-${search.selected}`}
-          placeholder="Name"
+          placeholder="A name, or a job's id or handle"
           onInput={(event) => setSearch({ text: event.currentTarget.value, selected: 0 })}
           onKeyDown={onKeyDown}
         />
@@ -56,6 +74,7 @@ export function Finder() {
           ))}
         </div>
         {!found.length && data && <p class="muted">Nothing matches.</p>}
+        {jobs.length > MAX_RESULTS && <p class="muted">For another queue, type its name first.</p>}
         <ErrorNotice error={error} />
       </div>
       <footer>

@@ -4,6 +4,7 @@ import { allows } from "../api/grants";
 import type { Session } from "../api/types";
 import { useWindowEvent } from "../lib/events";
 import { useRoute, type Route } from "../lib/router";
+import { FindPage } from "../messages/FindPage";
 import { MessagePage } from "../messages/MessagePage";
 import { BrokersPage } from "../overview/Brokers";
 import { Cluster, useClusterPolling } from "../overview/cluster";
@@ -25,6 +26,7 @@ function pageFor({ segments, params }: Route, mayMonitor: boolean) {
   if (section === "subscribers") return <SubscribersPage key="/subscribers" />;
   if (section === "queues") {
     if (!queue) return <QueuesPage key="/queues" />;
+    if (tab === "find") return <FindPage key={`${queue}?${params}`} queue={queue} text={params.get("job") ?? ""} />;
     if (!item) return <QueuePage key={queue} name={queue} tab={tab} params={params} />;
     if (tab === "subscribers") return <SubscriberPage key={`${queue}/${item}`} queue={queue} name={item} tab={subtab} />;
     if (tab === "partitions" && /^\d+:\d+$/.test(id))
@@ -47,7 +49,7 @@ export function Layout({ session, onSignOut }: { session: Session; onSignOut: ()
     scrollTo(0, 0);
   }, [page.key]);
 
-  const find = () => openDialog(<Finder />);
+  const find = () => openDialog(<Finder current={route.segments[1]} />);
   useWindowEvent("keydown", (event: KeyboardEvent) => {
     const typing = (event.target as Element).matches("input, textarea, select");
     const isShortcut = event.ctrlKey || event.metaKey ? event.key === "k" : event.key === "/" && !typing;

@@ -4,13 +4,14 @@ import { onSubmit, type FormValues } from "../lib/form";
 import { Field } from "../ui/Field";
 import { Icon } from "../ui/Icon";
 import { ErrorNotice } from "../ui/states";
+import { setPageTitle } from "../ui/text";
 
 const INVALID = new Error("This token is not valid.");
 
 export function Login({ revoked, onSignedIn }: { revoked: boolean; onSignedIn: () => void }) {
   const [error, setError] = useState(revoked ? new Error("Your token is no longer valid.") : undefined);
   useLayoutEffect(() => {
-    document.title = "Sign in · HQueue";
+    setPageTitle("Sign in");
     document.querySelector("input")?.focus();
   }, []);
   const signIn = (values: FormValues) => {

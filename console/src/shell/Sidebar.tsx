@@ -21,9 +21,9 @@ export function Sidebar({ session, section, onFind, onSignOut }: Props) {
         <Icon name="logo" />
         HQueue
       </a>
-      <button class="find" aria-label="Find a queue or subscriber" onClick={onFind}>
+      <button class="find" aria-label="Find a queue, subscriber or job" onClick={onFind}>
         <Icon name="search" />
-        <span class="wide">Find by name</span>
+        <span class="wide">Find</span>
         <kbd class="wide">/</kbd>
       </button>
       <nav aria-label="Main">

@@ -1,15 +1,17 @@
 import { useState } from "preact/hooks";
 import { useResource } from "../api/resource";
 import type { Attempt, Attempts as AttemptList } from "../api/types";
+import type { FormValues } from "../lib/form";
 import { age, count, NONE } from "../lib/format";
 import { messagePath, queryString, subscriberPath, type Query } from "../lib/paths";
 import { Badge } from "../ui/Badge";
 import { Field } from "../ui/Field";
-import { Facts } from "../ui/layout";
+import { Chips, Facts } from "../ui/layout";
 import { SearchForm } from "../ui/SearchForm";
 import { Empty, Loaded, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
+import { Trace } from "../ui/Trace";
 
 const LIMIT = 200;
 const ATTEMPTS_POLL_MS = 5000;
@@ -18,18 +20,28 @@ const OUTCOMES = Object.entries({ "": "Any", delivered: "Delivered", failed: "Fa
 const keyOf = ({ at, partition, id, attempt, outcome }: Attempt) => [at, partition, id, attempt, outcome].join();
 
 const details = (row: Attempt) => (
-  <Facts
-    items={[
-      ["Time", <Time at={row.at} />],
-      ["Endpoint", <code>{row.endpoint}</code>],
-      ["Partition", row.partition],
-      ["Messages", count(row.messages)],
-      ["Attempt", row.redelivery ? "Sent again by an operator" : row.attempt || "Not counted"],
-      ["webhook-id", row.webhook_id ? <code>{row.webhook_id}</code> : NONE],
-      ["Error", row.error ? <code>{row.error}</code> : NONE],
-    ]}
-  />
+  <>
+    <Facts
+      items={[
+        ["Time", <Time at={row.at} />],
+        ["Endpoint", <code>{row.endpoint}</code>],
+        ["Partition", row.partition],
+        ["Topic", row.topic ? <code>{row.topic}</code> : NONE],
+        ["Messages", count(row.messages)],
+        ["Attempt", row.redelivery ? "Sent again by an operator" : row.attempt || "Not counted"],
+        ["webhook-id", row.webhook_id ? <code>{row.webhook_id}</code> : NONE],
+        ["Error", row.error ? <code>{row.error}</code> : NONE],
+      ]}
+    />
+    {row.trace && <Trace text={row.trace} open />}
+  </>
 );
+
+const readFilter = (values: FormValues): Query => ({
+  id: values.text("message"),
+  topic: values.raw("topic"),
+  outcome: values.text("outcome"),
+});
 
 export function Attempts({ queue, name }: { queue: string; name: string }) {
   const [filter, setFilter] = useState<Query>({});
@@ -38,6 +50,7 @@ export function Attempts({ queue, name }: { queue: string; name: string }) {
   const columns: Column<Attempt>[] = [
     { title: "Time", cell: ({ at }) => <Time at={at} />, class: "wide" },
     { title: "Message", cell: (row) => <a href={`#${messagePath(queue, row)}`}>{row.id}</a> },
+    { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} />, class: "wide" },
     { title: "Outcome", cell: ({ outcome }) => <Badge state={outcome} /> },
     { title: "Status", cell: ({ status }) => status ?? NONE, class: "number wide" },
     { title: "Duration", cell: (row) => age(row.duration_ms / 1000), class: "number wide" },
@@ -45,8 +58,9 @@ export function Attempts({ queue, name }: { queue: string; name: string }) {
   ];
   return (
     <div class="card">
-      <SearchForm search={(values) => setFilter({ id: values.text("message"), outcome: values.text("outcome") })}>
+      <SearchForm search={(values) => setFilter(readFilter(values))}>
         <Field label="Message" name="message" placeholder="A message id or a webhook-id" />
+        <Field label="Topic" name="topic" exact="name" placeholder="Of a failure" />
         <Field label="Outcome" name="outcome" choices={OUTCOMES} />
       </SearchForm>
       <Loaded from={list}>
@@ -59,7 +73,7 @@ export function Attempts({ queue, name }: { queue: string; name: string }) {
               rowKey={keyOf}
               columns={columns}
               details={details}
-              empty={<Empty title="No recent attempts" />}
+              empty={<Empty title={queryString(filter) ? "No recent attempt matches" : "No recent attempts"} />}
             />
           </>
         )}

@@ -41,7 +41,13 @@ const COLUMNS: Column<DeadLetter>[] = [
 
 function readFilter(values: FormValues): Query | undefined {
   const time = (name: string) => withLocalZone(values.text(name));
-  const fields = { error: values.raw("error"), key: values.raw("key"), from: time("from"), to: time("to") };
+  const fields = {
+    error: values.raw("error"),
+    topic: values.raw("topic"),
+    key: values.raw("key"),
+    from: time("from"),
+    to: time("to"),
+  };
   const given = Object.entries(fields).filter(([, value]) => value);
   return given.length ? Object.fromEntries(given) : undefined;
 }
@@ -49,6 +55,7 @@ function readFilter(values: FormValues): Query | undefined {
 const LetterSearch = ({ onChange }: { onChange: (filter?: Query) => void }) => (
   <SearchForm search={(values) => onChange(readFilter(values))}>
     <Field label="Error" name="error" exact="name" placeholder="Text in the error" />
+    <Field label="Topic" name="topic" exact="name" placeholder="Any" />
     <Field label="Key" name="key" exact="name" placeholder="Any" />
     <Field label="From" name="from" placeholder="-10m or a time" />
     <Field label="To" name="to" placeholder="Now" />

@@ -6,7 +6,7 @@ import { count, NONE, rate, timeOfId } from "../lib/format";
 import { queryString, queuePath } from "../lib/paths";
 import { withHistory } from "../lib/series";
 import { lagColumns } from "../queue/lag";
-import { Chart, COLORS } from "../ui/Chart";
+import { Chart, COLORS, FAILED_LINE } from "../ui/Chart";
 import { Card, Chips, Facts } from "../ui/layout";
 import { Empty, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
@@ -24,7 +24,7 @@ export function Delivery({ queue, subscriber, live }: { queue: string; subscribe
           title="Throughput"
           samples={samples}
           format={rate}
-          lines={[{ field: "delivered", label: "Delivered", color: COLORS.green }]}
+          lines={[{ field: "delivered", label: "Delivered", color: COLORS.green }, FAILED_LINE]}
         />
         <Chart title="Lag" samples={samples} format={count} lines={[{ field: "lag", label: "Messages", color: COLORS.amber }]} />
         <Card title="Routing">

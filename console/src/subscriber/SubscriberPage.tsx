@@ -15,6 +15,7 @@ import { DeadLetters } from "./DeadLetters";
 import { Checkpoints, Delivery } from "./Delivery";
 import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
 import { useDeliveryHistory } from "./history";
+import { Jobs } from "./Jobs";
 import { BlockedPartitions } from "./Obstacles";
 import { OptionList, optionsOf } from "./options";
 import { Seek } from "./Seek";
@@ -53,6 +54,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
   );
   const tabs: Tab[] = [
     { id: "delivery", label: "Delivery", content: <Delivery queue={queue} subscriber={subscriber} live={samples} /> },
+    { id: "jobs", label: "Jobs", content: <Jobs queue={queue} name={name} /> },
     { id: "attempts", label: "Attempts", content: <Attempts queue={queue} name={name} /> },
     { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={subscriber.checkpoints} /> },

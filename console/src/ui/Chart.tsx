@@ -1,11 +1,11 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import { clock, compact, NONE } from "../lib/format";
-import type { Sample } from "../lib/series";
 import { Card } from "./layout";
 
 // A canvas cannot use CSS variables, so these work on both themes.
-export const COLORS = { blue: "#6674f4", green: "#14a889", amber: "#dd8a12" };
+export const COLORS = { blue: "#6674f4", green: "#14a889", amber: "#dd8a12", red: "#e5484d" };
+export const FAILED_LINE = { field: "failed", label: "Failed", color: COLORS.red } as const;
 const LABEL_COLOR = "#7d8597";
 const GRID_COLOR = "#7d859726";
 const HEIGHT = 160;
@@ -13,7 +13,8 @@ const MIN_SPAN_SECONDS = 30;
 
 interface Props<K extends string> {
   title: string;
-  samples: Sample<K>[];
+  /** A line ends at the last sample that has its field. */
+  samples: ({ time: number } & Partial<Record<NoInfer<K>, number | null>>)[];
   lines: { field: K; label: string; color: string }[];
   format: (value: number) => string;
 }
@@ -85,7 +86,8 @@ export function Chart<K extends string>({ title, samples, lines, format }: Props
 
   const at = hovered === null ? undefined : samples[hovered]?.time;
   const legend = lines.map(({ field, label, color }) => {
-    const value = samples.at(hovered ?? -1)?.[field];
+    const sample = hovered === null ? samples.findLast((each) => each[field] !== undefined) : samples[hovered];
+    const value = sample?.[field];
     return (
       <span class="legend" key={field}>
         <i style={{ background: color }} />

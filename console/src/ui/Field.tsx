@@ -1,4 +1,5 @@
 import { useId } from "preact/hooks";
+import { hasControls } from "../lib/bidi";
 
 interface Props {
   label: string;
@@ -41,6 +42,8 @@ export function Field({ label, initial = "", hint, rows, choices, exact, ...attr
       ) : (
         <input {...text} />
       )}
+      {/* An input cannot show control characters. */}
+      {hasControls(String(initial)) && <small>The original value is {initial}</small>}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>
   );

@@ -2,6 +2,7 @@ import type { ComponentChildren, RenderableProps } from "preact";
 import { useEffect } from "preact/hooks";
 import { count } from "../lib/format";
 import { Badge } from "./Badge";
+import { setPageTitle } from "./text";
 
 export function PageHeader({
   title,
@@ -9,9 +10,7 @@ export function PageHeader({
   parents,
   children,
 }: RenderableProps<{ title: string; state?: string; parents?: [label: string, path: string][] }>) {
-  useEffect(() => {
-    document.title = `${title} · HQueue`;
-  }, [title]);
+  useEffect(() => setPageTitle(title), [title]);
   return (
     <header class="page-header">
       {parents && (

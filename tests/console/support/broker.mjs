@@ -10,6 +10,8 @@ import { eventually, TIMEOUT_MS } from "./wait.mjs";
 /** A standalone broker on free loopback ports. */
 export class Broker {
   url;
+  /** For the SDKs. */
+  address;
   tokens = {};
   #directory = mkdtempSync(join(tmpdir(), "hqueue-console-"));
   #security = join(this.#directory, "security");
@@ -32,6 +34,7 @@ export class Broker {
     this.url = await eventually(
       () => /console.*?(https?:\/\/127\.0\.0\.1:\d+)\D/i.exec(output)?.[1] ?? assert.fail(`no console address in: ${output}`),
     );
+    this.address = /serving on (127\.0\.0\.1:\d+)/.exec(output)[1];
     const extraHTTPHeaders = { Connection: "close", ...(principals && { Authorization: `Bearer ${this.tokens.admin}` }) };
     this.#client = await request.newContext({
       baseURL: this.url,

@@ -31,6 +31,12 @@ export class Ui {
     }
   }
 
+  async findJob(text) {
+    const field = this.#page.getByRole("searchbox", { name: "Find a job" });
+    await field.fill(text);
+    await field.press("Enter");
+  }
+
   /** Submits the dialog, which must close. */
   async submit(action, fields = {}) {
     await this.fill(fields);

@@ -1,0 +1,100 @@
+import type { VNode } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { POLL_MS, useLoader, useResource } from "../api/resource";
+import type { Explanation } from "../api/types";
+import { NONE } from "../lib/format";
+import { messagePath, queuePath } from "../lib/paths";
+import { Badge } from "../ui/Badge";
+import { Card, Chips, Facts, PageHeader } from "../ui/layout";
+import { Empty, Loaded, Warnings } from "../ui/states";
+import { Table, type Column } from "../ui/Table";
+import { Time } from "../ui/Time";
+import { FindJob } from "./FindJob";
+import { locate } from "./locate";
+import { parseReference } from "./reference";
+
+/** Leads to the page of the job that `text` names, or shows why it cannot. */
+export const FindPage = ({ queue, text }: { queue: string; text: string }): VNode => (
+  <>
+    <PageHeader
+      title="Find a job"
+      parents={[
+        ["Queues", "/queues"],
+        [queue, queuePath(queue)],
+      ]}
+    >
+      <FindJob queue={queue} initial={parseReference(text) && text} />
+    </PageHeader>
+    <Result queue={queue} text={text} />
+  </>
+);
+
+function Result({ queue, text }: { queue: string; text: string }): VNode {
+  const reference = parseReference(text);
+  if (!reference)
+    return (
+      <Empty icon="search" title="Not an id or a handle">
+        <code>{text}</code>
+        <p>
+          Enter an id such as <code>1767225600000:0</code>, a partition and an id such as <code>2/1767225600000:0</code>, or the
+          32-digit handle of a delayed put.
+        </p>
+      </Empty>
+    );
+  if ("handle" in reference) return <ByHandle queue={queue} handle={reference.handle} />;
+  const { partition, id } = reference;
+  return partition === undefined ? <ById queue={queue} id={id} /> : <Redirect to={messagePath(queue, { partition, id })} />;
+}
+
+/** Replaces this page in the history, so that Back does not return to it and leave again. */
+function Redirect({ to }: { to: string }): null {
+  useLayoutEffect(() => location.replace(`#${to}`), [to]);
+  return null;
+}
+
+function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
+  // The broker searches the partition for a put that is no longer pending, so that answer is not polled.
+  const [isSettled, setSettled] = useState(false);
+  const explanation = useResource<Explanation>(`${queuePath(queue)}/delayed/${handle}/explain`, isSettled ? null : POLL_MS);
+  const state = explanation.data?.state;
+  useLayoutEffect(() => setSettled(!!state && state !== "delayed"), [state]);
+  const pending = ({ state, text, deliver_at }: Explanation): VNode => (
+    <Card title="Delayed put" actions={<a href={`#${queuePath(queue)}/delayed`}>Open delayed messages</a>}>
+      <Facts
+        items={[
+          ["Handle", <code>{handle}</code>],
+          ["State", <Badge state={state} />],
+          deliver_at ? ["Due", <Time at={deliver_at} />] : ["Details", text],
+        ]}
+      />
+    </Card>
+  );
+  return (
+    <Loaded from={explanation}>{(found) => (found.id ? <Redirect to={messagePath(queue, found)} /> : pending(found))}</Loaded>
+  );
+}
+
+function ById({ queue, id }: { queue: string; id: string }): VNode {
+  const located = useLoader(`${queue} ${id}`, (signal) => locate(queue, id, signal), null);
+  const columns: Column<Explanation>[] = [
+    { title: "Job", cell: (row) => <a href={`#${messagePath(queue, row)}`}>{`${row.partition}/${row.id}`}</a> },
+    { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} /> },
+    { title: "State", cell: ({ state }) => <Badge state={state} />, class: "wide" },
+    { title: "Details", cell: (row) => row.state !== "stored" && <span class="muted">{row.text}</span>, class: "fill wide" },
+  ];
+  return (
+    <Loaded from={located}>
+      {({ matches, warnings }) => {
+        const [first] = matches;
+        if (first && matches.length === 1 && !warnings.length) return <Redirect to={messagePath(queue, first)} />;
+        const empty = <Empty icon="search" title={warnings.length ? "The search is incomplete" : "No job has this id"} />;
+        return (
+          <Card title="Partitions with this id">
+            <Warnings items={warnings} />
+            <Table rows={matches} rowKey={(row) => row.partition} columns={columns} empty={empty} />
+          </Card>
+        );
+      }}
+    </Loaded>
+  );
+}

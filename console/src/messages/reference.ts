@@ -1,0 +1,17 @@
+// The ways to name a job in a search.
+import { queryString, queuePath } from "../lib/paths";
+import { trim } from "../lib/typography";
+
+export type JobReference = { handle: string } | { id: string; partition?: number };
+
+/** `hqueue put` prints the partition and then the id or the handle. A handle does not need its partition. */
+const REFERENCE = /^(?:(\d{1,5})[\s/,]+)?(?:(\d{1,19}:\d{1,5})|([0-9a-f]{32}(?:\.\d{1,9})?))$/;
+
+export function parseReference(text: string): JobReference | undefined {
+  const [, partition, id, handle] = REFERENCE.exec(trim(text).toLowerCase()) ?? [];
+  if (handle) return { handle };
+  return id ? { id, partition: partition ? Number(partition) : undefined } : undefined;
+}
+
+/** The console's page that looks for the job that `text` names. */
+export const findPath = (queue: string, text: string): string => `${queuePath(queue)}/find${queryString({ job: trim(text) })}`;
