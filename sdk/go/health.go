@@ -119,7 +119,8 @@ func (w *Worker) noteBlocked() {
 	if w.isDraining {
 		return
 	}
-	err := errorf("subscriber %s of queue %s cannot run jobs: every slot is held by an abandoned job that has not returned", w.subscriber, w.queue.name)
+	const text = "subscriber %s of queue %s cannot run jobs: every slot is held by an abandoned job that has not returned"
+	err := errorf(text, w.subscriber, w.queue.name)
 	w.health.lastError = err
 	w.queue.client.reporter.report(err)
 	go func() { w.logger().Error(err.Error()) }()

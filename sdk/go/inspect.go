@@ -114,6 +114,11 @@ type Schedule struct {
 	Next time.Time
 }
 
+func scheduleOf(s wire.Schedule) Schedule {
+	every := time.Duration(s.EveryMs) * time.Millisecond
+	return Schedule{Topic: s.Topic, Name: s.Name, Key: s.Key, Cron: s.Cron, TimeZone: s.TimeZone, Every: every, Next: timeOf(s.DeliverAtMs)}
+}
+
 // Schedules lists the queue's schedules, the next one first. One that comes due meanwhile can appear twice. An error ends the sequence.
 func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 	// This is the most that a broker returns.
@@ -131,8 +136,7 @@ func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 				return
 			}
 			for _, s := range page {
-				every := time.Duration(s.EveryMs) * time.Millisecond
-				if !yield(Schedule{Topic: s.Topic, Name: s.Name, Key: s.Key, Cron: s.Cron, TimeZone: s.TimeZone, Every: every, Next: timeOf(s.DeliverAtMs)}, nil) {
+				if !yield(scheduleOf(s), nil) {
 					return
 				}
 			}

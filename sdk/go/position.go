@@ -38,7 +38,8 @@ func parsePosition(text string, now time.Time) (wire.ID, error) {
 	if moment, err := time.Parse(time.RFC3339, text); err == nil {
 		return idAt(moment), nil
 	}
-	return wire.ID{}, errorf("invalid position %q: expected earliest, latest, -10m, 1700000000000:12, epoch milliseconds or 2026-03-29T02:30:00Z", text)
+	const expected = "earliest, latest, -10m, 1700000000000:12, epoch milliseconds or 2026-03-29T02:30:00Z"
+	return wire.ID{}, errorf("invalid position %q: expected %s", text, expected)
 }
 
 func idAt(moment time.Time) wire.ID {

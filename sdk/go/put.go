@@ -160,7 +160,9 @@ func (q *Queue) Put(ctx context.Context, put Put) (Receipt, error) {
 
 // Cancel cancels the pending put or the schedule with this name and key, and reports whether there was one. The key may be empty.
 func (q *Queue) Cancel(ctx context.Context, name, key string) (bool, error) {
-	arguments := wire.Fields{}.String(wire.CancelNamedArgsQueueName, q.name).String(wire.CancelNamedArgsName, name).String(wire.CancelNamedArgsKey, key)
+	arguments := wire.Fields{}.String(wire.CancelNamedArgsQueueName, q.name).
+		String(wire.CancelNamedArgsName, name).
+		String(wire.CancelNamedArgsKey, key)
 	return request(ctx, q.client.puts, atMostOnce, "cancelNamed", arguments, wire.Bool)
 }
 

@@ -45,7 +45,9 @@ func retry[T any](ctx context.Context, limit time.Duration, kind repetition, try
 }
 
 // request makes a call through a link, with retries.
-func request[T any](ctx context.Context, via *link, kind repetition, method string, arguments wire.Fields, decode func(wire.Reply) (T, error)) (T, error) {
+func request[T any](
+	ctx context.Context, via *link, kind repetition, method string, arguments wire.Fields, decode func(wire.Reply) (T, error),
+) (T, error) {
 	return retry(ctx, via.brokers.timeout, kind, func() (T, error) { return invoke(ctx, via, method, arguments, decode) })
 }
 

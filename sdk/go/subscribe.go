@@ -100,5 +100,7 @@ func newConsumerID() string {
 
 func (r registration) arguments(queue, queueID string, running []wire.RunningJob) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).RunningJobs(wire.RegistrationRunning, running)
-	return wire.Fields{}.String(wire.AttachArgsQueueName, queue).Struct(wire.AttachArgsRegistration, fields).String(wire.AttachArgsConsumerID, r.consumerID)
+	return wire.Fields{}.String(wire.AttachArgsQueueName, queue).
+		Struct(wire.AttachArgsRegistration, fields).
+		String(wire.AttachArgsConsumerID, r.consumerID)
 }

@@ -70,6 +70,7 @@ func (r *Registry) rejectFailure(message *hqueue.Message, err error, panicked an
 	} else if err == nil || errors.As(err, &busy) || errors.As(err, &rejected) {
 		return err
 	}
-	r.logger().Warn("hqueue: a task failed on its last attempt", "task", message.Topic, "partition", message.Partition, "id", message.ID.String(), "error", rejection)
+	r.logger().Warn("hqueue: a task failed on its last attempt",
+		"task", message.Topic, "partition", message.Partition, "id", message.ID.String(), "error", rejection)
 	return rejection
 }

@@ -33,10 +33,8 @@ func (r *Registry) declare(ctx context.Context, queue *hqueue.Queue, handlers ma
 		if handlers[name] == nil || handlers[name].schedule == nil {
 			continue
 		}
-		put := *handlers[name].schedule
-		put.Key = name
 		err := r.untilAnswered(ctx, func() error {
-			_, err := queue.Put(ctx, put)
+			_, err := queue.Put(ctx, *handlers[name].schedule)
 			return err
 		})
 		switch {

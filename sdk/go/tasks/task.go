@@ -63,7 +63,15 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		return run(ctx, argument)
 	}}
 	if options.Cron != "" || options.TimeZone != "" || options.Every != 0 {
-		h.schedule = &hqueue.Put{Topic: t.name, Value: []byte("{}"), Name: t.name, Cron: options.Cron, TimeZone: options.TimeZone, Every: options.Every}
+		h.schedule = &hqueue.Put{
+			Topic:    t.name,
+			Value:    []byte("{}"),
+			Name:     t.name,
+			Key:      t.name,
+			Cron:     options.Cron,
+			TimeZone: options.TimeZone,
+			Every:    options.Every,
+		}
 		if err := h.schedule.Validate(); err != nil {
 			panic(fmt.Sprintf("tasks: invalid schedule of task %q: %v", t.name, err))
 		}
