@@ -193,7 +193,7 @@ fn explain_a_dead_letter() {
     broker.stop();
     broker.restart();
     wait_until(&broker, "q", 0, ids[3], "s", "dead_lettered");
-    wait_until(&broker, "q", 0, ids[1], "s", "below_checkpoint");
+    wait_until(&broker, "q", 0, ids[1], "s", "redriven");
     // And when its subscriber is gone.
     broker.run(&["delete_subscriber", "q", "s", "--yes"]).text();
     let told = explain(&broker, "q", 0, ids[3]);

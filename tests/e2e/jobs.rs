@@ -65,12 +65,15 @@ fn running_and_waiting_jobs_are_listed() {
         jobs(&broker, "running", &["topic", "key", "worker", "attempt"]),
         json!([["report", "c", "attached://host-1", 1]])
     );
+    let id = text(&jobs(&broker, "waiting", &["id"])[0][0]).to_owned();
+    let explained = broker.run(&["explain", "q", "0", &id]).text().to_owned();
+    assert!(explained.contains("has deferred it") && explained.contains(": no route"), "{explained}");
     let first = broker.run(&["jobs", "q", "s", "--limit", "1", "--format", "json"]).json_lines().remove(0);
     assert_eq!(
         (&first["waiting"][0]["topic"], &first["more_waiting"], &first["more_running"]),
         (&json!("sms"), &json!(true), &json!(false))
     );
-    let table = broker.run(&["jobs", "q", "s"]).text();
+    let table = broker.run(&["jobs", "q", "s"]).text().to_owned();
     let states: Vec<&str> = table.lines().skip(1).filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(states, ["running", "deferred", "retrying"], "{table}");
 

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use hqueue_protocol::generated::{
     HQueueServiceSyncClient, TAttached, TBrokerFrame, TConsumerFrame, THQueueServiceSyncClient, TPush, TPushResult, TRegistration,
@@ -51,11 +52,14 @@ impl Stream {
 
     /// The pushes of the next frame that has any with messages. Answers health checks and heartbeats meanwhile.
     pub fn pushes(&mut self) -> Vec<TPush> {
+        let start = Instant::now();
         loop {
+            assert!(start.elapsed() < PATIENCE, "no message was pushed");
             let all = self.read().unwrap().pushes.unwrap_or_default();
             let (checks, pushes): (Vec<_>, Vec<_>) = all.into_iter().partition(|push| push.messages == Some(vec![]));
             checks.iter().for_each(|check| self.answer(check));
-            self.write(&TConsumerFrame::default());
+            // The default of the generated code would announce 0 slots.
+            self.write(&TConsumerFrame::new(None, None, None, None));
             if !pushes.is_empty() {
                 return pushes;
             }

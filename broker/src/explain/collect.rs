@@ -195,10 +195,11 @@ fn facts_with(
 /// `events` are those of the obstacle's message.
 fn error_of(obstacle: &Obstacle, events: Vec<LogEntry>) -> Option<String> {
     let failure = |event: LogEntry| match event.what {
-        What::Call(Call { result: CallResult::Failed(error) | CallResult::NoAnswer(error), .. }) => Some(error),
+        What::Call(Call { result: CallResult::Busy(reason), .. }) if obstacle.is_postponed => Some(reason),
+        What::Call(Call { result: CallResult::Failed(error) | CallResult::NoAnswer(error), .. }) => Some(Some(error)),
         _ => None,
     };
-    obstacle.cause.clone().or_else(|| events.into_iter().rev().find_map(failure)).map(String::from)
+    obstacle.cause.clone().or_else(|| events.into_iter().rev().find_map(failure).flatten()).map(String::from)
 }
 
 /// The state alone of a message that is stored and wanted, for simulations. `letter`: there is one.
@@ -274,7 +275,7 @@ mod tests {
             consumed_to: None,
             endpoint: "a:1".into(),
             attempt: 1,
-            result: CallResult::Busy,
+            result: CallResult::Busy(None),
             is_redelivery: false,
             details: None,
             trace: None,

@@ -174,7 +174,7 @@ fn count(n: u32) -> i32 {
 /// An error has to do with some waits only.
 fn error_of(facts: &Facts, wait: &Wait) -> Option<String> {
     match wait.reason {
-        Reason::Blocked | Reason::Retrying => facts.obstacle_error.clone(),
+        Reason::Blocked | Reason::Retrying | Reason::Postponed => facts.obstacle_error.clone(),
         Reason::Broken | Reason::DeadLetterQueue | Reason::EndpointAway | Reason::Failing => facts.last_error.clone(),
         _ => None,
     }
@@ -201,7 +201,8 @@ fn result(id: MessageId, call: &Call) -> String {
     match (&call.result, call.consumed_to) {
         (CallResult::Consumed, Some(to)) if id > to => format!("consumed up to {to} only"),
         (CallResult::Consumed, _) => "consumed".to_owned(),
-        (CallResult::Busy, _) => "the subscriber was busy (-2)".to_owned(),
+        (CallResult::Busy(None), _) => "the subscriber was busy (-2)".to_owned(),
+        (CallResult::Busy(Some(reason)), _) => format!("the subscriber was busy (-2): {reason}"),
         (CallResult::Refused, _) if call.first == id => "permanently rejected (-3)".to_owned(),
         (CallResult::Refused, _) => format!("{} was permanently rejected (-3)", call.first),
         (CallResult::Failed(reason) | CallResult::NoAnswer(reason), _) => reason.to_string(),

@@ -53,7 +53,7 @@ impl Explain {
             (Place::Partition(partition), Some(id)) => self.explain_message(*partition, id).await,
             (Place::Handle(handle), None) => self.explain_handle(handle).await,
             (Place::Partition(_), None) => {
-                Err(Failure::usage("a partition needs a message id after it, such as 1700000000000:0"))
+                Err(Failure::usage("ID is missing: a partition needs a message id after it, such as 1700000000000:0"))
             }
             (Place::Handle(_), Some(_)) => Err(Failure::usage("a handle takes no message id after it")),
         }

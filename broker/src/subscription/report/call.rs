@@ -82,7 +82,7 @@ impl Call {
     /// A call of which only the failed attempt is left.
     pub(super) fn from_failure(attempt: Attempt) -> Self {
         let result = match attempt.outcome {
-            AttemptOutcome::Busy => CallResult::Busy,
+            AttemptOutcome::Busy => CallResult::Busy(attempt.error.map(Box::from)),
             _ => CallResult::Failed(attempt.error.unwrap_or_default().into()),
         };
         Self {
@@ -126,7 +126,8 @@ impl Call {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallResult {
     Consumed,
-    Busy,
+    /// With the reason that the subscriber gave.
+    Busy(Option<Box<str>>),
     Refused,
     Failed(Box<str>),
     /// The handler did not reply, though a proxy may have.
@@ -139,7 +140,7 @@ impl CallResult {
         match outcome {
             Outcome::Consumed(_) => Self::Consumed,
             Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_) | Outcome::GivenBack | Outcome::Moved => {
-                Self::Busy
+                Self::Busy(outcome.error().map(short))
             }
             Outcome::Rejected(_) => Self::Refused,
             Outcome::Failed(reason) | Outcome::TooLarge(reason) => Self::Failed(short(reason)),
