@@ -46,6 +46,7 @@ struct Status {
     run: u64,
     /// Until then, `start` returns the errors.
     has_connected: bool,
+    activations: u64,
     hung: Option<Arc<Hung>>,
 }
 
@@ -74,6 +75,11 @@ impl SubscriberHealth {
     pub fn last_error(&self) -> Option<Error> {
         let status = self.0.lock();
         if status.is_blocked() { Some(blocked_error()) } else { status.last_error.clone() }
+    }
+
+    /// How often the subscriber has become active since its start. Unlike the state, this shows a reconnection between two polls.
+    pub(crate) fn activations(&self) -> u64 {
+        self.0.lock().activations
     }
 }
 
@@ -135,7 +141,11 @@ impl Monitor {
     /// A broker has accepted the subscriber. It may still lack other owners.
     pub(super) fn connected(&self, is_complete: bool) {
         let state = if is_complete { SubscriberState::Active } else { SubscriberState::Connecting };
-        self.update(|status| (status.state, status.has_connected) = (state, true));
+        self.update(|status| {
+            status.activations += u64::from(is_complete && status.state != SubscriberState::Active);
+            status.state = state;
+            status.has_connected = true;
+        });
     }
 
     /// Logs each warning of a registration once, although every owner and every reconnect may repeat it.

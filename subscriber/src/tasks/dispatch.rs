@@ -85,6 +85,10 @@ impl MessageListener for Dispatcher {
             return Err(ConsumeError::rejected("the value is not a JSON object"));
         }
         let job = Job::new(task, message);
+        // An attempt that timed out or crashed its worker had no failure to turn into a rejection.
+        if let Some(attempts) = handler.max_attempts.filter(|attempts| job.attempt() > *attempts) {
+            return Err(ConsumeError::Rejected(format!("task {task} has used up its attempts ({attempts})")));
+        }
         let is_last_attempt = handler.max_attempts.is_some_and(|attempts| job.attempt() >= attempts);
         let Err(error) = job.clone().scope(catch_panic(self.run(handler, job))).await else { return Ok(()) };
         trace::record(&error);

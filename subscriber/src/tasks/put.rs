@@ -38,6 +38,11 @@ impl JobPut {
         Ok(Self { task: task.name(), options, message, key, publish })
     }
 
+    /// The same put, except that it leaves a pending one with its name alone.
+    pub(super) fn keeping_pending(self) -> Self {
+        Self { publish: self.publish.if_pending(IfPending::Keep), ..self }
+    }
+
     pub(super) async fn send(&self, queue: &Queue) -> Result<Published, Error> {
         let mut published =
             queue.publish(Target::Key(self.key.clone().into()), slice::from_ref(&self.message), &self.publish).await?;

@@ -1,13 +1,18 @@
 //! Declares a worker's schedules, and reports stored ones that its code no longer has.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
 use super::put::JobPut;
 use super::retry::Wait;
-use crate::{Admin, DelayedPut, Error, ErrorCode, Queue};
+use crate::{Admin, DelayedPut, Error, ErrorCode, Queue, SubscriberHealth};
 
 /// Keeps each reply small, however many schedules the queue has.
 const PAGE: u16 = 1000;
 /// A warning names this many schedules, and counts the rest.
 const MAX_NAMED: usize = 10;
+/// Well below the shortest interval of a schedule, which is 1 s.
+const RECONNECTION_POLL: Duration = Duration::from_millis(250);
 
 /// Fails only for a mistake in the code. A worker that cannot declare its schedules can still run jobs.
 pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<(), Error> {
@@ -29,6 +34,40 @@ pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<(), E
         }
     }
     Ok(())
+}
+
+/// Declares missing schedules whenever the worker has become active more than `seen` times, because the queue may have been created again.
+/// Stored ones are kept, so that two versions of the code do not overwrite each other.
+pub(super) async fn restore(
+    queue: &Queue,
+    schedules: Vec<JobPut>,
+    health: &SubscriberHealth,
+    mut seen: u64,
+) -> Result<Infallible, Error> {
+    let schedules: Vec<JobPut> = schedules.into_iter().map(JobPut::keeping_pending).collect();
+    loop {
+        tokio::time::sleep(RECONNECTION_POLL).await;
+        let activations = health.activations();
+        if activations != seen {
+            seen = activations;
+            declare_again(queue, &schedules).await;
+        }
+    }
+}
+
+async fn declare_again(queue: &Queue, schedules: &[JobPut]) {
+    for schedule in schedules {
+        let Err(error) = Wait::new(queue.name()).run(|| schedule.send(queue)).await else { continue };
+        // A missing grant was reported at the start.
+        if error.code() != Some(ErrorCode::Forbidden) {
+            tracing::warn!(
+                queue = queue.name(),
+                task = schedule.task,
+                reason = error.to_string(),
+                "cannot declare a schedule again"
+            );
+        }
+    }
 }
 
 /// Deletes nothing, because two versions of the code run side by side during a deployment.

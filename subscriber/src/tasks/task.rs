@@ -23,7 +23,7 @@ impl<A> Task<A> {
         Self { name, max_attempts: None, argument: PhantomData }
     }
 
-    /// Rejects a job that fails on this attempt, counted from 1. It cannot raise the subscriber's `max-attempts`.
+    /// Rejects a job that fails, times out or crashes on this attempt, counted from 1. It cannot raise the subscriber's `max-attempts`.
     #[must_use]
     pub const fn max_attempts(self, attempts: u32) -> Self {
         Self { max_attempts: Some(attempts), ..self }

@@ -1,7 +1,6 @@
 //! Starts and stops the subscriber that runs jobs.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::num::NonZeroU16;
 use std::pin::pin;
 use std::sync::Arc;
@@ -114,9 +113,11 @@ impl Worker {
         let work = Box::pin(async {
             // Jobs come first, because a full queue may refuse a schedule until they have run.
             start(connection, &mut subscriber).await?;
+            let health = subscriber.health();
+            let activations = health.activations();
             schedules::declare(&queue, &schedules).await?;
             schedules::report_stale(&client.admin(), queue.name(), &known, &schedules).await;
-            std::future::pending::<Result<Infallible, Error>>().await
+            schedules::restore(&queue, schedules, &health, activations).await
         });
         let result = tokio::select! {
             stopped = client.run(shutdown) => stopped,

@@ -32,3 +32,23 @@ async fn a_worker_declares_its_schedules_and_reports_only_those_that_left_the_co
     assert_eq!(worker.run(pending::<()>()).await.unwrap_err().code(), Some(ErrorCode::Invalid));
     broker.stop().await;
 }
+
+#[tokio::test]
+async fn a_worker_declares_its_schedules_again_in_a_queue_that_was_created_again() {
+    let mut broker = Broker::start().await;
+    let client = broker.connect().await;
+    let admin = client.admin();
+    let tasks = Tasks::with_client("jobs", &client).partitions(1);
+    let worker = tasks.worker().handle(&REPORT, |()| async { Ok(()) }).unwrap();
+    let worker = worker.schedule(&REPORT, &(), &JobOptions::new().every(HOUR)).unwrap();
+    let is_declared = || async { admin.list_schedules("jobs", None, 10).await.is_ok_and(|stored| stored.len() == 1) };
+    let recreate = Box::pin(async {
+        eventually("the schedule", is_declared).await;
+        admin.disable_queue("jobs").await.unwrap();
+        admin.drop_queue("jobs").await.unwrap();
+        tasks.enqueue(&REPORT, &()).await.unwrap();
+        eventually("the schedule in the new queue", is_declared).await;
+    });
+    worker.run(recreate).await.unwrap();
+    broker.stop().await;
+}

@@ -62,6 +62,28 @@ async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
 }
 
 #[tokio::test]
+async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
+    let mut broker = Broker::start().await;
+    let tasks = Tasks::with_client("jobs", &broker.connect().await).partitions(1);
+    tasks.enqueue(&REPORT, &()).await.unwrap();
+    let attempts = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&attempts);
+    let worker = tasks.worker().option("max-run-time", "1s").option("retry-min", "100ms");
+    let worker = worker.handle(&REPORT.max_attempts(1), move |()| {
+        seen.lock().unwrap().push(Job::current().unwrap().attempt());
+        pending()
+    });
+    worker.unwrap().run(consumed(&tasks)).await.unwrap();
+
+    let queue = tasks.queue().await.unwrap();
+    let letters = queue.dead_letters("tasks").await.unwrap().next_batch(10).await.unwrap();
+    assert_eq!(letters.len(), 1);
+    assert!(letters[0].last_error.contains("used up its attempts"), "{}", letters[0].last_error);
+    assert_eq!(*attempts.lock().unwrap(), [1]);
+    broker.stop().await;
+}
+
+#[tokio::test]
 async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
     let mut broker = Broker::start().await;
     let tasks = Tasks::with_client("jobs", &broker.connect().await).partitions(1);
