@@ -99,6 +99,20 @@ def test_outcomes(broker, queue, tasks):
     assert letters.count("rejected: the value is not a JSON object") == 2
 
 
+def test_a_job_that_times_out_on_its_last_attempt_does_not_run_again(broker, queue, tasks):
+    attempts = []
+
+    @tasks.task(attempts=1)
+    async def hang():
+        attempts.append(current_message().attempt)
+        await asyncio.Event().wait()
+
+    hang.enqueue()
+    with running(tasks, options={**QUICK, "max-run-time": "1s"}):
+        assert "task hang has used up its attempts (1)" in dead_letters(broker, 1)
+    assert attempts == [1]
+
+
 def test_an_unknown_task_waits_for_a_newer_worker(broker, client, tasks):
     attempts = []
     newer = Tasks("q", client=client)
@@ -199,6 +213,21 @@ def test_schedules_are_declared_and_stale_ones_are_reported(broker, queue, tasks
     stored = rows(broker, "delayed", "list", "q", "--schedules")
     assert len(stored) == 8
     assert [(each["name"], each["key"], each["time_zone"]) for each in stored if each.get("cron")] == [("nightly", "nightly", "Europe/Berlin")]
+
+
+def test_missing_schedules_are_declared_after_a_reconnection(broker, client, queue, tasks):
+    def stored():
+        return {each["name"]: each.get("cron") for each in rows(broker, "delayed", "list", "q", "--schedules")}
+
+    tasks.task(name="changed", cron="0 3 * * *")(lambda: None)
+    tasks.task(name="missing", cron="0 4 * * *")(lambda: None)
+    with running(tasks):
+        wait(lambda: len(stored()) == 2)
+        broker.run("disable", "q")
+        broker.run("drop", "q", "--yes")
+        client.ensure_queue("q", partitions=1, ttl=3600).put("changed", "{}", name="changed", key="changed", cron="0 5 * * *")
+        wait(lambda: "missing" in stored())
+    assert stored() == {"changed": "0 5 * * *", "missing": "0 4 * * *"}
 
 
 def test_narrow_grants(tmp_path, caplog):

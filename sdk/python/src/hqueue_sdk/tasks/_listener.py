@@ -57,6 +57,9 @@ class Listener:
         task = self._tasks.get(message.topic)
         if task is None:
             raise unknown_task(message)
+        # An attempt that timed out or crashed its worker had no failure to turn into a rejection.
+        if task._attempts is not None and message.attempt > task._attempts:
+            raise Reject(f"task {task.name} has used up its attempts ({task._attempts})")
         try:
             self._run(task, message)
         except (Busy, Reject):

@@ -1,5 +1,6 @@
 """Declares the schedules in the code, and reports the stored ones that the code no longer has."""
 
+import dataclasses
 import functools
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping
@@ -30,6 +31,17 @@ def declare(worker: Worker, sender: Sender, schedules: Mapping[str, Request]) ->
             raise
         text = "the worker runs without declaring its schedules (%s), because that needs the grant produce:%s"
         logger.warning(text, ", ".join(schedules), sender.name)
+
+
+def restore(worker: Worker, sender: Sender, schedules: Mapping[str, Request]) -> None:
+    """Declares the missing schedules. It keeps the stored ones, so that two versions of the code do not overwrite each other."""
+    for request in schedules.values():
+        try:
+            worker.retrying(sender, functools.partial(sender.put_once, dataclasses.replace(request, if_pending="keep")))
+        except Error as error:
+            # A missing grant was reported at the start.
+            if not has_code(error, ErrorCode.FORBIDDEN):
+                logger.warning("cannot declare the schedule of task %r again: %s", request.task, error)
 
 
 def report_stale(worker: Worker, sender: Sender, tasks: Container[str], schedules: Container[str]) -> None:

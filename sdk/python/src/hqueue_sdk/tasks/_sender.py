@@ -65,24 +65,11 @@ class Sender:
 
     def put(self, request: Request) -> Receipt:
         unique = uuid.uuid4().hex
+        return self._retrying(lambda: self.with_queue(lambda queue: _put(queue, request, unique)), request.repeatable_for() - _TRY_SECONDS)
 
-        def put_into(queue: Queue) -> Receipt:
-            return queue.put(
-                request.task,
-                request.value,
-                key=request.key or request.name or unique,
-                headers=request.headers,
-                idempotency_key=unique if request.name is None else None,
-                delay=request.delay,
-                deliver_at=request.deliver_at,
-                name=request.name,
-                if_pending=request.if_pending,
-                cron=request.cron,
-                time_zone=request.time_zone,
-                every=request.every,
-            )
-
-        return self._retrying(lambda: self.with_queue(put_into), request.repeatable_for() - _TRY_SECONDS)
+    def put_once(self, request: Request) -> Receipt:
+        """Neither retries nor creates a missing queue."""
+        return _put(self.queue, request, uuid.uuid4().hex)
 
     def cancel(self, name: str, key: Data | None) -> bool:
         try:
@@ -108,3 +95,20 @@ class Sender:
                 if not is_transient(error) or time.monotonic() + pause > started + limit:
                     raise
             time.sleep(pause)
+
+
+def _put(queue: Queue, request: Request, unique: str) -> Receipt:
+    return queue.put(
+        request.task,
+        request.value,
+        key=request.key or request.name or unique,
+        headers=request.headers,
+        idempotency_key=unique if request.name is None else None,
+        delay=request.delay,
+        deliver_at=request.deliver_at,
+        name=request.name,
+        if_pending=request.if_pending,
+        cron=request.cron,
+        time_zone=request.time_zone,
+        every=request.every,
+    )

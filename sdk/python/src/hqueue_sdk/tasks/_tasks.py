@@ -147,6 +147,7 @@ class Tasks:
             drain_timeout=drain_timeout,
             options=options,
             on_attached=update_schedules,
+            on_reattached=lambda: _schedules.restore(worker, self._sender, self._schedules),
         )
         try:
             worker.run([subscription])

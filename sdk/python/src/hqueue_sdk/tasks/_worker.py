@@ -23,6 +23,8 @@ T = TypeVar("T")
 SUBSCRIBER = "tasks"
 _REPEAT_SECONDS = 30
 """How often a worker logs that it is still waiting, as a subscriber does."""
+_REATTACH_POLL_SECONDS = 0.25
+"""Well below the shortest interval of a schedule, which is 1 s."""
 
 
 class Stopped(Exception):
@@ -37,6 +39,7 @@ class Subscription:
     drain_timeout: float
     options: Options | None
     on_attached: Callable[[], None] = lambda: None
+    on_reattached: Callable[[], None] = lambda: None
 
     def open(self, jobs: Queue) -> Subscriber:
         return jobs.subscribe(
@@ -113,8 +116,21 @@ class Worker:
                 self.check_running()
                 logger.info("the worker of queue %r is ready", sender.name)
                 subscription.on_attached()
+                threading.Thread(target=self._watch, args=(subscription, subscriber), name=f"hqueue-watch-{sender.name}", daemon=True).start()
                 subscriber.run()
         except BaseException as error:  # noqa: BLE001 - `run` raises it
             self._ends.put(error)
         else:
             self.stop()
+
+    def _watch(self, subscription: Subscription, subscriber: Subscriber) -> None:
+        """Each lost connection leaves a new `last_error`, which shows a reconnection between two polls, as the state would not."""
+        seen: Error | None = None
+        try:
+            while not self._stopped.wait(_REATTACH_POLL_SECONDS):
+                latest = subscriber.last_error
+                if latest is not seen and subscriber.state is State.ACTIVE:
+                    seen = latest
+                    subscription.on_reattached()
+        except BaseException as error:  # noqa: BLE001 - `run` raises it, unless it has already been stopped
+            self._ends.put(error)
