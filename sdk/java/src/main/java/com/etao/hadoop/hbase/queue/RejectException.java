@@ -1,6 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
-/** Thrown by a listener for a message that can never be consumed. By default it becomes a dead letter. */
+/** Thrown by a listener for a message that can never be consumed. It becomes a dead letter at once. */
 public class RejectException extends RuntimeException {
   private static final long serialVersionUID = 1;
 

@@ -20,6 +20,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 import java.util.stream.Collectors;
@@ -114,6 +115,32 @@ class TaskWorkerTest {
     String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
     assertEquals(2, letters.lines().count(), letters);
     assertTrue(letters.contains("IOException: the disk is full") && letters.contains("not a JSON object"), letters);
+  }
+
+  @Test
+  void aJobThatTimesOutOnItsLastAttemptDoesNotRunAgain() throws Exception {
+    Task<Void> once = tasks.define("once", Void.class, 1);
+    tasks.worker().setOption("max-run-time", "1s").setOption("retry-min", "10ms").handle(once, (none, message) -> {
+      ran.add("attempt " + message.getAttempt());
+      await(message::isAbandoned);
+    }).start();
+    awaitState("dead_lettered", once.enqueue(null).getReceipt());
+    assertEquals(List.of("attempt 1"), ran);
+    String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
+    assertTrue(letters.contains("task once has used up its attempts (1)"), letters);
+  }
+
+  @Test
+  void missingSchedulesAreDeclaredAfterAReconnection() throws Exception {
+    Task<Void> changed = tasks.define("changed", Void.class);
+    JobOptions daily = new JobOptions().setCron("0 3 * * *");
+    mailer().schedule(changed, null, daily).schedule(mail, Mail.to("a"), daily).start();
+    BROKER.run("disable", name);
+    BROKER.run("drop", name, "--yes");
+    changed.enqueue(null, new JobOptions().setName("changed").setCron("0 5 * * *"));
+    await(() -> queue.listSchedules(null, 10).size() == 2);
+    assertEquals(Map.of("changed", "0 5 * * *", "mail", "0 3 * * *"),
+        queue.listSchedules(null, 10).stream().collect(Collectors.toMap(Schedule::getName, Schedule::getCron)));
   }
 
   @Test

@@ -45,6 +45,10 @@ final class Handlers implements MessageListener {
   }
 
   private <T> void run(Task<T> task, TaskHandler.WithMessage<T> handler, Message message) throws Exception {
+    // An attempt that timed out or crashed its worker had no failure to turn into a rejection.
+    if (message.getAttempt() > task.maxAttempts) {
+      throw new RejectException("task " + task.getName() + " has used up its attempts (" + task.maxAttempts + ")");
+    }
     try {
       hook.around(task.getName(), message, () -> {
         handler.run(task.read(message.getValue()), message);

@@ -4,8 +4,10 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.Schedule;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Deque;
 import java.util.List;
@@ -27,6 +29,7 @@ final class Schedules {
   private final Tasks tasks;
   private final Handlers handlers;
   private final Set<String> scheduled = new TreeSet<>();
+  private final List<Job> jobs = new ArrayList<>();
   private final Deque<Job> undeclared = new ArrayDeque<>();
   private final Set<String> obsolete = new TreeSet<>();
   private boolean hasMoreObsolete;
@@ -43,7 +46,12 @@ final class Schedules {
     Limits.require(options.name == null && options.key == null, "a worker's schedule has its task's name: use enqueue for one with a name or key");
     Job job = new Job(task, task.write(argument), options.copy().setName(task.getName()));
     Limits.require(scheduled.add(task.getName()), "task " + task.getName() + " already has a schedule");
+    jobs.add(job);
     undeclared.add(job);
+  }
+
+  boolean isEmpty() {
+    return jobs.isEmpty();
   }
 
   void declare() throws HQueueException {
@@ -60,6 +68,13 @@ final class Schedules {
       undeclared.clear();
       WorkerLog.warn("the worker cannot declare the schedules of " + scheduled + " without the grant produce:" + tasks.queue.name
           + ", and leaves the stored ones as they are");
+    }
+  }
+
+  /** Declares the missing ones. It keeps the stored ones, so that two versions of the code do not overwrite each other. */
+  void restore() throws HQueueException {
+    for (Job job : jobs) {
+      tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP));
     }
   }
 

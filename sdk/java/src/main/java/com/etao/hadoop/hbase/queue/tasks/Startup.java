@@ -7,10 +7,15 @@ import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
-/** Starts a worker's subscriber and declares its schedules on a separate thread, waiting for the broker if necessary. Thread-safe. */
+/**
+ * Starts a worker's subscriber and declares its schedules on a separate thread, waiting for the broker if necessary. It declares them again
+ * after each reconnection, because the queue may have been created again. Thread-safe.
+ */
 final class Startup {
   /** A subscriber repeats its own warnings at this interval. */
   private static final long REPORT_NANOS = TimeUnit.SECONDS.toNanos(30);
+  /** Well below the shortest interval of a schedule, which is 1 s. */
+  private static final long RECONNECTION_POLL_MS = 250;
 
   private interface Step {
     void run() throws HQueueException;
@@ -64,6 +69,7 @@ final class Startup {
       tried.countDown();
       persist("has yet to declare its schedules", schedules::declare);
       persist("has yet to check the stored schedules", this::reportObsolete);
+      watchReconnections();
     } catch (HQueueException | InterruptedException | RuntimeException | Error error) {
       // A stop makes the calls in progress fail.
       if (!isStopping()) {
@@ -98,6 +104,30 @@ final class Startup {
       // The report is only advice, so a broker that is too old for it must not stop the worker.
       if (canPass(error)) {
         throw error;
+      }
+    }
+  }
+
+  /** Each lost connection leaves a new last error, which shows a reconnection between two polls, as the state would not. */
+  private void watchReconnections() throws InterruptedException {
+    HQueueException seen = null;
+    while (!schedules.isEmpty() && !isStopping()) {
+      HQueueException latest = subscriber.getLastError();
+      if (latest != seen && subscriber.getState() == State.ACTIVE) {
+        seen = latest;
+        restoreSchedules();
+      }
+      stopping.await(RECONNECTION_POLL_MS, TimeUnit.MILLISECONDS);
+    }
+  }
+
+  private void restoreSchedules() throws InterruptedException {
+    try {
+      persist("has yet to declare its schedules again", schedules::restore);
+    } catch (HQueueException error) {
+      // A missing grant was reported at the start.
+      if (error.getCode() != Code.FORBIDDEN) {
+        WorkerLog.warn("the worker of " + queue.name + " cannot declare its schedules again: " + error.getMessage());
       }
     }
   }
