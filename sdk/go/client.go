@@ -117,6 +117,9 @@ func (c *Client) EnsureQueue(ctx context.Context, name string, options QueueOpti
 
 // Close drains the client's workers together, then closes its producers, and then its connections. Handlers can put until they return.
 // The producers get the client's Timeout to store their messages. To wait for another time, close them first.
+//
+// It fails if a drain times out, if a message fails meanwhile, or if one has failed that neither a flush nor its
+// [Delivery.Wait] has reported.
 func (c *Client) Close() error {
 	c.mutex.Lock()
 	c.isClosing = true
@@ -136,6 +139,9 @@ func (c *Client) Close() error {
 	c.mutex.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), c.brokers.timeout)
 	defer cancel()
+	for _, p := range producers {
+		p.forgetSeen()
+	}
 	for _, p := range producers {
 		failures = append(failures, p.Close(ctx))
 	}

@@ -40,11 +40,14 @@ type Health struct {
 	State State
 	// LastError is the latest background error, or nil. It stays after the worker has recovered.
 	LastError error
+	// Disconnects counts the connections that the worker has lost, including those that it has replaced at once.
+	Disconnects int
 }
 
 // health needs the worker's mutex.
 type health struct {
-	lastError error
+	lastError   error
+	disconnects int
 	// refusing holds the addresses whose last answer was a refusal.
 	refusing   map[string]bool
 	quietUntil map[failureKind]time.Time
@@ -63,7 +66,7 @@ type failureKind struct {
 func (w *Worker) Health() Health {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
-	return Health{State: w.state(), LastError: w.health.lastError}
+	return Health{State: w.state(), LastError: w.health.lastError, Disconnects: w.health.disconnects}
 }
 
 func (w *Worker) state() State {

@@ -18,10 +18,7 @@ import (
 	"hqueue.invalid/sdk/go/internal/testbed"
 )
 
-var (
-	codeBlock = regexp.MustCompile("(?s)(?:<!-- file: (\\S+) -->\n)?```(\\w+)\n(.*?)```")
-	gitTag    = regexp.MustCompile(`sdk/go/v[\d.]*\d`)
-)
+var codeBlock = regexp.MustCompile("(?s)(?:<!-- file: (\\S+) -->\n)?```(\\w+)\n(.*?)```")
 
 // A reader follows docs/go.md in a directory outside the checkout.
 type reader struct {
@@ -45,7 +42,7 @@ func (r *reader) run(directory, script string) string {
 }
 
 // newReader publishes the SDK in a local git repository, for which the page's host name stands. Nothing can reach the network.
-func newReader(t *testing.T, broker *testbed.Broker, tag string) *reader {
+func newReader(t *testing.T, broker *testbed.Broker) *reader {
 	host := t.TempDir()
 	r := &reader{t: t, directory: t.TempDir(), environment: append(os.Environ(),
 		"HQUEUE_CONNECT="+broker.Address,
@@ -66,7 +63,7 @@ func newReader(t *testing.T, broker *testbed.Broker, tag string) *reader {
 	if err := os.CopyFS(filepath.Join(host, "hqueue.git/sdk/go"), os.DirFS(".")); err != nil {
 		t.Fatal(err)
 	}
-	r.run(host, "cd hqueue.git; git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm SDK; git tag "+tag)
+	r.run(host, "cd hqueue.git; git init -qb main; git add .; git -c user.name=test -c user.email=test@example.com commit -qm SDK")
 	return r
 }
 
@@ -74,7 +71,7 @@ func TestTheManual(t *testing.T) {
 	t.Parallel()
 	page := string(testbed.Must(os.ReadFile("../../docs/go.md")))
 	broker := testbed.Start(t)
-	r := newReader(t, broker, gitTag.FindString(page))
+	r := newReader(t, broker)
 	printed := ""
 	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
 		switch file, language, text := block[1], block[2], block[3]; {

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
@@ -51,6 +52,8 @@ type Producer struct {
 	unfinished int
 	flushes    map[*flush]bool
 	unreported error
+	// unseen is set together with unreported.
+	unseen *unseen
 
 	// unplaced holds the messages that have no partition yet. A goroutine is placing them while isPlacing is set.
 	unplaced  []*Delivery
@@ -63,11 +66,20 @@ type Delivery struct {
 	done    chan struct{}
 	receipt Receipt
 	err     error
+	// unseen counts this message from its failure until Wait has returned that.
+	unseen atomic.Pointer[unseen]
 
 	number   uint64
 	key      string
 	message  wire.Fields
 	deadline time.Time
+}
+
+// unseen counts the failed messages that neither a flush nor their own Wait has reported.
+type unseen struct {
+	count atomic.Int64
+	// err is the first failure since the count was zero. It needs the producer's mutex.
+	err error
 }
 
 // Done returns a channel that is closed when the message is stored or has failed.
@@ -79,6 +91,9 @@ func (d *Delivery) Done() <-chan struct{} {
 func (d *Delivery) Wait(ctx context.Context) (Receipt, error) {
 	if !await(ctx, d.done) {
 		return Receipt{}, stillSending(ctx)
+	}
+	if failures := d.unseen.Swap(nil); failures != nil {
+		failures.count.Add(-1)
 	}
 	return d.receipt, d.err
 }
@@ -232,10 +247,26 @@ func (p *Producer) fail(deliveries []*Delivery, err *Error, maybeStored bool) {
 	failure.MaybeStored = maybeStored
 	if p.unreported == nil {
 		p.unreported = failure
+		p.unseen = &unseen{}
+	}
+	if count := int64(len(deliveries)); p.unseen.count.Add(count) == count {
+		p.unseen.err = failure
 	}
 	p.drops.add(len(deliveries), failure)
 	for _, d := range deliveries {
+		d.unseen.Store(p.unseen)
 		p.finish(d, Receipt{}, failure)
+	}
+}
+
+// forgetSeen keeps the next flush from returning failures that the application has had from their deliveries.
+func (p *Producer) forgetSeen() {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.unreported != nil && p.unseen.count.Load() > 0 {
+		p.unreported = p.unseen.err
+	} else {
+		p.unreported = nil
 	}
 }
 

@@ -89,3 +89,24 @@ func TestClosingAClientDrainsThenFlushesAndLeavesNoGoroutine(t *testing.T) {
 		t.Error(lag)
 	}
 }
+
+func TestClosingAClientReportsOnlyFailuresThatNobodyHasSeen(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	for ignored := range 2 {
+		client := broker.Client(hqueue.Config{})
+		producer := testbed.Must(client.Queue("missing").NewProducer(hqueue.ProducerOptions{}))
+		for range ignored {
+			<-testbed.Must(producer.Send(t.Context(), hqueue.Put{Topic: "t"})).Done()
+		}
+		seen := testbed.Must(producer.Send(t.Context(), hqueue.Put{Topic: "t"}))
+		for range 2 {
+			if _, err := seen.Wait(t.Context()); hqueue.CodeOf(err) != hqueue.CodeNotFound {
+				t.Error(err)
+			}
+		}
+		if err := client.Close(); (err != nil) != (ignored > 0) {
+			t.Error(ignored, err)
+		}
+	}
+}

@@ -32,7 +32,7 @@ type Put struct {
 	DeliverAt time.Time
 
 	// Name lets a later put with the same name and key replace this one while it is pending, and lets [Queue.Cancel] cancel it.
-	// It needs Delay, DeliverAt, Cron or Every.
+	// Without Delay, DeliverAt, Cron or Every, the put is due at once.
 	Name string
 	// KeepPending stores nothing if a put with this name and key is pending.
 	KeepPending bool
@@ -71,8 +71,6 @@ func (p Put) Validate() error {
 		return errorf("Delay and DeliverAt cannot be combined")
 	case p.Name == "" && (p.KeepPending || p.repeats()):
 		return errorf("KeepPending, Cron and Every need a Name")
-	case p.Name != "" && !p.isDelayed() && !p.repeats():
-		return errorf("a Name needs Delay, DeliverAt, Cron or Every")
 	case p.Name != "" && p.IdempotencyKey != "":
 		return errorf("Name and IdempotencyKey cannot be combined")
 	case p.TimeZone != "" && p.Cron == "":
@@ -108,7 +106,7 @@ func (p Put) size() int {
 func (p Put) request() wire.Fields {
 	fields := wire.Fields{}.OptionalString(wire.PublishRequestKey, p.Key).OptionalString(wire.PublishRequestIdempotencyKey, p.IdempotencyKey)
 	// Zero would mean that the field is absent, which a name does not allow.
-	if p.Delay != 0 {
+	if p.Delay != 0 || (p.Name != "" && !p.isDelayed() && !p.repeats()) {
 		fields = fields.I64(wire.PublishRequestDelayMs, max(1, millisecondsOf(p.Delay)))
 	} else if !p.DeliverAt.IsZero() {
 		fields = fields.I64(wire.PublishRequestDeliverAtMs, max(1, p.DeliverAt.UnixMilli()))

@@ -161,7 +161,6 @@ func TestInvalidSettingsAndPutsNeedNoBroker(t *testing.T) {
 	}
 	for _, put := range []hqueue.Put{
 		{},
-		{Topic: "t", Name: "n"},
 		{Topic: "t", Cron: "* * * * *"},
 		{Topic: "t", Name: "n", Every: time.Millisecond},
 		{Topic: "t", Name: "n", Delay: 1, IdempotencyKey: "i"},

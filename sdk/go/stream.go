@@ -76,6 +76,9 @@ func (w *Worker) read(s *stream) {
 	w.owners.lastFailed = s.socket.address
 	w.followOwners()
 	isExpected := w.isDraining
+	if !isExpected {
+		w.health.disconnects++
+	}
 	w.unlock()
 	if !isExpected {
 		w.noteFailure(s.socket.address, "hqueue: lost a stream, and is trying to attach again", callError(s.socket.address, err, false))

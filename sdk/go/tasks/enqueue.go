@@ -16,10 +16,11 @@ import (
 const releaseMargin = 30 * time.Second
 
 func (r *Registry) put(ctx context.Context, put hqueue.Put) (hqueue.Receipt, error) {
-	client, err := r.connect()
+	client, end, err := r.beginCall()
 	if err != nil {
 		return hqueue.Receipt{}, err
 	}
+	defer end()
 	if put.Name == "" {
 		put.IdempotencyKey = rand.Text()
 	}
@@ -34,7 +35,7 @@ func lastRepeat(put hqueue.Put) time.Time {
 	switch {
 	case put.Name == "" || put.Cron != "" || put.Every != 0:
 		return time.Time{}
-	case put.Delay != 0:
+	case put.DeliverAt.IsZero():
 		return time.Now().Add(put.Delay).Add(-releaseMargin)
 	default:
 		return put.DeliverAt.Add(-releaseMargin)
@@ -45,17 +46,18 @@ func lastRepeat(put hqueue.Put) time.Time {
 // It retries like an enqueue. After a lost reply, the result is false if the first try had cancelled the job.
 func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
 	if err := (hqueue.Put{Topic: "cancel", Name: name, Every: time.Second}).Validate(); err != nil {
-		return false, errors.New("the name to cancel must have 1 to 255 bytes of UTF-8")
+		return false, usagef("the name to cancel must have 1 to 255 bytes of UTF-8")
 	}
 	if recording := r.currentRecording(); recording != nil {
 		return recording.addCancel(RecordedCancel{Name: name, Key: key}), nil
 	}
-	queue, err := r.Queue()
+	client, end, err := r.beginCall()
 	if err != nil {
 		return false, err
 	}
+	defer end()
 	wasPending, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
-		return queue.Cancel(ctx, name, cmp.Or(key, name))
+		return client.Queue(r.queue).Cancel(ctx, name, cmp.Or(key, name))
 	})
 	if hqueue.CodeOf(err) == hqueue.CodeNotFound {
 		return false, nil

@@ -39,7 +39,7 @@ func WithMessage(ctx context.Context, message *hqueue.Message) context.Context {
 	return context.WithValue(ctx, messageKey{}, message)
 }
 
-func (r *Registry) handle(ctx context.Context, message *hqueue.Message) (err error) {
+func (r *Registry) handle(ctx context.Context, message *hqueue.Message) error {
 	r.mutex.Lock()
 	h := r.handlers[message.Topic]
 	r.mutex.Unlock()
@@ -50,26 +50,67 @@ func (r *Registry) handle(ctx context.Context, message *hqueue.Message) (err err
 	if !json.Valid(message.Value) || !isObject(message.Value) {
 		return &hqueue.RejectError{Err: errors.New("the value is not a JSON object")}
 	}
-	if h.attempts > 0 && message.Attempt >= h.attempts {
-		defer func() { err = r.rejectFailure(message, err, recover()) }()
-	}
 	ctx = WithMessage(ctx, message)
+	switch {
+	case h.attempts == 0 || message.Attempt < h.attempts:
+		return r.call(ctx, h, message)
+	case message.Attempt == h.attempts:
+		return r.callLast(ctx, h, message)
+	default:
+		// The last attempt could not reject the job, because it timed out or its worker died.
+		return r.logLast(message, &hqueue.RejectError{Err: fmt.Errorf("task %s is out of attempts: its limit is %d", message.Topic, h.attempts)})
+	}
+}
+
+func (r *Registry) call(ctx context.Context, h *handler, message *hqueue.Message) error {
 	if r.config.Around == nil {
 		return h.run(ctx, message.Value)
 	}
 	return r.config.Around(ctx, message, func(ctx context.Context) error { return h.run(ctx, message.Value) })
 }
 
-// rejectFailure handles the outcome of a task's last attempt. After a panic it runs on the stack that panicked, which Reject records.
-func (r *Registry) rejectFailure(message *hqueue.Message, err error, panicked any) error {
+// callLast turns a failure into a rejection. The task gets a goroutine of its own, because runtime.Goexit cannot be recovered from.
+func (r *Registry) callLast(ctx context.Context, h *handler, message *hqueue.Message) error {
+	var outcome error
+	isDeliberate := false
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		// This runs on the stack that has panicked or exited, which Reject records.
+		defer func() {
+			if value := recover(); value != nil {
+				outcome = hqueue.Reject(fmt.Errorf("panic: %v", value))
+			} else if outcome == nil && !isDeliberate {
+				outcome = hqueue.Reject(errors.New("the task ended its goroutine"))
+			}
+		}()
+		outcome = r.call(ctx, h, message)
+		if isDeliberate = !isFailure(outcome); !isDeliberate {
+			outcome = &hqueue.RejectError{Err: outcome}
+		}
+	}()
+	<-ended
+	if isDeliberate {
+		return outcome
+	}
+	return r.logLast(message, outcome)
+}
+
+// isFailure reports whether an error would be retried and count an attempt.
+func isFailure(err error) bool {
+	if err == nil {
+		return false
+	}
+	// An error that holds a nil pointer can panic here. Later, that panic would replace the rejection with an ordinary failure.
+	_ = err.Error()
 	var busy *hqueue.BusyError
 	var rejected *hqueue.RejectError
-	rejection := error(&hqueue.RejectError{Err: err})
-	if panicked != nil {
-		rejection = hqueue.Reject(fmt.Errorf("panic: %v", panicked))
-	} else if err == nil || errors.As(err, &busy) || errors.As(err, &rejected) {
-		return err
-	}
+	errors.As(err, &busy)
+	errors.As(err, &rejected)
+	return busy == nil && rejected == nil
+}
+
+func (r *Registry) logLast(message *hqueue.Message, rejection error) error {
 	r.logger().Warn("hqueue: a task failed on its last attempt",
 		"task", message.Topic, "partition", message.Partition, "id", message.ID.String(), "error", rejection)
 	return rejection

@@ -4,6 +4,7 @@ package tasks
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -36,14 +37,19 @@ type Registry struct {
 	queue  string
 	config Config
 
+	// closing makes a second Close wait for the first.
+	closing sync.Mutex
+
 	mutex  sync.Mutex
 	client *hqueue.Client
+	// calls counts the enqueues and cancels in progress. Close replaces it, so that later ones cannot hold it up.
+	calls *sync.WaitGroup
 	// handlers has an entry for each defined task, which is nil until the task has a handler.
 	handlers  map[string]*handler
 	recording *Recording
-	// isRunning covers all of Run, and worker is set once that has attached.
-	isRunning bool
-	worker    *hqueue.Worker
+	// running is set during all of Run, and worker once that has attached.
+	running *running
+	worker  *hqueue.Worker
 	// startError says why Run is still waiting.
 	startError error
 }
@@ -56,7 +62,7 @@ func New(queue string, config Config) *Registry {
 	if config.RetryFor < time.Second || config.RetryFor > maxRetryFor {
 		panic("tasks: RetryFor must be 1 to 60 seconds")
 	}
-	return &Registry{queue: queue, config: config, client: config.Client, handlers: map[string]*handler{}}
+	return &Registry{queue: queue, config: config, client: config.Client, calls: &sync.WaitGroup{}, handlers: map[string]*handler{}}
 }
 
 // Queue returns the queue of the jobs, for example to explain a receipt. It fails only if the environment's settings are invalid.
@@ -68,27 +74,45 @@ func (r *Registry) Queue() (*hqueue.Queue, error) {
 	return client.Queue(r.queue), nil
 }
 
-// Close closes the client that the registry has created, if any, which drains the worker. A later call creates another.
+// Close drains the worker, waits for the enqueues and cancels in progress, and closes the client if the registry has created it.
+// It fails if the drain times out. The registry stays usable: a later call connects again.
 func (r *Registry) Close() error {
+	r.closing.Lock()
+	defer r.closing.Unlock()
+	// Running tasks can still enqueue while the worker drains.
+	err := r.drain()
+
 	r.mutex.Lock()
 	client := r.client
+	calls := r.calls
+	r.client = r.config.Client
+	r.calls = &sync.WaitGroup{}
 	r.mutex.Unlock()
+	calls.Wait()
 	if client == r.config.Client {
-		return nil
+		return err
 	}
-	// Running tasks can still enqueue through this client while it drains.
-	err := client.Close()
+	return errors.Join(err, client.Close())
+}
+
+// beginCall returns a client that Close leaves open until end is called.
+func (r *Registry) beginCall() (client *hqueue.Client, end func(), err error) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	if r.client == client {
-		r.client = nil
+	if client, err = r.connectLocked(); err != nil {
+		return nil, nil, err
 	}
-	return err
+	r.calls.Add(1)
+	return client, r.calls.Done, nil
 }
 
 func (r *Registry) connect() (*hqueue.Client, error) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
+	return r.connectLocked()
+}
+
+func (r *Registry) connectLocked() (*hqueue.Client, error) {
 	if r.client != nil {
 		return r.client, nil
 	}

@@ -23,19 +23,30 @@ type RunOptions struct {
 	DrainTimeout time.Duration
 }
 
-// Run declares the schedules and runs jobs until the context ends. Then it drains, and returns like [hqueue.Worker.Wait].
-// It waits for a broker that is unreachable, but returns a permanent error, such as an invalid option or a denied grant, at once.
+// running is one call of Run.
+type running struct {
+	stop context.CancelFunc
+	done chan struct{}
+	// drainError is set before done is closed.
+	drainError error
+}
+
+// Run declares the schedules, and runs jobs until the context ends or Close is called. Then it drains, and returns like
+// [hqueue.Worker.Wait]. It waits for a broker that is unreachable, but returns a permanent error, such as an invalid option or a
+// denied grant, at once.
 func (r *Registry) Run(ctx context.Context, options RunOptions) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	current := &running{stop: stop, done: make(chan struct{})}
+	if !r.swapRunning(nil, current) {
+		return usagef("the registry is already running")
+	}
+	defer close(current.done)
+	defer r.swapRunning(current, nil)
 	client, err := r.connect()
 	if err != nil {
 		return err
 	}
-	if !r.setRunning(true) {
-		return errors.New("the registry is already running")
-	}
-	defer r.setRunning(false)
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
 
 	subscription := hqueue.SubscribeOptions{
 		Start:        "earliest",
@@ -59,20 +70,39 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 	r.mutex.Unlock()
 	r.logger().Info("hqueue: the worker is ready")
 
-	if err = r.updateSchedules(ctx, client.Queue(r.queue)); err != nil {
+	// Closing the client also ends the worker.
+	go func() {
+		_ = worker.Wait()
+		stop()
+	}()
+	if err = r.maintainSchedules(ctx, client.Queue(r.queue), worker); err != nil {
 		stop()
 	}
-	return errors.Join(err, worker.Wait())
+	current.drainError = worker.Wait()
+	return errors.Join(err, current.drainError)
 }
 
-// setRunning reports whether that was a change.
-func (r *Registry) setRunning(isRunning bool) bool {
+// drain ends Run, if that is in progress.
+func (r *Registry) drain() error {
+	r.mutex.Lock()
+	current := r.running
+	r.mutex.Unlock()
+	if current == nil {
+		return nil
+	}
+	current.stop()
+	<-current.done
+	return current.drainError
+}
+
+// swapRunning reports whether it found the old value.
+func (r *Registry) swapRunning(old, next *running) bool {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	if r.isRunning == isRunning {
+	if r.running != old {
 		return false
 	}
-	r.isRunning = isRunning
+	r.running = next
 	r.worker = nil
 	r.startError = nil
 	return true
@@ -112,7 +142,7 @@ func (r *Registry) Health() hqueue.Health {
 	switch {
 	case r.worker != nil:
 		return r.worker.Health()
-	case r.isRunning:
+	case r.running != nil:
 		return hqueue.Health{State: hqueue.StateConnecting, LastError: r.startError}
 	default:
 		return hqueue.Health{State: hqueue.StateStopped}

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/backoff"
 )
 
 const (
@@ -15,35 +17,53 @@ const (
 	maxChecked = 100_000
 	// maxNamed keeps the report to one readable line.
 	maxNamed = 20
+	// checkEvery is well below the shortest interval of a schedule. A check calls no broker.
+	checkEvery = 250 * time.Millisecond
 )
 
-func (r *Registry) updateSchedules(ctx context.Context, queue *hqueue.Queue) error {
+// maintainSchedules declares the schedules, and again after each lost connection, since the queue may have been created anew.
+func (r *Registry) maintainSchedules(ctx context.Context, queue *hqueue.Queue, worker *hqueue.Worker) error {
 	r.mutex.Lock()
 	handlers := maps.Clone(r.handlers)
 	r.mutex.Unlock()
-	if err := r.declare(ctx, queue, handlers); err != nil {
+	err := r.declare(ctx, queue, handlers, false)
+	isForbidden := hqueue.CodeOf(err) == hqueue.CodeForbidden
+	if isForbidden {
+		r.logger().Warn("hqueue: the worker runs without declaring its schedules, because that needs the grant produce:" + r.queue)
+	} else if err != nil {
 		return err
 	}
 	r.reportStale(ctx, queue, handlers)
+
+	disconnects := 0
+	for !isForbidden && backoff.Sleep(ctx, checkEvery) {
+		health := worker.Health()
+		if health.State != hqueue.StateActive || health.Disconnects == disconnects {
+			continue
+		}
+		disconnects = health.Disconnects
+		// A stored schedule is kept, because it may be that of a newer version of the code.
+		if err := r.declare(ctx, queue, handlers, true); err != nil {
+			r.logger().Warn("hqueue: cannot declare the schedules again", "error", err)
+		}
+	}
 	return nil
 }
 
-func (r *Registry) declare(ctx context.Context, queue *hqueue.Queue, handlers map[string]*handler) error {
+func (r *Registry) declare(ctx context.Context, queue *hqueue.Queue, handlers map[string]*handler, keepsPending bool) error {
 	for _, name := range slices.Sorted(maps.Keys(handlers)) {
 		if handlers[name] == nil || handlers[name].schedule == nil {
 			continue
 		}
+		schedule := *handlers[name].schedule
+		schedule.KeepPending = keepsPending
 		err := r.untilAnswered(ctx, func() error {
-			_, err := queue.Put(ctx, *handlers[name].schedule)
+			_, err := queue.Put(ctx, schedule)
 			return err
 		})
-		switch {
-		case hqueue.CodeOf(err) == hqueue.CodeForbidden:
-			r.logger().Warn("hqueue: the worker runs without declaring its schedules, because that needs the grant produce:" + r.queue)
+		if errors.Is(err, hqueue.ErrClosed) {
 			return nil
-		case errors.Is(err, hqueue.ErrClosed):
-			return nil
-		case err != nil:
+		} else if err != nil {
 			return fmt.Errorf("the schedule of task %s: %w", name, err)
 		}
 	}

@@ -38,6 +38,7 @@ func (t *Task[A]) Name() string {
 // HandleOptions say how a worker runs a task.
 type HandleOptions struct {
 	// Attempts lowers the subscription's max-attempts for this task. A failure on the last attempt then counts as a rejection.
+	// If that attempt times out or its worker dies, the next delivery is rejected without running.
 	Attempts int
 	// Cron with TimeZone, or Every, makes [Registry.Run] declare a schedule that runs the task with the zero argument.
 	// They are as in [hqueue.Put].
@@ -108,10 +109,10 @@ func (t *Task[A]) Enqueue(ctx context.Context, argument A) (hqueue.Receipt, erro
 func (t *Task[A]) EnqueueWith(ctx context.Context, argument A, options JobOptions) (hqueue.Receipt, error) {
 	value, err := json.Marshal(argument)
 	if err != nil {
-		return hqueue.Receipt{}, fmt.Errorf("the argument of task %s: %w", t.name, err)
+		return hqueue.Receipt{}, usagef("the argument of task %s: %w", t.name, err)
 	}
 	if !isObject(value) {
-		return hqueue.Receipt{}, fmt.Errorf("the argument of task %s must be a JSON object, and this %T is not", t.name, argument)
+		return hqueue.Receipt{}, usagef("the argument of task %s must be a JSON object, and this %T is not", t.name, argument)
 	}
 	put := hqueue.Put{
 		Topic:       t.name,

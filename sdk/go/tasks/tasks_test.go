@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -210,11 +212,12 @@ func TestARecordingValidatesAndNeedsNoBroker(t *testing.T) {
 	defer recording.Stop()
 	send := tasks.Define[mail](jobs, "send")
 	testbed.Must(send.EnqueueWith(ctx, mail{To: "ann"}, tasks.JobOptions{Name: "trial", Delay: time.Hour}))
-	_, undelayed := send.EnqueueWith(ctx, mail{}, tasks.JobOptions{Name: "trial"})
+	_, nameless := send.EnqueueWith(ctx, mail{}, tasks.JobOptions{Every: time.Hour})
 	_, scalar := tasks.Define[int](jobs, "count").Enqueue(ctx, 1)
 	_, unnamed := jobs.Cancel(ctx, "", "k")
-	if undelayed == nil || scalar == nil || unnamed == nil {
-		t.Error(undelayed, scalar, unnamed)
+	var failure *hqueue.Error
+	if !errors.As(nameless, &failure) || !errors.As(scalar, &failure) || !errors.As(unnamed, &failure) {
+		t.Error(nameless, scalar, unnamed)
 	}
 	if !testbed.Must(jobs.Cancel(ctx, "trial", "")) || testbed.Must(jobs.Cancel(ctx, "trial", "")) || len(recording.Cancels()) != 2 {
 		t.Error(recording.Cancels())
@@ -228,4 +231,94 @@ func TestARecordingValidatesAndNeedsNoBroker(t *testing.T) {
 		}
 	}()
 	tasks.Define[mail](jobs, "send")
+}
+
+func TestTheAttemptLimitHoldsHoweverATaskEnds(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	broker.Queue()
+	broker.Run("add_subscriber", "q", "tasks", "--from", "earliest", "--ordering", "key",
+		"--max-run-time", "1s", "--retry-min", "10ms", "--retry-max", "20ms")
+	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
+	var calls testbed.Output
+	send := tasks.Define[mail](jobs, "send")
+	send.Handle(func(ctx context.Context, m mail) error {
+		fmt.Fprintln(&calls, m.To)
+		switch m.To {
+		case "exit":
+			runtime.Goexit()
+		case "nil":
+			return (*hqueue.Error)(nil)
+		}
+		<-ctx.Done()
+		return ctx.Err()
+	}, tasks.HandleOptions{Attempts: 1})
+	run(t, jobs)
+	for to, reason := range map[string]string{"exit": "ended its goroutine", "nil": "nil pointer", "slow": "out of attempts"} {
+		// A name needs no delay.
+		receipt := testbed.Must(send.EnqueueWith(t.Context(), mail{To: to}, tasks.JobOptions{Name: to}))
+		standing := waitFor(t, testbed.Must(jobs.Queue()), receipt, "dead_lettered")
+		if calls.Count(to) != 1 || !strings.Contains(standing.LastError, reason) {
+			t.Errorf("%s: %+v after %s", to, standing, &calls)
+		}
+	}
+}
+
+func TestMissingSchedulesAreDeclaredAgainAfterALostConnection(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	queue := broker.Queue()
+	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
+	for _, name := range []string{"changed", "lost"} {
+		tasks.Define[mail](jobs, name).Handle(ignore, tasks.HandleOptions{Every: time.Hour})
+	}
+	waitForSchedules := func(changed time.Duration) {
+		testbed.Until(t, "the schedules", func() bool {
+			every := map[string]time.Duration{}
+			for schedule, err := range queue.Schedules(t.Context()) {
+				every[testbed.Must(schedule, err).Name] = schedule.Every
+			}
+			return every["changed"] == changed && every["lost"] == time.Hour
+		})
+	}
+	run(t, jobs)
+	waitForSchedules(time.Hour)
+	broker.Run("disable", "q")
+	broker.Run("drop", "q", "--yes")
+	broker.Queue()
+	waitForSchedules(time.Hour)
+
+	testbed.Must(queue.Put(t.Context(), hqueue.Put{Topic: "changed", Name: "changed", Key: "changed", Every: 2 * time.Hour}))
+	testbed.Must(jobs.Cancel(t.Context(), "lost", ""))
+	broker.Kill()
+	broker.Restart()
+	waitForSchedules(2 * time.Hour)
+}
+
+// This test is not parallel, because it sets a variable.
+func TestClosingWaitsForAnEnqueueAndEndsTheWorker(t *testing.T) {
+	broker := testbed.Start(t)
+	broker.Queue()
+	proxy := testbed.NewProxy(t, broker.Address)
+	t.Setenv("HQUEUE_CONNECT", proxy.Address)
+	jobs := tasks.New("q", tasks.Config{Logger: new(testbed.Output).Logger()})
+	send := tasks.Define[mail](jobs, "send")
+	closed := make(chan error, 1)
+	var once sync.Once
+	proxy.Tamper(func(frame []byte) []byte {
+		once.Do(func() {
+			go func() { closed <- jobs.Close() }()
+			// A Close that does not wait has ended the connection by then.
+			time.Sleep(100 * time.Millisecond)
+		})
+		return frame
+	})
+	if _, err := send.Enqueue(t.Context(), mail{}); errors.Join(err, <-closed) != nil {
+		t.Error(err)
+	}
+	run(t, jobs)
+	testbed.Until(t, "the worker", func() bool { return jobs.Health().State == hqueue.StateActive })
+	if err := jobs.Close(); err != nil || jobs.Health().State != hqueue.StateStopped {
+		t.Error(err, jobs.Health())
+	}
 }
