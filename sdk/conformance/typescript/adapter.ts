@@ -38,7 +38,7 @@ async function listen(queue: Queue, subscriber: string, concurrency: string): Pr
   const worker = await queue.subscribe(subscriber, handle, { start: "earliest", concurrency: Number(concurrency) });
   say("ready");
   await once(process.stdin.resume(), "end");
-  await worker.close();
+  await worker.close().catch((error) => console.error(String(error)));
   say("closed");
   // A scripted handler that hangs would keep the process alive.
   exit(0);

@@ -7,6 +7,7 @@ import { Log, type Logger } from "./log";
 import { parseUrl } from "./net/address";
 import { type CredentialOptions, loadSecrets } from "./net/credentials";
 import type { CallOptions } from "./net/link";
+import { checkOptions } from "./options";
 import { type Queue, SessionQueue } from "./queue";
 import { Session } from "./session";
 import { ignorable } from "./time";
@@ -51,7 +52,8 @@ export class Client {
 
   /** Creates a client that connects on first use. A string is the URL. */
   constructor(options: ClientOptions | string = {}) {
-    const given = typeof options === "string" ? { url: options } : options;
+    const given = typeof options === "string" ? { url: options } : checkOptions("Client", options);
+    if (typeof given.tls === "object") checkOptions("tls", given.tls);
     const settings = {
       addresses: parseUrl(given.url || process.env.HQUEUE_CONNECT || DEFAULT_URL),
       secrets: loadSecrets(given, process.env),
@@ -68,6 +70,7 @@ export class Client {
 
   /** Creates the queue if it is missing. A queue that exists keeps its settings, and needs no admin grant. */
   async ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
+    checkOptions("ensureQueue", options);
     const queue = this.queue(name);
     const spec = new Writer()
       .data(F.QUEUE_SPEC_NAME, name)
@@ -89,9 +92,15 @@ export class Client {
     return queue;
   }
 
-  /** Drains all workers together, and then closes the producers. Rejects if a producer has a failure to report. */
-  close(): Promise<void> {
-    return ignorable(this.#session.close());
+  /**
+   * Drains all workers together, and then closes the producers, which get the client's `timeoutMs` to store their messages. `signal` and
+   * `timeoutMs` limit both steps instead: running jobs are then given up, and unsent messages fail.
+   *
+   * Rejects if a drain times out, if a message fails meanwhile, or if one has failed that neither a flush nor its own promise has reported.
+   */
+  close(options: CallOptions = {}): Promise<void> {
+    checkNumber("timeoutMs", checkOptions("close", options).timeoutMs ?? 0, 0);
+    return ignorable(this.#session.close(options));
   }
 }
 

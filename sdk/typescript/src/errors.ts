@@ -1,6 +1,8 @@
 // The errors that the SDK throws, and the outcomes that a handler throws.
 
+import { inspect } from "node:util";
 import { checkNumber } from "./check";
+import { checkOptions } from "./options";
 
 /** In the order of their numbers, from 1. */
 const BROKER_CODES = [
@@ -73,7 +75,7 @@ export class Busy extends Error {
   readonly retryAfterMs: number | undefined;
 
   constructor(reason?: string, options: BusyOptions = {}) {
-    super(reason, options);
+    super(reason, checkOptions("Busy", options));
     const ms = options.retryAfterMs;
     // A time that was computed from a deadline may have passed already.
     this.retryAfterMs = ms === undefined ? undefined : Math.ceil(checkNumber("retryAfterMs", Math.max(ms, 0), 0));
@@ -85,7 +87,7 @@ export class Reject extends Error {
   override readonly name = "Reject";
 
   constructor(reason?: string, options: { cause?: unknown } = {}) {
-    super(reason, options);
+    super(reason, checkOptions("Reject", options));
   }
 }
 
@@ -128,7 +130,9 @@ export function isRefusal(error: HQueueError): boolean {
 /** One line about anything that was thrown, even a value that cannot be converted to a string. */
 export function describe(thrown: unknown): string {
   try {
-    return String(thrown);
+    const isPlain = typeof thrown === "object" && thrown !== null && (!thrown.toString || thrown.toString === Object.prototype.toString);
+    // Nested objects are left out, because they often hold requests with credentials.
+    return isPlain ? inspect(thrown, { depth: 0, breakLength: Infinity }) : String(thrown);
   } catch {
     return "an error without a description";
   }

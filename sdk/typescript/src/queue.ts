@@ -6,6 +6,7 @@ import * as F from "./fields";
 import { encodeId } from "./id";
 import type { Data, Message } from "./message";
 import { type CallOptions, Link } from "./net/link";
+import { checkOptions } from "./options";
 import { BatchingProducer, type Producer, type ProducerOptions } from "./producer/producer";
 import { decodeReceipt, encodePut, type PutOptions, type Receipt } from "./put";
 import { Scan, type ScanOptions } from "./scan";
@@ -49,17 +50,18 @@ export class SessionQueue implements Queue {
   }
 
   async put(topic: string, value: Data, options: PutOptions = {}): Promise<Receipt> {
-    const { method, args, isRepeatable } = encodePut(this.name, topic, value, options);
+    const { method, args, isRepeatable } = encodePut(this.name, topic, value, checkOptions("put", options));
     return decodeReceipt(resultOf(await this.#session.puts.call(method, args, isRepeatable, options)));
   }
 
   producer(options: ProducerOptions = {}): Producer {
     this.#session.checkOpen();
-    return new BatchingProducer(this.#session, this.name, options);
+    return new BatchingProducer(this.#session, this.name, checkOptions("producer", options));
   }
 
   /** It uses the connection of the puts, so that it cannot overtake the put that it cancels. */
   async cancel(put: { handle?: string | undefined; name?: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
+    checkOptions("cancel", options);
     if (put.name !== undefined) {
       const args = new Writer()
         .data(F.CANCEL_NAMED_ARGS_QUEUE_NAME, this.name)
@@ -79,6 +81,7 @@ export class SessionQueue implements Queue {
   }
 
   async explain(message: Partial<Receipt>, options: CallOptions = {}): Promise<Explanation> {
+    checkOptions("explain", options);
     const args = new Writer();
     if (message.id !== undefined && message.partition !== undefined) {
       args.data(F.EXPLAIN_MESSAGE_ARGS_QUEUE_NAME, this.name).i16(F.EXPLAIN_MESSAGE_ARGS_PARTITION_ID, checkPartition(message.partition));
@@ -92,6 +95,7 @@ export class SessionQueue implements Queue {
   }
 
   async lag(subscriber: string, options: CallOptions = {}): Promise<Lag> {
+    checkOptions("lag", options);
     const args = new Writer()
       .data(F.SUBSCRIBER_STATUS_ARGS_QUEUE_NAME, this.name)
       .data(F.SUBSCRIBER_STATUS_ARGS_SUBSCRIBER, checkText("subscriber", subscriber));
@@ -102,6 +106,7 @@ export class SessionQueue implements Queue {
   }
 
   async *schedules(options: CallOptions = {}): AsyncIterableIterator<Schedule> {
+    checkOptions("schedules", options);
     let after: string | undefined = "";
     while (after !== undefined) {
       const args: Writer = new Writer()
@@ -115,6 +120,7 @@ export class SessionQueue implements Queue {
   }
 
   async *scan(options: ScanOptions = {}): AsyncIterableIterator<Message> {
+    checkOptions("scan", options);
     this.#session.checkOpen();
     const link = new Link(this.#session.brokers);
     this.#session.scans.add(link);

@@ -1,12 +1,22 @@
 // What a client's queues, producers and workers share.
 
+import { setMaxListeners } from "node:events";
 import { HQueueError } from "./errors";
 import type { Log } from "./log";
 import { Brokers, type Settings } from "./net/brokers";
-import { Link } from "./net/link";
+import { type CallOptions, Link } from "./net/link";
+import { afterTimeout } from "./time";
 
-interface Closable {
+interface OpenWorker {
   close(): Promise<void>;
+  /** Ends the drain as if it had timed out. */
+  giveUp(): void;
+}
+
+interface OpenProducer {
+  close(options: CallOptions): Promise<void>;
+  /** Keeps the next flush from reporting failures that the application has had from their own promises. */
+  forgetSeen(): void;
 }
 
 export class Session {
@@ -16,8 +26,10 @@ export class Session {
   /** Replies arrive in order, so other calls, which may be slow, stay off the connection of the puts. */
   readonly queries: Link;
   readonly scans = new Set<Link>();
-  readonly workers = new Set<Closable>();
-  readonly producers = new Set<Closable>();
+  readonly workers = new Set<OpenWorker>();
+  readonly producers = new Set<OpenProducer>();
+  /** Aborted when a caller of `close` will wait no longer. */
+  readonly #patience = new AbortController();
   #closing: Promise<void> | undefined;
   #isClosed = false;
 
@@ -37,17 +49,37 @@ export class Session {
     if (this.#closing) throw new HQueueError("CLOSED", "the client is closed");
   }
 
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+  /** A later call can still cut the wait short. */
+  async close({ signal, timeoutMs }: CallOptions): Promise<void> {
+    this.#closing ??= this.#close(timeoutMs ?? this.brokers.settings.timeoutMs);
+    const abort = () => this.#giveUp(signal?.reason);
+    const expire = () => this.#giveUp(new HQueueError("TIMEOUT", "the client did not close in time", { retryable: true }));
+    const cancelTimeout = timeoutMs === undefined ? undefined : afterTimeout(timeoutMs, expire);
+    if (signal?.aborted) abort();
+    signal?.addEventListener("abort", abort, { once: true });
+    try {
+      await this.#closing;
+    } finally {
+      cancelTimeout?.();
+      signal?.removeEventListener("abort", abort);
+    }
   }
 
-  async #close(): Promise<void> {
+  #giveUp(reason: unknown): void {
+    this.#patience.abort(reason);
+    for (const worker of this.workers) worker.giveUp();
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { signal } = this.#patience;
+    // Every producer listens to it.
+    setMaxListeners(0, signal);
     const drained = await Promise.allSettled([...this.workers].map((worker) => worker.close()));
     this.#isClosed = true;
-    const flushed = await Promise.allSettled([...this.producers].map((producer) => producer.close()));
+    for (const producer of this.producers) producer.forgetSeen();
+    const flushed = await Promise.allSettled([...this.producers].map((producer) => producer.close({ signal, timeoutMs })));
     for (const link of [this.puts, this.queries, ...this.scans]) link.close();
     const failure = [...drained, ...flushed].find((outcome) => outcome.status === "rejected");
-    if (failure) throw failure.reason;
+    if (failure) throw signal.aborted ? signal.reason : failure.reason;
   }
 }

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Client, connect, type HQueueError, Reject } from "hqueue-sdk";
+import { Busy, Client, connect, type HQueueError, Reject, Tasks } from "hqueue-sdk";
 import { startProxy } from "./proxy";
 import { all, Broker, directory, freePort, hqueue, Lines, until } from "./support";
 
@@ -130,7 +130,8 @@ test("a producer gives up after its retry time", async () => {
 test("the broker gets the reason and the stack trace of whatever a handler throws", async (t) => {
   const broker = await Broker.start(t);
   const queue = await broker.client().ensureQueue("q", { partitions: 1 });
-  const thrown = [new Error("é".repeat(5000), { cause: new RangeError("the cause") }), new Reject("no"), Object.create(null), undefined];
+  const long = new Error("é".repeat(5000), { cause: new RangeError("the cause") });
+  const thrown = [{ status: 500 }, long, new Reject("no"), Object.create(null), undefined];
   await queue.subscribe("s", (message) => Promise.reject(thrown[Number(message.text())]), {
     options: { "max-attempts": 1, ordering: "none" },
   });
@@ -139,6 +140,7 @@ test("the broker gets the reason and the stack trace of whatever a handler throw
   for (const receipt of receipts) {
     await until("the failure", async () => (await queue.explain(receipt)).subscribers[0].lastError);
   }
+  assert.match((await queue.explain(receipts[0])).subscribers[0].lastError ?? "", /\{ status: 500 \}/);
   const attempts = await broker.run("attempts", "q", "s", "--format", "json");
   assert.match(attempts, /Error: éé.*\\n\.\.\.\\n.*Caused by: RangeError: the cause\\n +at /);
   assert.doesNotMatch(attempts, /\ufffd/);
@@ -159,7 +161,7 @@ test("a drain that times out aborts the handler's signal", async (t) => {
     { drainTimeoutMs: 200, signal: stop.signal },
   );
   await queue.put("t", "");
-  await worker.closed;
+  await assert.rejects(worker.closed, { code: "TIMEOUT" });
   await until("the abort", () => events.length === 2);
   assert.deepEqual([events, worker.state, (await queue.lag("s")).messages], [["stopping false", "aborted"], "STOPPED", 1]);
 });
@@ -184,4 +186,71 @@ test("a put picks up a rotated token", async (t) => {
   await until("the end of the old token", () => errors.length > 0);
   assert.ok((await queue.put("t", "after")).id);
   await until("the worker", () => worker.state === "ACTIVE");
+});
+
+test("closing a client reports only the failures that nobody has seen", async (t) => {
+  const broker = await Broker.start(t);
+  for (const ignoresOne of [false, true]) {
+    const client = broker.client();
+    const producer = client.queue("missing").producer();
+    if (ignoresOne) await producer.send("t", "");
+    const early = await producer.send("t", "");
+    await assert.rejects((await producer.send("t", "")).receipt, { code: "NOT_FOUND" });
+    await assert.rejects(early.receipt, { code: "NOT_FOUND" });
+    await assert.rejects(async () => await producer.send("t", Buffer.alloc(17 << 20)), { code: "TOO_LARGE" });
+    await (ignoresOne ? assert.rejects(client.close(), { code: "NOT_FOUND" }) : client.close());
+  }
+});
+
+test("an aborted send is not a failed message", async (t) => {
+  const logger = new Lines();
+  const producer = (await (await Broker.start(t)).client({ logger }).ensureQueue("q")).producer({ bufferBytes: 1 });
+  const stop = new AbortController();
+  await producer.send("t", "fills the buffer");
+  const waiting = producer.send("t", "", { signal: stop.signal });
+  stop.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  await assert.rejects(producer.send("t", "", { signal: stop.signal }), { name: "AbortError" });
+  await producer.flush();
+  assert.deepEqual(logger.lines, []);
+});
+
+test("closing a client is bounded by its timeout, or by the options of the call", async (t) => {
+  const broker = await Broker.start(t);
+  const working = broker.client();
+  const queue = await working.ensureQueue("q");
+  let isRunning = false;
+  await queue.subscribe("s", () => new Promise(() => (isRunning = true)), { drainTimeoutMs: HOUR_MS });
+  await queue.put("t", "");
+  await until("the job", () => isRunning);
+  await assert.rejects(working.close({ timeoutMs: 50 }), { code: "TIMEOUT" });
+
+  broker.program.process.kill("SIGSTOP");
+  const cases = [
+    [100, {}, { code: "TIMEOUT" }],
+    [HOUR_MS, { timeoutMs: 100 }, { code: "TIMEOUT" }],
+    [HOUR_MS, { signal: AbortSignal.abort() }, { name: "AbortError" }],
+  ] as const;
+  for (const [timeoutMs, options, error] of cases) {
+    const client = broker.client({ timeoutMs });
+    const { receipt } = await client.queue("q").producer().send("t", "");
+    await assert.rejects(client.close(options), error);
+    await assert.rejects(receipt, { code: "CLOSED" });
+  }
+});
+
+test("an option that a call does not have is refused", async () => {
+  const client = new Client(`127.0.0.1:${await freePort()}`);
+  const queue = client.queue("q");
+  const job = new Tasks("q", { client }).task("job", () => undefined);
+  const cases: [(options: never) => unknown, unknown, RegExp][] = [
+    [(options) => queue.producer().send("t", "", options), { delayMs: 1 }, /send has no option delayMs/],
+    [(options) => queue.put("t", "", options), { delay: 1 }, /put has no option delay\. It takes: .*delayMs/],
+    [(options) => queue.subscribe("s", () => undefined, options), { timeoutMs: 1 }, /subscribe has no option timeoutMs/],
+    [(options) => job.enqueue(undefined, options), { idempotencyKey: "i" }, /enqueue has no option idempotencyKey/],
+    [(options) => job.enqueue(undefined, options), { key: null }, /key of enqueue is null/],
+    [(options) => new Busy("x", options), 60_000, /must be an object.*retryAfterMs/],
+    [(options) => new Client(options), { tls: { ca: "ca.pem" } }, /tls has no option ca/],
+  ];
+  for (const [call, options, message] of cases) await assert.rejects(async () => call(options as never), { name: "TypeError", message });
 });

@@ -1,6 +1,7 @@
 // The task layer.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { Busy, Tasks, type TasksOptions, type WorkerOptions } from "hqueue-sdk";
@@ -175,4 +176,64 @@ test("a recording validates like a broker's client, and follows names", async ()
     { task: "mail", args: { to: "a", at: "1970-01-01T00:00:00.000Z" }, ...named },
     { task: "mail", args: { to: "b" }, ...named },
   ]);
+});
+
+test("a job that times out on its last attempt does not run again", async (t) => {
+  const tasks = define(t, { client: (await Broker.start(t)).client() });
+  let runs = 0;
+  const slow = tasks.task(
+    "slow",
+    async (_args, { signal }) => {
+      runs += 1;
+      await once(signal, "abort");
+      signal.throwIfAborted();
+    },
+    { attempts: 1 },
+  );
+  await work(tasks, { options: { "max-run-time": "1s", "retry-min": "10ms", "retry-max": "20ms" } });
+  const receipt = await slow.enqueue();
+  await until("the dead letter", async () => (await tasks.queue.explain(receipt)).subscribers[0].state === "dead_lettered");
+  assert.equal(runs, 1);
+});
+
+test("missing schedules are declared again after a lost connection", async (t) => {
+  const broker = await Broker.start(t);
+  const client = broker.client();
+  const tasks = define(t, { client });
+  for (const name of ["changed", "lost"]) tasks.task(name, () => undefined, { everyMs: HOUR_MS });
+  const declared = async () => {
+    await until("the schedules", async () => (await all(tasks.queue.schedules())).length === 2);
+    return (await all(tasks.queue.schedules())).find(({ name }) => name === "changed")?.everyMs;
+  };
+  await work(tasks);
+  await declared();
+  await broker.run("disable", "jobs");
+  await broker.run("drop", "jobs", "--yes");
+  await client.ensureQueue("jobs");
+  await declared();
+
+  await tasks.queue.put("changed", "{}", { name: "changed", key: "changed", everyMs: 2 * HOUR_MS });
+  await tasks.cancel({ name: "lost" });
+  await broker.restart();
+  assert.equal(await declared(), 2 * HOUR_MS);
+});
+
+test("closing waits for enqueues, reports a drain that times out, and allows another run", async (t) => {
+  const broker = await Broker.start(t);
+  process.env.HQUEUE_CONNECT = broker.url;
+  atEnd(t, () => delete process.env.HQUEUE_CONNECT);
+  const tasks = define(t, {});
+  let isRunning = false;
+  const enqueued = tasks.task("endless", () => new Promise(() => (isRunning = true))).enqueue();
+  await tasks.close();
+  assert.ok((await enqueued).id);
+
+  const running = assert.rejects(tasks.run({ drainTimeoutMs: 50 }), { code: "TIMEOUT" });
+  await until("the job", () => isRunning);
+  await assert.rejects(tasks.close(), { code: "TIMEOUT" });
+  await running;
+
+  const client = broker.client();
+  await client.close();
+  await assert.rejects(define(t, { client }).run(), { code: "CLOSED" });
 });

@@ -2,6 +2,7 @@
 
 import type { HQueueError } from "../errors";
 import type { Receipt } from "../put";
+import type { Watched } from "./watched";
 
 export interface Item {
   /** Counts the producer's messages in the order in which they were sent. */
@@ -12,6 +13,9 @@ export interface Item {
   readonly partition: number | undefined;
   /** When retrying ends. It is set when the message enters the buffer. */
   deadline: number;
+  readonly receipt: Watched<Receipt>;
+  /** The result of `send`, while the message is not in the buffer. It then tells the application of a failure. */
+  admission: Watched<unknown> | undefined;
   resolve(receipt: Receipt): void;
   reject(error: HQueueError): void;
 }

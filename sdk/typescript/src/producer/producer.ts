@@ -1,15 +1,18 @@
 // A producer's buffer, and the waits for room and for outcomes.
 
 import { checkData, checkNumber, checkPartition } from "../check";
-import { describe, HQueueError } from "../errors";
+import { asHQueueError, HQueueError } from "../errors";
 import { type Data, encodeMessage, KEY_HEADER } from "../message";
 import type { CallOptions } from "../net/link";
+import { checkOptions } from "../options";
 import { checkSize, type MessageOptions, type Receipt } from "../put";
 import type { Session } from "../session";
 import { abortable, ignorable, now, within } from "../time";
+import { MAX_PAYLOAD_BYTES } from "../wire/framing";
 import { Drops } from "./drops";
 import type { Item } from "./partition";
 import { Sender } from "./sender";
+import { type Unseen, Watched } from "./watched";
 
 export interface ProducerOptions {
   /** How long a message is retried, up to 5 minutes. By default 60 s. */
@@ -27,7 +30,7 @@ export interface Sent {
 export interface Producer {
   /**
    * Resolves once the message is in the buffer, which is at once unless that is full. `signal` and `timeoutMs` end only this wait, and the
-   * message is then never stored. Invalid arguments throw at once.
+   * message is then never stored. An aborted send does not count as a failed message. Invalid arguments throw at once.
    */
   send(topic: string, value: Data, options?: MessageOptions): Promise<Sent>;
   /** Waits until all earlier messages are stored or have failed. Rejects if a message has failed that no flush has reported. */
@@ -66,6 +69,7 @@ export class BatchingProducer implements Producer {
   #lastNumber = 0;
   #unsettled = 0;
   #unreported: HQueueError | undefined;
+  #unseen: Unseen | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(session: Session, queue: string, options: ProducerOptions) {
@@ -78,69 +82,86 @@ export class BatchingProducer implements Producer {
   }
 
   send(topic: string, value: Data, options: MessageOptions = {}): Promise<Sent> {
+    checkOptions("send", options);
     const encoded = encodeMessage(topic, value, options.headers, options.key === undefined ? undefined : checkData("key", options.key));
     const key = options.key?.length ? options.key : options.headers?.[KEY_HEADER];
     const partition = options.partition === undefined ? undefined : checkPartition(options.partition);
     checkTimeout(options);
+    if (options.signal?.aborted) return ignorable(Promise.reject(options.signal.reason));
     this.#lastNumber += 1;
     this.#unsettled += 1;
-    let item!: Item;
-    const receipt = new Promise<Receipt>((resolve, reject) => {
-      item = {
-        number: this.#lastNumber,
-        encoded,
-        key: key?.length ? Buffer.from(key) : undefined,
-        partition,
-        deadline: 0,
-        resolve,
-        reject,
-      };
+    let resolve!: Item["resolve"];
+    let reject!: Item["reject"];
+    const receipt = new Watched<Receipt>((onStored, onFailed) => {
+      resolve = onStored;
+      reject = onFailed;
     });
-    return ignorable(this.#accept(item, { receipt: ignorable(receipt) }, options));
+    const item: Item = {
+      number: this.#lastNumber,
+      encoded,
+      key: key?.length ? Buffer.from(key) : undefined,
+      partition,
+      deadline: 0,
+      receipt,
+      admission: undefined,
+      resolve,
+      reject,
+    };
+    if (this.#waiting.size === 0 && this.#usedBytes < this.#bufferBytes && !this.#closing && encoded.length <= MAX_PAYLOAD_BYTES) {
+      this.#admit(item);
+      return Promise.resolve({ receipt });
+    }
+    let follow!: (outcome: Promise<Sent>) => void;
+    const admission = new Watched<Sent>((settle) => (follow = settle));
+    item.admission = admission;
+    follow(this.#waitOrRefuse(item, options));
+    return admission;
   }
 
   flush(options: CallOptions = {}): Promise<void> {
-    return ignorable(this.#flush(options));
+    return ignorable(this.#flush(checkOptions("flush", options)));
+  }
+
+  forgetSeen(): void {
+    this.#unreported = this.#unseen?.count ? this.#unseen.error : undefined;
   }
 
   close(options: CallOptions = {}): Promise<void> {
-    checkTimeout(options);
+    checkTimeout(checkOptions("close", options));
     // A later call can still cut the wait short.
     const closing = ignorable(this.#close(options, this.#closing));
     this.#closing ??= closing;
     return closing;
   }
 
-  async #accept(item: Item, sent: Sent, options: CallOptions): Promise<Sent> {
+  async #waitOrRefuse(item: Item, options: CallOptions): Promise<Sent> {
+    const sent = { receipt: item.receipt };
     try {
-      options.signal?.throwIfAborted();
       checkSize(item.encoded);
       if (this.#closing) throw new HQueueError("CLOSED", "the producer is closed");
       if (this.#waitingBytes >= MAX_WAITING_BYTES) {
         throw new HQueueError("BUFFER_FULL", "the buffer is full, and too many sends are waiting: await each send", { retryable: true });
       }
     } catch (error) {
-      this.#settle([item], asDrop(error));
+      this.#settle([item], asHQueueError(error));
       throw error;
-    }
-    if (this.#waiting.size === 0 && this.#usedBytes < this.#bufferBytes) {
-      this.#admit(item);
-      return sent;
     }
     this.#waitingBytes += cost(item);
     const admitted = new Promise<void>((resolve) => this.#waiting.set(item, resolve));
     try {
-      await limited(Promise.race([admitted, sent.receipt]), options, "the producer's buffer stayed full");
+      await limited(Promise.race([admitted, item.receipt.unwatched()]), options, "the producer's buffer stayed full");
     } catch (error) {
       // The message may have found room after the wait was cut short, and is then being sent.
       if (item.deadline > 0) return sent;
-      if (this.#leaveLine(item)) this.#settle([item], asDrop(error));
+      const isAborted = options.signal?.aborted && error === options.signal.reason;
+      if (this.#leaveLine(item)) this.#settle([item], isAborted ? undefined : asHQueueError(error));
       throw error;
     }
     return sent;
   }
 
   #admit(item: Item): void {
+    item.admission = undefined;
     item.deadline = now() + this.#retryForMs;
     this.#usedBytes += cost(item);
     this.#sender.add(item);
@@ -168,7 +189,11 @@ export class BatchingProducer implements Producer {
     if (items.length === 0) return;
     this.#unsettled -= items.length;
     if (error) {
-      for (const item of items) item.reject(error);
+      if (!this.#unseen?.count) this.#unseen = { count: 0, error };
+      for (const item of items) {
+        item.reject(error);
+        (item.admission ?? item.receipt).countIn(this.#unseen);
+      }
       this.#unreported ??= error;
       this.#drops.add(items.length, error);
     }
@@ -194,6 +219,7 @@ export class BatchingProducer implements Producer {
     }
     const error = flush.error ?? this.#unreported;
     this.#unreported = undefined;
+    this.#unseen = undefined;
     if (error) throw error;
   }
 
@@ -221,10 +247,4 @@ function checkTimeout(options: CallOptions): void {
 
 function limited<T>(work: Promise<T>, options: CallOptions, timeoutText: string): Promise<T> {
   return within(abortable(work, options.signal), options.timeoutMs, () => new HQueueError("TIMEOUT", timeoutText, { retryable: true }));
-}
-
-/** The error of a message that never entered the buffer. */
-function asDrop(error: unknown): HQueueError {
-  if (error instanceof HQueueError) return error;
-  return new HQueueError("TIMEOUT", `the send was aborted: ${describe(error)}`, { retryable: true, cause: error });
 }

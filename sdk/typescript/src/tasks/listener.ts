@@ -49,6 +49,13 @@ export function listener(definitions: ReadonlyMap<string, Definition>, around: T
       throw new Busy(`unknown task ${message.topic}`, { retryAfterMs: Math.min(Math.max(ageMs, MIN_DEFER_MS), MAX_DEFER_MS) });
     }
     const args = decodeArguments(message);
+    const { attempts = Infinity } = definition;
+    if (message.attempt > attempts) {
+      // The last attempt could not reject the job, because it timed out or its worker died.
+      const reason = `task ${message.topic} is out of attempts: its limit is ${attempts}`;
+      log.write("warn", `${reason}, id ${message.id}`);
+      throw new Reject(reason);
+    }
     const context: TaskContext = {
       message,
       stopping: handlerContext.stopping,
@@ -60,7 +67,7 @@ export function listener(definitions: ReadonlyMap<string, Definition>, around: T
     try {
       await (around ? around(context, run) : run());
     } catch (error) {
-      if (error instanceof Busy || error instanceof Reject || message.attempt < (definition.attempts ?? Infinity)) throw error;
+      if (error instanceof Busy || error instanceof Reject || message.attempt < attempts) throw error;
       log.write("warn", `task ${message.topic} failed on its last attempt, id ${message.id}: ${describe(error)}`);
       throw new Reject(describe(error), { cause: error });
     }

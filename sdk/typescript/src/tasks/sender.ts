@@ -1,7 +1,7 @@
 // Puts and cancels the jobs of one queue, and retries while the broker restarts.
 
 import { randomUUID } from "node:crypto";
-import { checkNumber } from "../check";
+import { checkData, checkNumber } from "../check";
 import { type Client, DEFAULT_TIMEOUT_MS, type QueueOptions } from "../client";
 import { hasCode, HQueueError, isTransient, withMaybeStored } from "../errors";
 import type { Data } from "../message";
@@ -19,7 +19,7 @@ export function checkTimeout(timeoutMs: number): number {
 }
 
 export function keyOf(key: Data | undefined, fallback: string): Data {
-  return key === undefined || key.length === 0 ? fallback : key;
+  return key === undefined || checkData("key", key).length === 0 ? fallback : key;
 }
 
 export class Sender {
@@ -27,6 +27,7 @@ export class Sender {
   readonly #queue: string;
   readonly #settings: QueueOptions;
   readonly #timeoutMs: number;
+  readonly #calls = new Set<Promise<unknown>>();
 
   constructor(client: () => Client, queue: string, { partitions, ttlMs }: QueueOptions, timeoutMs = DEFAULT_TIMEOUT_MS) {
     this.#client = client;
@@ -36,35 +37,47 @@ export class Sender {
   }
 
   /** Creates the queue only if the call finds it missing, so an existing queue needs no further grant or round trip. */
-  async withQueue<T>(options: CallOptions, call: (queue: Queue) => Promise<T>): Promise<T> {
+  async withQueue<T>(client: Client, options: CallOptions, call: (queue: Queue) => Promise<T>): Promise<T> {
     try {
-      return await call(this.#client().queue(this.#queue));
+      return await call(client.queue(this.#queue));
     } catch (error) {
       if (!hasCode(error, "NOT_FOUND")) throw error;
-      return call(await this.#client().ensureQueue(this.#queue, { ...this.#settings, ...options }));
+      return call(await client.ensureQueue(this.#queue, { ...this.#settings, ...options }));
     }
   }
 
   put(task: string, value: string, options: EnqueueOptions): Promise<Receipt> {
+    const client = this.#client();
     const unique = randomUUID();
     const put = {
       ...options,
       key: keyOf(options.key, options.name ?? unique),
       idempotencyKey: options.name === undefined ? unique : undefined,
     };
-    return this.#retrying(options, repeatableForMs(options), (limits) => {
-      return this.withQueue(limits, (queue) => queue.put(task, value, { ...put, ...limits }));
+    return this.#tracked(options, repeatableForMs(options), (limits) => {
+      return this.withQueue(client, limits, (queue) => queue.put(task, value, { ...put, ...limits }));
     });
   }
 
   async cancel(name: string, key: Data | undefined, options: CallOptions): Promise<boolean> {
     const queue = this.#client().queue(this.#queue);
     try {
-      return await this.#retrying(options, Infinity, (limits) => queue.cancel({ name, key: keyOf(key, name) }, limits));
+      return await this.#tracked(options, Infinity, (limits) => queue.cancel({ name, key: keyOf(key, name) }, limits));
     } catch (error) {
       if (hasCode(error, "NOT_FOUND")) return false;
       throw error;
     }
+  }
+
+  /** Waits for the puts and cancels that are in progress now. */
+  async settled(): Promise<void> {
+    await Promise.allSettled(this.#calls);
+  }
+
+  #tracked<T>(options: CallOptions, repeatableMs: number, call: (limits: CallOptions) => Promise<T>): Promise<T> {
+    const outcome = this.#retrying(options, repeatableMs, call);
+    this.#calls.add(outcome);
+    return outcome.finally(() => this.#calls.delete(outcome));
   }
 
   /** Once a try may have taken effect, the retries end within `repeatableMs` of the start. */

@@ -4,8 +4,8 @@ import { describe, hasCode, HQueueError, isRefusal } from "../errors";
 import type { Log } from "../log";
 import type { Queue } from "../queue";
 import { backoffMs, now, sleep } from "../time";
+import type { Worker } from "../worker/worker";
 import type { Definition } from "./listener";
-import type { Sender } from "./sender";
 
 /** How often a worker logs that it is still waiting. */
 const REPEAT_MS = 30_000;
@@ -13,6 +13,8 @@ const REPEAT_MS = 30_000;
 const MAX_CHECKED = 100_000;
 /** Keeps the report to one readable line. */
 const MAX_NAMED = 20;
+/** Well below the shortest interval of a schedule. A check calls no broker. */
+const CHECK_MS = 250;
 
 export class Startup {
   readonly #queue: Queue;
@@ -42,19 +44,43 @@ export class Startup {
     }
   }
 
-  async declareSchedules(sender: Sender, definitions: ReadonlyMap<string, Definition>): Promise<void> {
-    const scheduled = [...definitions].filter(([, definition]) => definition.schedule);
+  /** Returns false if the grants do not allow it. */
+  async declareSchedules(definitions: ReadonlyMap<string, Definition>): Promise<boolean> {
     try {
-      for (const [name, { schedule }] of scheduled) {
-        await this.patiently(() => sender.put(name, "{}", { ...schedule, name, signal: this.#signal }));
-      }
+      await this.#declare(definitions, "replace");
+      return true;
     } catch (error) {
       if (!hasCode(error, "FORBIDDEN")) throw error;
-      const names = scheduled.map(([name]) => name).join(", ");
+      const names = [...definitions.keys()].filter((name) => definitions.get(name)?.schedule).join(", ");
       this.#log.write(
         "warn",
         `the worker runs without declaring its schedules (${names}), because that needs the grant produce:${this.#queue.name}`,
       );
+      return false;
+    }
+  }
+
+  /** Declares them again after each lost connection, since the queue may have been created anew. It ends only by being stopped. */
+  async restoreSchedules(definitions: ReadonlyMap<string, Definition>, worker: Worker): Promise<never> {
+    let disconnects = 0;
+    for (;;) {
+      await sleep(CHECK_MS, this.#signal);
+      if (worker.state !== "ACTIVE" || worker.disconnects === disconnects) continue;
+      disconnects = worker.disconnects;
+      try {
+        // A stored schedule is kept, because it may be that of a newer version of the code.
+        await this.#declare(definitions, "keep");
+      } catch (error) {
+        if (this.#signal.aborted || hasCode(error, "CLOSED")) throw error;
+        this.#log.write("warn", `cannot declare the schedules of queue ${this.#queue.name} again: ${describe(error)}`);
+      }
+    }
+  }
+
+  async #declare(definitions: ReadonlyMap<string, Definition>, ifPending: "replace" | "keep"): Promise<void> {
+    for (const [name, { schedule }] of definitions) {
+      if (!schedule) continue;
+      await this.patiently(() => this.#queue.put(name, "{}", { ...schedule, name, key: name, ifPending, signal: this.#signal }));
     }
   }
 

@@ -16,7 +16,7 @@ export type TaskHandler<Args, Result = unknown> = (args: Args, context: TaskCont
 export type TaskHook = (context: TaskContext, run: () => Promise<void>) => unknown;
 
 export interface TaskOptions<Args> {
-  /** Makes a failure final after this many attempts. It can only lower the subscriber's `max-attempts`. */
+  /** Makes a failure final after this many attempts, also if they time out or crash. It can only lower the subscriber's `max-attempts`. */
   attempts?: number | undefined;
   /** Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails. */
   parse?: ((value: unknown) => Args) | undefined;

@@ -6,6 +6,7 @@ import { hasCode } from "../errors";
 import { Log, type Logger } from "../log";
 import { type Data, encodeMessage, ReceivedMessage } from "../message";
 import type { CallOptions } from "../net/link";
+import { checkOptions } from "../options";
 import { encodePut } from "../put";
 import type { Queue } from "../queue";
 import { ignorable } from "../time";
@@ -43,10 +44,11 @@ export class Tasks {
   #recorder: Recorder | undefined;
   #running: { stop: AbortController; done: Promise<void> } | undefined;
   #worker: Worker | undefined;
+  #closing: Promise<void> | undefined;
 
   constructor(queue: string, options: TasksOptions = {}) {
     this.#queueName = checkText("the name of a queue", queue);
-    this.#options = options;
+    this.#options = checkOptions("Tasks", options);
     this.#log = new Log(options.logger);
     this.#sender = new Sender(() => this.#client(), queue, options, options.timeoutMs);
   }
@@ -68,6 +70,7 @@ export class Tasks {
     options?: TaskOptions<Args> & ([Args] extends [void] ? ScheduleOptions : unknown),
   ): Task<Args, Result> {
     const given: TaskOptions<Args> & ScheduleOptions = options ?? {};
+    checkOptions("task", given);
     const { attempts, parse = (value: unknown) => value as Args, cron, timeZone, everyMs } = given;
     const schedule = (cron ?? timeZone ?? everyMs) === undefined ? undefined : { cron, timeZone, everyMs };
     // An invalid name or schedule fails here, and not when the worker starts.
@@ -78,21 +81,23 @@ export class Tasks {
     this.#definitions.set(name, { attempts, schedule, run: (args, context) => handler(parse(args), context) });
     return {
       name,
-      enqueue: async (args, put = {}) => (this.#recorder ?? this.#sender).put(name, encodeArguments(name, args), put),
+      enqueue: async (args, put = {}) =>
+        (this.#recorder ?? this.#sender).put(name, encodeArguments(name, args), checkOptions("enqueue", put)),
       call: async (args, context): Promise<Awaited<Result>> => await handler(args, { ...directContext(name), ...context }),
     };
   }
 
   /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
-    return (this.#recorder ?? this.#sender).cancel(checkText("name", job.name), job.key, options);
+    return (this.#recorder ?? this.#sender).cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
   }
 
   /**
    * Runs the worker until `signal` is aborted or `close` is called, and resolves when it has drained. It waits for a broker that is down,
-   * and rejects on an error that waiting does not fix.
+   * and rejects on an error that waiting does not fix, or if the drain times out.
    */
   async run(options: WorkerOptions = {}): Promise<void> {
+    checkOptions("run", options);
     if (this.#running) throw new TypeError("the worker is already running");
     if (options.signal?.aborted) return;
     const stop = new AbortController();
@@ -108,11 +113,13 @@ export class Tasks {
     }
   }
 
-  /** Drains the worker, and then closes the client unless the application passed it in. */
+  /**
+   * Drains the worker, waits for the enqueues and cancels in progress, and closes the client unless the application passed it in.
+   * Rejects if the drain times out. A later call connects again.
+   */
   close(): Promise<void> {
-    this.#running?.stop.abort();
-    // `run` reports the worker's error.
-    return ignorable(Promise.allSettled([this.#running?.done]).then(() => this.#ownClient?.close()));
+    this.#closing = ignorable(this.#close(this.#closing));
+    return this.#closing;
   }
 
   /** Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests. */
@@ -129,21 +136,38 @@ export class Tasks {
     return this.#options.client ?? (this.#ownClient ??= new Client({ logger: this.#options.logger }));
   }
 
+  async #close(earlier: Promise<void> | undefined): Promise<void> {
+    const worker = this.#worker;
+    this.#running?.stop.abort();
+    // `run` reports an error of its start. Running tasks can still enqueue while the worker drains.
+    await Promise.allSettled([earlier, this.#running?.done]);
+    const client = this.#ownClient;
+    this.#ownClient = undefined;
+    await this.#sender.settled();
+    await client?.close();
+    await worker?.closed;
+  }
+
   async #serve(options: WorkerOptions, stop: AbortController): Promise<void> {
     const { signal } = stop;
-    const startup = new Startup(this.queue, this.#log, signal);
+    const client = this.#client();
+    const startup = new Startup(client.queue(this.#queueName), this.#log, signal);
     const handler = listener(this.#definitions, this.#options.around, this.#log);
     const { concurrency, drainTimeoutMs } = options;
     const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: { ordering: "key", ...options.options } };
     try {
       const subscribe = (queue: Queue) => queue.subscribe(SUBSCRIBER, handler, subscription);
-      this.#worker = await startup.patiently(() => this.#sender.withQueue({ signal }, subscribe));
-      await startup.declareSchedules(this.#sender, this.#definitions);
+      const worker = await startup.patiently(() => this.#sender.withQueue(client, { signal }, subscribe));
+      this.#worker = worker;
+      // Closing the client also ends the worker.
+      void ignorable(worker.closed.finally(() => stop.abort()));
+      const mayDeclare = await startup.declareSchedules(this.#definitions);
       await startup.reportStaleSchedules(this.#definitions);
-      await this.#worker.closed;
+      await (mayDeclare ? startup.restoreSchedules(this.#definitions, worker) : worker.closed);
     } catch (error) {
-      const isStopped = (signal.aborted && error === signal.reason) || hasCode(error, "CLOSED");
-      await this.#worker?.close();
+      const isStopped = (signal.aborted && error === signal.reason) || (this.#worker && hasCode(error, "CLOSED"));
+      const drained = this.#worker?.close();
+      await (isStopped ? drained : Promise.allSettled([drained]));
       if (!isStopped) throw error;
     }
   }

@@ -1,7 +1,7 @@
 // Runs one worker's state machine on the stream thread: feeds it the events of the streams, the application and the clock.
 
 import type { MessagePort } from "node:worker_threads";
-import { asHQueueError, type HQueueError } from "../errors";
+import { asHQueueError, HQueueError } from "../errors";
 import * as F from "../fields";
 import { Brokers } from "../net/brokers";
 import { afterTimeout, now } from "../time";
@@ -40,7 +40,7 @@ export class Driver {
     lost: (stream, error) => {
       this.#owners.remove(stream);
       this.#machine.lost(stream.lane, now());
-      if (this.#phase === "running") this.#health.failed(stream.connection.address, "lost a stream, and is trying again", error);
+      if (this.#phase === "running") this.#health.lost(stream.connection.address, error);
       this.#review();
     },
   };
@@ -75,6 +75,7 @@ export class Driver {
   start(): void {
     this.#port.on("message", (mail: ToStreams) => {
       if (mail.kind === "drain") return this.#drain();
+      if (mail.kind === "giveUp") return this.#giveUp();
       this.#machine.finished(mail.slot, mail.consumed, mail.failure, now());
       this.#scheduleFlush();
     });
@@ -148,11 +149,15 @@ export class Driver {
     if (this.#phase !== "running") return this.#phase === "starting" ? this.#stop() : undefined;
     this.#phase = "draining";
     this.#machine.drain();
-    this.#cancelDrainTimeout = afterTimeout(this.#subscription.drainTimeoutMs, () => {
-      this.#machine.giveUp(now());
-      this.#stop();
-    });
+    this.#cancelDrainTimeout = afterTimeout(this.#subscription.drainTimeoutMs, () => this.#giveUp());
     this.#review();
+  }
+
+  #giveUp(): void {
+    if (this.#phase !== "draining") return;
+    const isIdle = this.#machine.isIdle(now());
+    this.#machine.giveUp(now());
+    this.#stop(isIdle ? undefined : new HQueueError("TIMEOUT", `the drain of ${this.#subscription.label} left jobs unfinished`));
   }
 
   #stop(error?: HQueueError): void {

@@ -17,6 +17,8 @@ export class Health {
   readonly #quietUntil = new Map<string, number>();
   readonly #warned = new Set<string>();
   #isClogged = false;
+  #disconnects = 0;
+  #postedDisconnects = 0;
   #state: WorkerState = "CONNECTING";
 
   constructor(label: string, post: (mail: ToApplication) => void) {
@@ -33,8 +35,15 @@ export class Health {
     this.#isClogged = isClogged;
     if (isAttachedToAll) this.#refusing.clear();
     const state = isClogged || this.#refusing.size > 0 ? "REFUSED" : isAttachedToAll ? "ACTIVE" : "CONNECTING";
-    if (state !== this.#state) this.#post({ kind: "state", state });
+    const disconnects = this.#disconnects;
+    if (state !== this.#state || disconnects !== this.#postedDisconnects) this.#post({ kind: "state", state, disconnects });
     this.#state = state;
+    this.#postedDisconnects = disconnects;
+  }
+
+  lost(address: string, error: HQueueError): void {
+    this.#disconnects += 1;
+    this.failed(address, "lost a stream, and is trying again", error);
   }
 
   /** The brokers repeat their warnings at every registration, so each is logged once. */

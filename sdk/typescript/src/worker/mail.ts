@@ -23,7 +23,8 @@ export interface Hiring {
   starts: SharedArrayBuffer;
 }
 
-export type ToStreams = { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined } | { kind: "drain" };
+export type ToStreams =
+  { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined } | { kind: "drain" } | { kind: "giveUp" };
 
 export interface Offer {
   kind: "offer";
@@ -39,7 +40,7 @@ export type ToApplication =
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }
   | { kind: "error"; error: PlainError; isLast: boolean }
-  | { kind: "state"; state: WorkerState }
+  | { kind: "state"; state: WorkerState; disconnects: number }
   | { kind: "started" }
   | { kind: "stopped"; error?: PlainError };
 

@@ -2,6 +2,7 @@
 
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { asHQueueError, HQueueError } from "../errors";
+import { checkOptions } from "../options";
 import type { Session } from "../session";
 import { ignorable } from "../time";
 import { hire } from "./host";
@@ -16,15 +17,18 @@ export interface Worker {
   readonly state: WorkerState;
   /** The most recent background error. It stays after the worker has recovered. */
   readonly lastError: HQueueError | undefined;
-  /** Resolves when the worker has stopped, and rejects if the SDK's thread has failed. */
+  /** Counts the connections that the worker has lost, including those that it has replaced at once. */
+  readonly disconnects: number;
+  /** Resolves when the worker has drained. Rejects with `TIMEOUT` if handlers outlast the drain, and if the SDK's thread has failed. */
   readonly closed: Promise<void>;
-  /** Starts no further message, and resolves when the running handlers have finished or the drain has timed out. */
+  /** Starts no further message, waits for the running handlers, and settles like `closed`. */
   close(): Promise<void>;
 }
 
 class ThreadWorker implements Worker {
   state: WorkerState = "CONNECTING";
   lastError: HQueueError | undefined;
+  disconnects = 0;
   readonly closed: Promise<void>;
   readonly #session: Session;
   readonly #runner: Runner;
@@ -58,6 +62,10 @@ class ThreadWorker implements Worker {
     return this.closed;
   }
 
+  giveUp(): void {
+    this.#post({ kind: "giveUp" });
+  }
+
   #isOpen(): boolean {
     return this.state !== "STOPPING" && this.state !== "STOPPED";
   }
@@ -79,6 +87,7 @@ class ThreadWorker implements Worker {
         break;
       case "state":
         if (this.#isOpen()) this.state = mail.state;
+        this.disconnects = mail.disconnects;
         break;
       case "started":
         this.#onStarted?.();
@@ -115,7 +124,7 @@ export async function startWorker(
   options: SubscribeOptions,
 ): Promise<Worker> {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-  const { signal } = options;
+  const { signal } = checkOptions("subscribe", options);
   const subscription = describeSubscription(queue, name, options);
   signal?.throwIfAborted();
   session.checkNotClosing();

@@ -1,0 +1,81 @@
+// Refuses options that a call would otherwise ignore. Types do not catch those in JavaScript, or in an object that is not a literal.
+
+import type { ClientOptions, QueueOptions } from "./client";
+import type { BusyOptions } from "./errors";
+import type { FilterOptions } from "./filter";
+import type { TlsOptions } from "./net/credentials";
+import type { CallOptions } from "./net/link";
+import type { ProducerOptions } from "./producer/producer";
+import type { MessageOptions, PutOptions } from "./put";
+import type { ScanOptions } from "./scan";
+import type { EnqueueOptions, ScheduleOptions, TaskOptions } from "./tasks/task";
+import type { TasksOptions } from "./tasks/tasks";
+import type { SubscribeOptions, WorkerOptions } from "./worker/subscription";
+
+/** Makes the compiler check that a list has exactly the options of its type. */
+type Names<Options> = Record<keyof Options, true>;
+
+const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
+const QUEUE: Names<QueueOptions> = { partitions: true, ttlMs: true };
+const FILTER: Names<FilterOptions> = { topics: true, topicPrefixes: true, match: true, partitions: true };
+const SCHEDULE: Names<ScheduleOptions> = { cron: true, timeZone: true, everyMs: true };
+const WORKER: Names<WorkerOptions> = { concurrency: true, options: true, drainTimeoutMs: true, signal: true };
+const ENQUEUE: Names<EnqueueOptions> = {
+  key: true,
+  headers: true,
+  delayMs: true,
+  deliverAt: true,
+  name: true,
+  ifPending: true,
+  ...SCHEDULE,
+  ...CALL,
+};
+const CLIENT: Names<ClientOptions> = {
+  url: true,
+  tls: true,
+  token: true,
+  tokenFile: true,
+  timeoutMs: true,
+  connectTimeoutMs: true,
+  logger: true,
+  onError: true,
+};
+
+const KNOWN = {
+  Busy: { retryAfterMs: true, cause: true } satisfies Names<BusyOptions>,
+  Client: CLIENT,
+  Reject: { cause: true },
+  Tasks: { ...QUEUE, client: true, timeoutMs: true, around: true, logger: true } satisfies Names<TasksOptions>,
+  cancel: CALL,
+  close: CALL,
+  enqueue: ENQUEUE,
+  ensureQueue: { ...QUEUE, ...CALL },
+  explain: CALL,
+  flush: CALL,
+  lag: CALL,
+  producer: { retryForMs: true, bufferBytes: true } satisfies Names<ProducerOptions>,
+  put: { ...ENQUEUE, partition: true, idempotencyKey: true } satisfies Names<PutOptions>,
+  run: WORKER,
+  scan: { ...FILTER, start: true, stop: true, skipDamaged: true, ...CALL } satisfies Names<ScanOptions>,
+  schedules: CALL,
+  send: { key: true, headers: true, partition: true, ...CALL } satisfies Names<MessageOptions>,
+  subscribe: { ...WORKER, ...FILTER, start: true } satisfies Names<SubscribeOptions>,
+  task: { attempts: true, parse: true, ...SCHEDULE } satisfies Names<TaskOptions<never> & ScheduleOptions>,
+  tls: { caFile: true, certFile: true, keyFile: true } satisfies Names<TlsOptions>,
+};
+
+/** An option that is undefined counts as absent. This allocates nothing, since it runs for every message. */
+export function checkOptions<Options extends object>(call: keyof typeof KNOWN, options: Options): Options {
+  const known: Record<string, unknown> = KNOWN[call];
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`the options of ${call} must be an object, with any of: ${Object.keys(known).join(", ")}`);
+  }
+  for (const name in options) {
+    const value = options[name];
+    if (value === undefined) continue;
+    if (known[name] !== true) throw new TypeError(`${call} has no option ${name}. It takes: ${Object.keys(known).join(", ")}`);
+    // A cause is whatever was thrown.
+    if (value === null && name !== "cause") throw new TypeError(`the option ${name} of ${call} is null: leave it out, or use undefined`);
+  }
+  return options;
+}
