@@ -4,6 +4,8 @@
 //! The oldest message still gets a fixed share of the calls, so no lane starves. Lanes of a similar size thus advance through the log
 //! together, and one read serves them all.
 //!
+//! A message that is tried again and again stays the oldest, so the call after a retry goes to the other lanes, if any is ready.
+//!
 //! During a flood, a key with a single message overtakes every backlog. A flood on many keys takes long to build up large ones.
 
 use std::cmp::Reverse;
@@ -44,6 +46,8 @@ pub struct Selector {
     /// The end of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
     pub given_back: Option<(Ordinal, u32)>,
     overtakes: u8,
+    /// A retry has led the last call.
+    has_retried: bool,
 }
 
 /// A lane that is being added to a call.
@@ -91,7 +95,7 @@ impl Merge {
 
 impl Selector {
     pub const fn new(retry: RetryState) -> Self {
-        Self { retry, pacer: None, given_back: None, overtakes: 0 }
+        Self { retry, pacer: None, given_back: None, overtakes: 0, has_retried: false }
     }
 
     /// The classes that have a lane which could be sent now.
@@ -100,7 +104,10 @@ impl Selector {
     }
 
     pub fn next_head<'a>(&self, lanes: &'a Lanes, is_flood: bool) -> Option<Head<'a>> {
-        let ready = self.ready(lanes);
+        let mut ready = self.ready(lanes);
+        if self.has_retried && !ready.without(Classes::RETRIES).is_empty() {
+            ready = ready.without(Classes::RETRIES);
+        }
         let index = lanes.index();
         let oldest_up_to = |rank: u8| {
             let classes = ready.iter().filter(|class| class.rank() <= rank);
@@ -189,7 +196,13 @@ impl Selector {
     pub fn start(&mut self, call: &OpenCall, overtakes: bool, lanes: &mut Lanes) {
         let class = lanes.get(call.leader).map_or(Class::FIRST, |lane| lane.class);
         self.retry.on_call(class, call.id, call.began);
-        self.overtakes = if overtakes { self.overtakes.saturating_add(1) } else { 0 };
+        self.has_retried = Classes::RETRIES.has(class);
+        if overtakes {
+            self.overtakes = self.overtakes.saturating_add(1);
+        } else if !self.has_retried {
+            // A retry does not use up the share of the oldest backlog.
+            self.overtakes = 0;
+        }
         take_off(call, lanes);
     }
 

@@ -134,8 +134,10 @@ impl Classes {
     /// Ready, but held back while the endpoint seems to be down.
     pub const THROTTLED: Self = Self::of(Class::SUSPECT).with(Class::FAILED);
 
+    /// Ready, after an unsuccessful call that the first message has led.
+    pub const RETRIES: Self = Self::of(Class::RETRY).with(Class::FAILED);
     /// The first message may wait for another attempt.
-    pub const SET_BACK: Self = Self::TIMED.with(Class::RETRY).with(Class::FAILED).with(Class::BLOCKED);
+    pub const SET_BACK: Self = Self::TIMED.or(Self::RETRIES).with(Class::BLOCKED);
 
     pub const fn of(class: Class) -> Self {
         Self(1 << class.0)

@@ -96,6 +96,24 @@ fn nothing_is_read_again_for_a_key_that_keeps_failing() {
 }
 
 #[test]
+fn retries_that_could_fill_every_connection_leave_calls_for_backlogs_of_any_size() {
+    const DEFERRING: RangeInclusive<u32> = 1000..=1199;
+    for (backlog, has_quiet_keys) in [(2, false), (20, false), (200, false), (20, true)] {
+        let mut model = Model::new(1);
+        model.declines = Box::new(|key| DEFERRING.contains(&key).then_some(Reply::Deferred(Duration::from_millis(1))));
+        model.put(DEFERRING);
+        model.run(500);
+        model.put((0..5 * backlog).map(|n| n % 5));
+        for round in 0..3000 {
+            model.put(has_quiet_keys.then_some(QUIET.start() + round));
+            model.run(1);
+        }
+        let waiting = model.log.iter().filter(|message| message.key < 5 && message.consumed.is_empty()).count();
+        assert_eq!(waiting, 0, "backlogs of {backlog}, quiet keys: {has_quiet_keys}");
+    }
+}
+
+#[test]
 fn a_rate_spaces_each_key_evenly() {
     let (mut model, interval) = (Model::new(4), Duration::from_secs(2));
     model.interval = Some(interval);
