@@ -121,9 +121,10 @@ impl<'a> Explainer<'a> {
                 };
                 verdict = explanation(&facts);
             }
-            if matches!(verdict, Verdict::BelowCheckpoint) && letters_away.is_none() {
+            if matches!(verdict, Verdict::BelowCheckpoint | Verdict::LetterGone { .. }) && letters_away.is_none() {
                 match former.get_or_init(|| self.dead_letters.find_former(Origin::Client, queue, partition, id)).await {
                     Ok(all) => facts.former_letter = all.iter().find(|letter| letter.subscriber == name).cloned(),
+                    Err(_) if matches!(verdict, Verdict::LetterGone { .. }) => {}
                     Err(refusal) => facts.letters_away = Some(refusal.message.clone()),
                 }
                 verdict = explanation(&facts);

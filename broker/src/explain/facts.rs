@@ -30,7 +30,7 @@ pub(super) struct Facts {
     /// Oldest first.
     pub(super) past: Vec<Past>,
     pub(super) letter: Option<Letter>,
-    /// Its latest dead letter that was removed. It is looked for only if nothing else tells how the message ended.
+    /// Its latest dead letter that was removed. It is looked for only if no call tells how the message ended.
     pub(super) former_letter: Option<FormerLetter>,
     /// Why it cannot be told whether there is a letter.
     pub(super) letters_away: Option<String>,

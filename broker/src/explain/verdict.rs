@@ -44,7 +44,7 @@ pub(super) enum Verdict {
     LetterGone {
         at: Moment,
     },
-    /// Its calls are no longer in memory, but the dead-letter queue still has its removed letter.
+    /// The dead-letter queue still has its removed letter, which tells how it ended.
     LetterRemoved(FormerLetter),
     PassedOver {
         at: Moment,
@@ -173,7 +173,11 @@ fn ended(facts: &Facts, past: &Past) -> Option<Verdict> {
     let at = past.event.at;
     if let What::Buried { .. } = past.event.what {
         let is_away = facts.letters_away.is_some();
-        return Some(if is_away { Verdict::LetterAway { at } } else { Verdict::LetterGone { at } });
+        return Some(if is_away {
+            Verdict::LetterAway { at }
+        } else {
+            facts.former_letter.clone().map_or(Verdict::LetterGone { at }, Verdict::LetterRemoved)
+        });
     }
     let call = call_that_consumed(facts.id, past).filter(|_| past.carried)?.clone();
     let is_redrive = call.is_redelivery && !was_resent(facts);

@@ -28,7 +28,7 @@ fn write_text(out: &mut impl Write, explanation: &Explanation) -> io::Result<()>
     }
     table.write(out)?;
     // A single call, which is all that the line above tells, is not told twice.
-    for s in subscriptions.iter().filter(|s| s.calls.len() > 1) {
+    for s in subscriptions.iter().filter(|s| s.calls.len() > usize::from(s.state != "below_checkpoint")) {
         writeln!(out, "\ncalls to {}:", s.subscriber)?;
         for call in &s.calls {
             let CallDetails { time, endpoint, attempt, result } = call;
