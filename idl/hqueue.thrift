@@ -360,7 +360,7 @@ enum TPushFailure {
   FAILED = 1,
   /** The message is retried without counting an attempt. */
   BUSY = 2,
-  /** The message can never be consumed, and is treated as out of attempts. */
+  /** The message can never be consumed, and becomes a dead letter at once. */
   REJECTED = 3
 }
 

@@ -17,7 +17,7 @@ pub enum ConsumeError {
     /// Like [`Busy`](Self::Busy), with a reason that `status` shows.
     #[error("the listener is unavailable: {0}")]
     Unavailable(String),
-    /// The message can never be consumed. The broker treats it as out of attempts, and by default dead-letters it.
+    /// The message can never be consumed, and becomes a dead letter at once.
     #[error("rejected: {0}")]
     Rejected(String),
     /// Like [`Unavailable`](Self::Unavailable), with a time for the retry. See [`retry_after`](Self::retry_after).

@@ -13,8 +13,9 @@ use crate::stdout::stdout;
 
 /// Turn the balancer on or off, or show its state (PostgreSQL or HBase only).
 ///
-/// When on, it spreads all queues evenly whenever a broker joins or leaves. When off, it assigns only new queues and the
-/// partitions of brokers that have left.
+/// When on, it spreads each queue's partitions evenly whenever a broker joins or leaves, and moves partitions away from a broker
+/// that stays much busier than the others. When off, it assigns only new partitions and those of brokers that have left or cannot
+/// reach the store.
 #[derive(Args, Debug)]
 pub(crate) struct Balancer {
     what: What,

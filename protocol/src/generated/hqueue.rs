@@ -187,7 +187,7 @@ impl TPushFailure {
   pub const FAILED: TPushFailure = TPushFailure(1);
   /// The message is retried without counting an attempt.
   pub const BUSY: TPushFailure = TPushFailure(2);
-  /// The message can never be consumed, and is treated as out of attempts.
+  /// The message can never be consumed, and becomes a dead letter at once.
   pub const REJECTED: TPushFailure = TPushFailure(3);
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::FAILED,
