@@ -8,6 +8,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("README.md", "it is run together with the tour"),
     ("docs/tour.md", "it is run after the README"),
     ("docs/commands.md", "it is made from the table of commands; its examples are those of --help, see help.rs"),
+    ("docs/go.md", "it needs Go: sdk/go/manual_test.go"),
     ("docs/hbase.md", "it needs HBase: tests/hbase"),
     ("docs/outbox.md", "it needs PostgreSQL: tests/postgres/outbox/guide.rs"),
     ("docs/postgres.md", "it needs PostgreSQL: tests/postgres/manual.rs"),

@@ -6,7 +6,9 @@ use crate::document::{Document, root};
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut wrong = Vec::new();
     for document in Document::all() {
-        for target in document.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        // A call of a generic Go function looks like a link.
+        let prose: String = document.text.split("\n```").step_by(2).collect();
+        for target in prose.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if target.contains("://") {
                 continue;
             }
