@@ -123,6 +123,8 @@ class TaskWorkerTest {
     tasks.worker().setOption("max-run-time", "1s").setOption("retry-min", "10ms").handle(once, (none, message) -> {
       ran.add("attempt " + message.getAttempt());
       await(message::isAbandoned);
+      // Returning would consume the job, and the retry would be acknowledged without running.
+      throw new InterruptedException("abandoned");
     }).start();
     awaitState("dead_lettered", once.enqueue(null).getReceipt());
     assertEquals(List.of("attempt 1"), ran);
