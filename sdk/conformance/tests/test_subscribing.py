@@ -1,5 +1,7 @@
 """Subscribing changes only the settings that the application names."""
 
+import time
+
 import pytest
 from application import Launch
 from cluster import share_queue
@@ -52,6 +54,8 @@ def test_the_default_concurrency_follows_the_operator(broker: Broker, launch: La
     app.wait_for("done", *values)
     assert most_at_once(app) <= 2
     broker.run("set_subscriber", "q", "s", "--connections", "24")
+    # The broker tells workers the new number within half a second. Until then they would give the pushes back.
+    time.sleep(1.5)
     app.wait_for("begin", *broker.put_to_each(24, "{}/sleep600000"))
 
 
