@@ -1,7 +1,5 @@
 """Subscribing changes only the settings that the application names."""
 
-import time
-
 import pytest
 from application import Launch
 from cluster import share_queue
@@ -53,10 +51,11 @@ def test_the_default_concurrency_follows_the_operator(broker: Broker, launch: La
     app.call("subscribe q s")
     app.wait_for("done", *values)
     assert most_at_once(app) <= 2
+    # No job ends from here on, so the higher number has to apply while every slot is busy.
+    long_jobs = broker.put_to_each(24, "{}/sleep600000")
+    wait("both slots are busy", lambda: len(app.values("begin")) == len(values) + 2)
     broker.run("set_subscriber", "q", "s", "--connections", "24")
-    # The broker tells workers the new number within half a second. Until then they would give the pushes back.
-    time.sleep(1.5)
-    app.wait_for("begin", *broker.put_to_each(24, "{}/sleep600000"))
+    app.wait_for("begin", *long_jobs)
 
 
 def test_a_named_concurrency_overrides_the_operator(broker: Broker, launch: Launch) -> None:

@@ -19,7 +19,7 @@ from ._producer import BaseProducer, deadline_after
 from ._puller import BasePuller
 from ._push import Push
 from ._registration import Options
-from ._runtime import block_on
+from ._runtime import block_on, process
 from ._scanner import BaseScanner, Reader
 from ._settings import File, check_timeout
 from ._signals import stopping
@@ -132,7 +132,7 @@ class Subscriber(BaseSubscriber, _Closing):
                 on_finished()
 
         if self._owns_workers:
-            self._workers.limit = self._dispatcher.member.concurrency
+            self._workers.set_limit(self._dispatcher.member.concurrency, starter=process().logs)
         self._workers.post(work)
 
     def _release(self) -> None:

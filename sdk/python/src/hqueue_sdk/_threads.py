@@ -82,12 +82,12 @@ class Workers:
     """
 
     def __init__(self, name: str, limit: int = 1) -> None:
-        self.limit = limit
+        self._limit = limit
         self._name = name
         self._pid = os.getpid()
         self._actions: deque[Action | None] = deque()
         self._sleepers: deque[Waiter] = deque()
-        # Only workers take this lock.
+        # The I/O thread never takes this lock.
         self._counting = threading.Lock()
         self._threads = 1
         self._busy = 0
@@ -98,6 +98,13 @@ class Workers:
 
     def start(self, number: int = 1) -> None:
         threading.Thread(target=self._work, name=f"hqueue-{self._name}-{number}", daemon=True).start()
+
+    def set_limit(self, limit: int, starter: "Workers") -> None:
+        """If all workers are busy, none is there to start the next one. A thread of `starter` does that."""
+        is_raised = limit > self._limit
+        self._limit = limit
+        if is_raised:
+            starter.post(self._keep_a_spare)
 
     def post(self, action: Action | None) -> None:
         """Queues an action without waiting. None ends all workers."""
@@ -125,6 +132,8 @@ class Workers:
 
     def _work(self) -> None:
         for action in iter(self._take, None):
+            with self._counting:
+                self._busy += 1
             run_logged(self._keep_a_spare)
             run_logged(action)
             del action
@@ -134,8 +143,7 @@ class Workers:
 
     def _keep_a_spare(self) -> None:
         with self._counting:
-            self._busy += 1
-            if self._busy < self._threads or self._threads >= self.limit:
+            if self._busy < self._threads or self._threads >= self._limit:
                 return
             number = self._threads = self._threads + 1
         try:
