@@ -5,14 +5,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::command::signal;
 use crate::port::free_port;
-use crate::wait::{PATIENCE, wait};
+use crate::wait::PATIENCE;
 
 const JARS: &str = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar";
 
@@ -21,6 +21,9 @@ const KEEPER: &str = r#"exec 3<&0; "$@" </dev/null >>log 2>&1 & echo $!; read -r
 
 /// How long one question waits for its answer: a server that is not ready answers nothing.
 const ASK: Duration = Duration::from_secs(2);
+
+/// A start takes about a second, and each question costs the starting server some work.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A server; it is killed and its data removed with its value.
 #[derive(Debug)]
@@ -87,6 +90,7 @@ impl ZooKeeper {
     pub fn launch(&mut self) {
         assert!(self.process.is_none(), "the server is running");
         assert!(Path::new("/usr/share/java/zookeeper.jar").exists(), "Debian's package zookeeper is not installed");
+        self.remove_empty_transaction_logs();
         let mut command = Command::new("sh");
         command.args(["-c", KEEPER, "sh", "java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", JARS]);
         command.args(["org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg"]);
@@ -98,6 +102,16 @@ impl ZooKeeper {
         let pid = pid.trim().parse().expect("a process id");
         let life = keeper.stdin.take().expect("a pipe");
         self.process = Some(Process { pid, keeper, _life: life });
+    }
+
+    /// A kill between creating a transaction log and writing its header leaves an empty file, with which ZooKeeper 3.8 cannot start.
+    fn remove_empty_transaction_logs(&self) {
+        for file in fs::read_dir(self.folder.path().join("data/version-2")).into_iter().flatten().flatten() {
+            let is_log = file.file_name().to_string_lossy().starts_with("log.");
+            if is_log && file.metadata().is_ok_and(|metadata| metadata.len() == 0) {
+                fs::remove_file(file.path()).expect("the empty log can be removed");
+            }
+        }
     }
 
     /// Starts the process again and waits until it serves.
@@ -114,7 +128,12 @@ impl ZooKeeper {
     /// If it does not serve.
     #[track_caller]
     pub fn wait_until_it_serves(&self) {
-        wait(&format!("ZooKeeper serves ({})", self.folder.path().join("log").display()), PATIENCE, || self.mode().is_some());
+        let deadline = Instant::now() + PATIENCE;
+        while self.mode().is_none() {
+            // The log is deleted with the server's folder, so a failure has to quote it.
+            assert!(Instant::now() < deadline, "ZooKeeper does not serve within {PATIENCE:?}:\n{}", self.log());
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// `standalone`, `leader` or `follower`; `None`: it does not serve.
@@ -200,5 +219,19 @@ impl Drop for ZooKeeper {
         if let Some(process) = self.process.take() {
             process.end();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_restarts_after_a_kill_has_left_an_empty_transaction_log() {
+        let mut server = ZooKeeper::start();
+        server.kill();
+        File::create(server.folder().join("data/version-2/log.1")).unwrap();
+        server.restart();
+        assert_eq!(server.mode().as_deref(), Some("standalone"));
     }
 }
