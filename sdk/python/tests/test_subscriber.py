@@ -134,6 +134,8 @@ def test_a_hung_listener_delays_closing_only_until_the_timeout(broker, queue):
 FORKING_LISTENER = """
 import multiprocessing, signal, sys, time, hqueue_sdk
 
+inherited = signal.pthread_sigmask(signal.SIG_BLOCK, ())
+
 def listener(_):
     while signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
         time.sleep(0.01)
@@ -141,7 +143,7 @@ def listener(_):
     child.start()
     child.terminate()
     child.join()
-    print(child.exitcode, signal.pthread_sigmask(signal.SIG_BLOCK, ()))
+    print(child.exitcode, signal.pthread_sigmask(signal.SIG_BLOCK, ()) ^ inherited)
     subscriber.stop()
 
 subscriber = hqueue_sdk.connect(sys.argv[1]).queue("q").subscribe("s", listener, start="earliest")

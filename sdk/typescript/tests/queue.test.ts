@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Busy, Client, connect, type HQueueError, Reject, Tasks } from "hqueue-sdk";
@@ -226,6 +226,9 @@ test("closing a client is bounded by its timeout, or by the options of the call"
   await assert.rejects(working.close({ timeoutMs: 50 }), { code: "TIMEOUT" });
 
   broker.program.process.kill("SIGSTOP");
+  // Until its threads have handled the signal, the broker can still answer.
+  const threads = `/proc/${broker.program.process.pid}/task`;
+  await until("the freeze", () => readdirSync(threads).every((id) => readFileSync(`${threads}/${id}/status`, "utf8").includes("(stopped)")));
   const cases = [
     [100, {}, { code: "TIMEOUT" }],
     [HOUR_MS, { timeoutMs: 100 }, { code: "TIMEOUT" }],

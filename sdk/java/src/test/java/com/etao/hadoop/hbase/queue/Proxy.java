@@ -50,6 +50,11 @@ final class Proxy implements AutoCloseable {
         // A connection that follows a cut must not lose its replies.
         synchronized (this) {
           sockets.addAll(List.of(client, upstream));
+          // An accept that is under way can still return a connection after the close.
+          if (server.isClosed()) {
+            cut();
+            return;
+          }
         }
         background(() -> pumpRequests(client, upstream));
         background(() -> pumpReplies(upstream, client));
