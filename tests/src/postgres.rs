@@ -38,8 +38,7 @@ impl Postgres {
     /// Starts with extra lines in `postgresql.conf`.
     #[must_use]
     pub fn start_with(settings: &[&str]) -> Self {
-        let server = Self::empty();
-        server.run("initdb", &["-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]);
+        let server = Self::initialized();
         server.configure(&["listen_addresses = '127.0.0.1'", "unix_socket_directories = ''", "shared_buffers = 32MB"]);
         // Shared memory files would be left behind in /dev/shm.
         server.configure(&["dynamic_shared_memory_type = mmap", "wal_keep_size = 256MB", "wal_retrieve_retry_interval = 200ms"]);
@@ -188,6 +187,19 @@ impl Postgres {
 
     fn sql_in(&self, database: &str, sql: &str) -> String {
         self.run("psql", &["-XqAt", "-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres", "-d", database, "-c", sql])
+    }
+
+    /// Copies one result of `initdb`, which takes longer than most tests.
+    fn initialized() -> Self {
+        static TEMPLATE: LazyLock<Postgres> = LazyLock::new(|| {
+            let template = Postgres::empty();
+            template.run("initdb", &["-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]);
+            template
+        });
+        let server = Self::empty();
+        let copied = server.command("cp").arg("-a").arg(TEMPLATE.directory.join("data")).arg("data").status();
+        assert!(copied.expect("cp starts").success(), "the data directory cannot be copied");
+        server
     }
 
     fn empty() -> Self {
