@@ -94,7 +94,8 @@ fn one_that_does_not_answer_is_passed_over_and_comes_back() {
     wait("both recoveries are logged", PATIENCE, || group.broker.log().matches("endpoint recovered").count() >= 2);
     let log = group.broker.log();
     for consumer in &group.consumers[1..] {
-        let of = |said: &str| log.lines().filter(|line| line.contains(said) && line.contains(&consumer.address())).count();
+        let field = format!("endpoint=\"{}\"", consumer.address());
+        let of = |said: &str| log.lines().filter(|line| line.contains(said) && line.contains(&field)).count();
         assert_eq!((of("passed over while others answer"), of("endpoint recovered")), (1, 1), "each is said once");
     }
 }
