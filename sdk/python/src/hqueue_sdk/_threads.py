@@ -131,18 +131,18 @@ class Workers:
         return None
 
     def _work(self) -> None:
+        become_busy = functools.partial(self._keep_a_spare, newly_busy=1)
         for action in iter(self._take, None):
-            with self._counting:
-                self._busy += 1
-            run_logged(self._keep_a_spare)
+            run_logged(become_busy)
             run_logged(action)
             del action
             with self._counting:
                 self._busy -= 1
         self.post(None)
 
-    def _keep_a_spare(self) -> None:
+    def _keep_a_spare(self, newly_busy: int = 0) -> None:
         with self._counting:
+            self._busy += newly_busy
             if self._busy < self._threads or self._threads >= self._limit:
                 return
             number = self._threads = self._threads + 1
