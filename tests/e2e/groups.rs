@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_tests::order::by_partition;
-use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
+use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, wait};
 
 const QUICK: [(&str, &str); 5] =
     [("retry-min", "20ms"), ("retry-max", "50ms"), ("call-timeout", "4s"), ("transport", "buffered"), ("protocol", "binary")];
@@ -64,6 +64,22 @@ fn each_partition_goes_to_one_and_shares_are_even() {
     for (n, consumer) in group.consumers.iter().enumerate() {
         assert_eq!(by_partition(&consumer.accepted()).len(), 4, "a third for consumer {n}");
         assert_eq!(consumer.count(), 20);
+    }
+}
+
+#[test]
+fn an_unhealthy_endpoint_is_logged_with_its_own_reason() {
+    const BUSY: i32 = -2;
+    let group = Group::of(3);
+    let (broken, busy) = (&group.consumers[1], &group.consumers[2]);
+    broken.answer_with(|_| Answer::Exception("the database is gone".to_owned()));
+    busy.answer_with(|_| Answer::Value(BUSY));
+    group.push("during");
+    let log = group.broker.log();
+    for (consumer, reason) in [(broken, "the database is gone"), (busy, "it is busy")] {
+        let field = format!("endpoint=\"{}\"", consumer.address());
+        let line = log.lines().find(|line| line.contains("endpoint_unhealthy") && line.contains(&field));
+        assert!(line.is_some_and(|line| line.contains(reason)), "no line has {field} and {reason:?}:\n{log}");
     }
 }
 

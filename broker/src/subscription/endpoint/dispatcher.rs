@@ -30,7 +30,7 @@ impl Dispatcher {
         match &endpoint {
             None => reporter.trouble.on_unreachable("the subscriber has no endpoint"),
             // Its next ping may be an hour away.
-            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_unreachable(&reporter.last_logged_error()),
+            Some(endpoint) if endpoint.is_unreachable() => reporter.trouble.on_unreachable(&endpoint.reason()),
             Some(_) => {}
         }
         endpoint
@@ -137,7 +137,8 @@ impl Dispatcher {
             (health.on_ping_failed(is_sole, fastrand::f64()), health.has_answered())
         };
         // Once an endpoint is known to speak Thrift, the error that began the outage is more useful than a failed detection.
-        if !(error.is_undetected && has_answered && reporter.last_error().is_some()) {
+        if !(error.is_undetected && has_answered && endpoint.has_failed()) {
+            endpoint.note_error(&error.reason);
             reporter.note_error(&error.reason);
         }
         group.review(endpoint);

@@ -276,6 +276,8 @@ impl EndpointGroup {
         let place = (source.partition(), batch.first);
         let failure = outcome.is_failure().then(|| self.failure.lock());
         if let Some(failure) = &failure {
+            // Only `Busy` can come without a reason.
+            endpoint.note_error(outcome.error().unwrap_or("it is busy"));
             let mut inner = self.inner.lock();
             inner.counted.insert(place.0, Arc::downgrade(source));
             if !inner.ledger.has_room(Instant::now()) {
@@ -326,7 +328,7 @@ impl EndpointGroup {
         let has_healthy = others.iter().any(|other| other.state() == State::Healthy);
         if now >= State::Suspect && has_healthy && !std::mem::replace(&mut endpoint.scheduler().is_reported, true) {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
-            let reason = self.reporter.last_logged_error();
+            let reason = endpoint.reason();
             tracing::warn!(
                 queue,
                 subscriber,

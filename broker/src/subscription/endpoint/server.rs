@@ -17,6 +17,7 @@ use super::stream_task::StreamTask;
 use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, Consumer, DeliveryBudget, Multiplexing, Tuning, Window};
 use crate::subscription::health::State;
 use crate::subscription::transport::{Connector, EndpointSpec, Link, Reach};
+use crate::webhook::without_excerpt;
 
 /// An endpoint that stays idle runs no task.
 #[derive(Debug)]
@@ -37,6 +38,8 @@ pub struct Endpoint {
     /// Set for a stream. Any other connection has a task of its own while it is busy.
     pub(super) stream_task: Option<StreamTask<Connection>>,
     scheduler: Mutex<Scheduler>,
+    /// Why its last failed call or ping failed. The subscription's last error may come from another endpoint.
+    last_error: Mutex<Option<Box<str>>>,
 }
 
 impl Endpoint {
@@ -59,6 +62,7 @@ impl Endpoint {
             sender_exited: Notify::new(),
             closed,
             connector: Mutex::new(connector),
+            last_error: Mutex::default(),
             spec,
         }
     }
@@ -119,6 +123,22 @@ impl Endpoint {
     pub fn is_unreachable(&self) -> bool {
         let health = self.scheduler().health;
         health.needs_ping() && health.is_failing()
+    }
+
+    pub(super) fn note_error(&self, error: &str) {
+        *self.last_error.lock() = Some(without_excerpt(error).into());
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.last_error.lock().is_some()
+    }
+
+    /// Why it is not healthy. The text may be logged, because it quotes no response.
+    pub(super) fn reason(&self) -> String {
+        if self.is_reserved() {
+            return "it is reserved for the last attempt of a message that may have crashed it".to_owned();
+        }
+        self.last_error.lock().as_deref().unwrap_or_default().to_owned()
     }
 
     pub fn connection_bytes(&self) -> usize {

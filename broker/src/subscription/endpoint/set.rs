@@ -67,7 +67,9 @@ impl EndpointSet {
     pub fn review(&self, endpoint: &Arc<Endpoint>) {
         let context = &self.dispatcher.context;
         if endpoint.worker.as_ref().is_some_and(|link| link.is_silent()) {
-            context.reporter.note_error(&format!("{} is silent, and keeps its jobs until --worker-timeout", endpoint.address));
+            let error = format!("{} is silent, and keeps its jobs until --worker-timeout", endpoint.address);
+            endpoint.note_error(&error);
+            context.reporter.note_error(&error);
         }
         context.group.review(endpoint);
         self.dispatcher.dispatch(endpoint);
