@@ -119,6 +119,14 @@ impl QueueRegistry {
         self.entries.read().get(name)?.error.clone()
     }
 
+    /// Like [`error`](Self::error), but only if that pass tried to drop the queue.
+    pub fn drop_error(&self, name: &str) -> Option<Refusal> {
+        let entries = self.entries.read();
+        let entry = entries.get(name)?;
+        let is_dropping = entry.record.as_ref()?.state == QueueState::Dropping;
+        entry.error.clone().filter(|_| is_dropping)
+    }
+
     /// Evaluates `probe` now and after every change, until it returns a value or the timeout expires.
     pub async fn wait_for<T: Send>(&self, timeout: Duration, mut probe: impl FnMut() -> Option<T> + Send) -> Option<T> {
         let mut found = None;
@@ -164,9 +172,12 @@ impl QueueRegistry {
         self.notify();
     }
 
-    /// Notes the record of a queue that is not open.
+    /// Notes the record of a queue that is not open, and forgets an error that belongs to another record.
     pub fn set_record(&self, name: &str, record: QueueRecord) {
-        self.update(name, |entry| entry.record = Some(record));
+        self.update(name, |entry| {
+            entry.error.take_if(|_| entry.record.as_ref() != Some(&record));
+            entry.record = Some(record);
+        });
     }
 
     pub fn end_pass(&self, name: &str, error: Option<Refusal>) {
@@ -186,4 +197,38 @@ impl QueueRegistry {
 
 fn still_opening(name: &str) -> Refusal {
     Refusal::in_progress(format!("queue {name} is still being opened"))
+}
+
+#[cfg(test)]
+mod tests {
+    use hqueue_coordination::embedded::EmbeddedCoordinator;
+    use hqueue_storage::disk::RealDisk;
+    use serde_json::json;
+
+    use super::*;
+    use crate::memory::{Budget, Share};
+
+    fn record(state: QueueState) -> QueueRecord {
+        let uid = uuid::Uuid::nil();
+        let fields = json!({"uid": uid, "partitions": 1, "ttl_seconds": 60, "configuration": {}, "state": state, "created": 0});
+        serde_json::from_value(fields).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_failure_to_open_is_never_taken_for_a_failure_to_drop() {
+        let folder = tempfile::tempdir().unwrap();
+        let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap()));
+        let registry = QueueRegistry::new(metadata, Footprint::new(Budget::new(usize::MAX, Share::All)));
+
+        registry.begin_open("q", Some(record(QueueState::Disabled)));
+        registry.end_pass("q", Some(Refusal::failed("the table is missing")));
+        assert_eq!(registry.drop_error("q"), None);
+
+        registry.set_record("q", record(QueueState::Dropping));
+        assert_eq!(registry.drop_error("q"), None);
+
+        let refusal = Refusal::failed("the table cannot be deleted");
+        registry.end_pass("q", Some(refusal.clone()));
+        assert_eq!(registry.drop_error("q"), Some(refusal));
+    }
 }

@@ -267,18 +267,13 @@ impl QueueAdmin {
                 node.as_ref().is_none_or(|node| QueueRecord::from_payload(&node.payload).is_ok_and(|r| r.uid != uid))
             }
         });
-        // An error that predates the drop, such as a failure to open the queue, does not fail it.
-        let earlier = self.broker.registry.error(name);
-        let failed = self
-            .broker
-            .registry
-            .wait_for(DROP_TIMEOUT, || self.broker.registry.error(name).filter(|e| Some(e) != earlier.as_ref()));
-        let timed_out = || {
-            self.broker
-                .registry
-                .error(name)
-                .unwrap_or_else(|| Refusal::in_progress(format!("queue {name} is still being dropped")))
-        };
+        // Neither an earlier drop nor a failure to open the queue fails this drop. An attempt to open it may still be running.
+        let registry = &self.broker.registry;
+        let earlier = registry.drop_error(name);
+        let failed =
+            registry.wait_for(DROP_TIMEOUT, || registry.drop_error(name).filter(|error| Some(error) != earlier.as_ref()));
+        let timed_out =
+            || registry.error(name).unwrap_or_else(|| Refusal::in_progress(format!("queue {name} is still being dropped")));
         tokio::select! {
             deleted = deleted => deleted.map(drop).map_err(|_| CoordinationError::Closed.into()),
             failed = failed => Err(failed.unwrap_or_else(timed_out)),
