@@ -54,18 +54,33 @@ fn what_was_put_is_found_without_the_records() {
     block_on(async {
         let options = options();
         let table = format!("{}:orders", options.namespace);
-        let (store, first) = queue(options.clone(), 2).await;
-        let ids = first.put(1, &["a", "b", "c"]).await;
+        // Enough partitions for the store to look for their rows in one scan.
+        let (store, first) = queue(options.clone(), 20).await;
+        let ids = first.put(19, &["a", "b", "c"]).await;
         let spec = first.spec.clone();
         store.close().await;
         tokio::task::spawn_blocking(move || foreign("forget", &table)).await.unwrap();
         let again = open(options, Arc::new(SystemClock::default())).await.unwrap();
         let queue = Queue::open(&again, spec).await.unwrap();
-        assert_eq!(queue.all(1).await.ids(), ids);
-        assert_eq!(queue.committed(1).next_number, 3);
-        let next = queue.put(1, &["d"]).await[0];
+        assert_eq!(queue.all(19).await.ids(), ids);
+        assert_eq!(queue.committed(19).next_number, 3);
+        let next = queue.put(19, &["d"]).await[0];
         assert!(next > ids[2]);
-        assert_eq!(queue.all(1).await.messages.len(), 4);
+        assert_eq!(queue.all(19).await.messages.len(), 4);
+    });
+}
+
+#[test]
+fn unused_partitions_are_not_scanned_one_by_one() {
+    block_on(async {
+        let options = options();
+        let (_crashed, first) = queue(options.clone(), 1000).await;
+        let ids = first.put(500, &["a"]).await;
+        let again = open(options, Arc::new(SystemClock::default())).await.unwrap();
+        let queue = Queue::open(&again, first.spec.clone()).await.unwrap();
+        let scans = again.counters().disk_reads;
+        assert!(scans < 10, "{scans} scans");
+        assert_eq!(queue.all(500).await.ids(), ids);
     });
 }
 

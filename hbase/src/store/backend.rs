@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Chunk, Claim, Partitions, View};
@@ -16,14 +15,12 @@ use super::delayed::{HBaseDelayTable, HBaseWaitingTable};
 use super::intent_log::{IntentLog, lost};
 use super::owner::{self, Owner};
 use super::queue_table::QueueTable;
-use super::records::{self, RecordWriter};
+use super::records::RecordWriter;
 use super::rows::put_call;
 use super::shared::failed;
-use super::takeover::take_over;
+use super::takeover::take_over_all;
 use crate::gateway::PutCall;
 use crate::table::{self, MayGoOn};
-
-const CONCURRENT_TAKEOVERS: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct HBaseBackend {
@@ -58,9 +55,7 @@ impl Backend for HBaseBackend {
         range: Range<i16>,
         claim: Claim,
     ) -> Result<Vec<Acquired<Owner>>, StoreError> {
-        let mut found = records::read(&self.table.shared, self.table.identity.incarnation, range.clone()).await?;
-        let takeovers = range.map(|partition| take_over(self.intents(partitions), partition, found.remove(&partition), claim));
-        stream::iter(takeovers).buffered(CONCURRENT_TAKEOVERS).try_collect().await
+        take_over_all(self.intents(partitions), range, claim).await
     }
 
     async fn write(&self, partitions: &Partitions<Owner>, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {

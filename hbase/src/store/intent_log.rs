@@ -32,6 +32,7 @@ pub(super) struct Recovered {
     pub(super) undecided: Option<StoreError>,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct IntentLog<'a> {
     pub(super) table: &'a QueueTable,
     pub(super) records: &'a RecordWriter,

@@ -55,6 +55,14 @@ const EVERYTHING: [Column<'static>; 3] = [
     Column { family: INDEX, qualifier: None },
 ];
 
+/// Whether any partition from `first` to `last` has a row.
+pub(super) async fn has_rows(table: &QueueTable, first: i16, last: i16) -> Result<bool, StoreError> {
+    let start = &row_key(first, MessageId::MIN);
+    let stop = &row_key_behind(last, MessageId::MAX);
+    let scan = Scan { start, stop, columns: &EVERYTHING, not_before_ms: None, values: Values::None, limit: 1, reversed: false };
+    Ok(!table.scan(&scan).await?.is_empty())
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct PartitionRows<'a> {
     pub(super) table: &'a QueueTable,

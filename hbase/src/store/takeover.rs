@@ -1,19 +1,61 @@
 //! Finds out what a partition holds, from its record and the rows after it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::engine::{Acquired, Claim, Summary};
 use hqueue_storage::store::StoreError;
 
 use super::intent_log::{IntentLog, Recovered};
 use super::owner::{self, Owner};
-use super::page::{KEYS_PER_CALL, PartitionRows, Range, Which};
+use super::page::{KEYS_PER_CALL, PartitionRows, Range, Which, has_rows};
+use super::queue_table::QueueTable;
 use super::record::Record;
+use super::records;
+
+const CONCURRENT_TAKEOVERS: usize = 8;
+
+/// Returns the partitions of `range` in order.
+pub(super) async fn take_over_all(
+    intents: IntentLog<'_>,
+    range: std::ops::Range<i16>,
+    claim: Claim,
+) -> Result<Vec<Acquired<Owner>>, StoreError> {
+    let table = intents.table;
+    let mut found = records::read(&table.shared, table.identity.incarnation, range.clone()).await?;
+    let unused = find_unused(table, range.clone(), &found).await?;
+    let takeovers =
+        range.map(|partition| take_over(intents, partition, found.remove(&partition), unused.contains(&partition), claim));
+    stream::iter(takeovers).buffered(CONCURRENT_TAKEOVERS).try_collect().await
+}
+
+/// Finds partitions with neither a record nor a row. A series of them takes one scan, where a takeover takes two for each.
+async fn find_unused(
+    table: &QueueTable,
+    range: std::ops::Range<i16>,
+    records: &BTreeMap<i16, (Record, i64)>,
+) -> Result<BTreeSet<i16>, StoreError> {
+    let unrecorded: Vec<i16> = range.filter(|partition| !records.contains_key(partition)).collect();
+    let mut unused = BTreeSet::new();
+    for series in unrecorded.chunk_by(|a, b| a + 1 == *b) {
+        // A shorter series is taken over all at once, so it would gain little.
+        if let [first, .., last] = *series
+            && series.len() > CONCURRENT_TAKEOVERS
+            && !has_rows(table, first, last).await?
+        {
+            unused.extend(series);
+        }
+    }
+    Ok(unused)
+}
 
 /// `found` is the partition's record and version. A partition without one is new, has lost it, or was written by other tools.
-pub(super) async fn take_over(
+async fn take_over(
     intents: IntentLog<'_>,
     partition: i16,
     found: Option<(Record, i64)>,
+    is_unused: bool,
     claim: Claim,
 ) -> Result<Acquired<Owner>, StoreError> {
     let has_record = found.is_some();
@@ -22,7 +64,8 @@ pub(super) async fn take_over(
     let Recovered { receipts, undecided } = intents.recover(partition, &record, claim.session).await?;
     let mut state = Owner::new(&record, version, claim.reserved);
     state.is_uncertain = undecided.is_some();
-    let summary = summarize(PartitionRows { table: intents.table, partition }, record).await?;
+    let rows = PartitionRows { table: intents.table, partition };
+    let summary = if is_unused { record.summary } else { summarize(rows, record).await? };
     let is_new = !has_record && summary.last.is_none();
     let floor = owner::floor(if is_new { Some(MessageId::MIN) } else { handed_over }, claim);
     Ok(Acquired { summary, receipts, floor, read_only: undecided, state })
