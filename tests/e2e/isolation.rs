@@ -253,10 +253,17 @@ fn the_registrations_of_one_client_leave_memory_for_the_next() {
         };
         broker.gateway().subscribe(queue.into(), request)
     };
-    let ids = ["a", "b", "c"].map(|name| register("q", name).unwrap().registration_i_d.unwrap());
+    // On a busy machine, registering takes so long that the earlier registrations would expire.
+    let renew = |ids: &[i64]| ids.iter().for_each(|id| broker.gateway().renew(*id).unwrap());
+    let mut ids = Vec::new();
+    for name in ["a", "b", "c"] {
+        ids.push(register("q", name).unwrap().registration_i_d.unwrap());
+        renew(&ids);
+    }
     let refused = refusal(register("q", "d"));
     assert!(refused.code == TErrorCode::TOO_LARGE && refused.message.contains("registered consumers"), "{refused:?}");
     assert_eq!(rejections(&broker, "registrations"), 1.0);
+    renew(&ids);
     register("other", "a").unwrap();
     broker.gateway().unsubscribe(ids[0]).unwrap();
     wait("the memory is returned", PATIENCE, || register("q", "d").is_ok());
