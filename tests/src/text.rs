@@ -21,7 +21,7 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
-        if path.is_dir() && name != "target" && !name.starts_with('.') {
+        if path.is_dir() && !["target", "node_modules"].contains(&name) && !name.starts_with('.') {
             collect(&path, paths);
         } else if path.is_file() && [".rs", ".md", ".thrift", ".toml"].iter().any(|end| name.ends_with(end)) {
             paths.push(path);

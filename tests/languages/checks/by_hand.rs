@@ -37,8 +37,9 @@ pub(crate) fn by_hand(language: &Language) {
     command.args(["-ec", &script]).current_dir(folder.path());
     // Not where this workspace has its own.
     command.env_remove("CARGO_TARGET_DIR");
-    // Optimising the generated C++ takes much longer than the test.
+    // Optimising the generated C++, or the Java compiler's own code, takes much longer than the test.
     command.env("CXXFLAGS", "-O0");
+    command.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
     let mut consumer = Printing::begin(command);
     consumer.wait_until_it_listens(port, LONG);
 

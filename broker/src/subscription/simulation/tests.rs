@@ -2,21 +2,24 @@
 
 use super::*;
 
+/// As many as take about 10 s.
+const QUICK_SEEDS: u64 = 5;
+
 #[test]
 fn everything_is_delivered_or_dead_lettered() {
-    run_schedules(5 * std::env::var("HQUEUE_TEST_SCALE").map_or(1, |scale| scale.parse::<u64>().unwrap()));
+    run_schedules(1, QUICK_SEEDS * std::env::var("HQUEUE_TEST_SCALE").map_or(1, |scale| scale.parse::<u64>().unwrap()));
 }
 
 #[test]
 #[ignore = "slow"]
 fn many_more_schedules() {
-    run_schedules(40);
+    run_schedules(1 + QUICK_SEEDS, 35);
 }
 
 /// Runs this many seeds under every ordering.
-fn run_schedules(many: u64) {
+fn run_schedules(first: u64, many: u64) {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let first = one.unwrap_or(1);
+    let first = one.unwrap_or(first);
     for seed in first..first + if one.is_some() { 1 } else { many } {
         for ordering in ORDERINGS {
             let wrong = on_own_clock(schedule(seed, ordering));
