@@ -1,4 +1,4 @@
-# Installs Debian and npm packages that are missing. To be sourced.
+# Installs Debian, Python and npm packages that are missing. To be sourced.
 
 # need_command COMMAND PACKAGE...: installs the packages unless the command is there.
 need_command() {
@@ -27,6 +27,14 @@ need_node_modules() {
   cmp -s "$1/package-lock.json" "$1/node_modules/.installed" && return
   npm ci --prefix "$1" --loglevel error --ignore-scripts --no-audit --no-fund
   cp "$1/package-lock.json" "$1/node_modules/.installed"
+}
+
+# make_venv DIRECTORY PIP-ARGUMENT...: creates a virtual environment anew, and installs into it.
+# It gets no pip of its own, because that takes longer to install than most requirements.
+make_venv() {
+  python3 -m pip --version >/dev/null 2>&1 || install_packages python3-pip
+  python3 -m venv --clear --without-pip "$1"
+  python3 -m pip --python "$1/bin/python" install --quiet --disable-pip-version-check --no-compile "${@:2}"
 }
 
 # install_packages PACKAGE...: one process at a time; fetches the lists of packages only if these do not do.
