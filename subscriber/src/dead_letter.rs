@@ -33,7 +33,7 @@ impl DeadLetter {
         let original = Message {
             partition: text("hq-partition")?.parse().ok()?,
             id: text("hq-id")?.parse().ok()?,
-            topic: header("hq-topic").unwrap_or_else(Bytes::new),
+            topic: header("hq-topic").unwrap_or_default(),
             value: message.value.clone(),
             headers: message.headers.iter().filter(|(name, _)| !FAILURE_HEADERS.contains(&name.as_str())).cloned().collect(),
         };

@@ -103,7 +103,7 @@ impl Checkpoint {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut rest = self.generation.unwrap_or(Uuid::nil()).as_bytes().to_vec();
+        let mut rest = self.generation.unwrap_or_default().as_bytes().to_vec();
         rest.push(u8::from(self.closed));
         put_text(&mut rest, self.boot.as_deref());
         for (uid, mark) in &self.queues {
