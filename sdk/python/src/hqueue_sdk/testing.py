@@ -3,7 +3,9 @@
 import os
 import re
 import shutil
+import socket
 import subprocess
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -35,7 +37,14 @@ class Broker:
         self._arguments = arguments or ("standalone",)
         # The settings of a real cluster must not reach this broker or its commands.
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("HQUEUE_")}
+        # A bound socket that does not listen keeps the kernel from giving the port to another process while the broker is down.
+        # Only Linux lets the broker share it.
+        self._reservation = socket.socket()
         try:
+            if sys.platform == "linux":
+                self._reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                self._reservation.bind(("127.0.0.1", 0))
+                self.address = f"127.0.0.1:{self._reservation.getsockname()[1]}"
             self.start()
         except BaseException:
             self.close()
@@ -84,6 +93,7 @@ class Broker:
     def close(self) -> None:
         """Kills the broker and deletes its data."""
         self.kill()
+        self._reservation.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def __enter__(self) -> "Self":
