@@ -75,11 +75,10 @@ fn an_unhealthy_endpoint_is_logged_with_its_own_reason() {
     broken.answer_with(|_| Answer::Exception("the database is gone".to_owned()));
     busy.answer_with(|_| Answer::Value(BUSY));
     group.push("during");
-    let log = group.broker.log();
     for (consumer, reason) in [(broken, "the database is gone"), (busy, "it is busy")] {
         let field = format!("endpoint=\"{}\"", consumer.address());
-        let line = log.lines().find(|line| line.contains("endpoint_unhealthy") && line.contains(&field));
-        assert!(line.is_some_and(|line| line.contains(reason)), "no line has {field} and {reason:?}:\n{log}");
+        let is_warning = |line: &str| line.contains("endpoint_unhealthy") && line.contains(&field) && line.contains(reason);
+        wait(reason, PATIENCE, || group.broker.log().lines().any(is_warning));
     }
 }
 
