@@ -39,7 +39,7 @@ spec:
       containers:
         - name: broker
           # Build this from the Containerfile, and push it to your registry.
-          image: hqueue:0.1.3
+          image: hqueue:0.1.4
           args: [standalone, --data, /var/lib/hqueue/data, --listen, "0.0.0.0:9190", --http, "0.0.0.0:9191"]
           ports:
             - {name: thrift, containerPort: 9190}
