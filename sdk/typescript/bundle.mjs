@@ -22,6 +22,7 @@ const builtins = {
 const thread = await build({ ...common, entryPoints: ["src/worker/thread.ts"], write: false });
 const define = { THREAD_SOURCE: JSON.stringify(thread.outputFiles[0].text) };
 await build({ ...common, entryPoints: ["src/index.ts"], outfile: "dist/index.js", define, plugins: [builtins] });
+await build({ ...common, entryPoints: ["src/testing/index.ts"], outfile: "dist/testing/index.js", plugins: [builtins] });
 
 const names = Object.keys(createRequire(import.meta.url)("./dist/index.js")).join(", ");
 writeFileSync(new URL("dist/index.mjs", import.meta.url), `export { ${names} } from "./index.js";\n`);

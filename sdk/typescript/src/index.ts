@@ -1,4 +1,4 @@
-// The SDK's whole public API. docs/typescript.md is its manual.
+// The SDK's public API, apart from the test broker in testing/. docs/typescript.md is its manual.
 
 export { Client, type ClientOptions, connect, type QueueOptions } from "./client";
 export { Busy, type BusyOptions, type ErrorCode, type ErrorReason, HQueueError, Reject } from "./errors";

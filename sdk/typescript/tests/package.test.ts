@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { Broker, directory, freePort, PACKAGE, run, until } from "./support";
+import { BROKER, Broker, directory, freePort, PACKAGE, run, until } from "./support";
 
 async function install(t: TestContext): Promise<string> {
   const project = directory(t);
@@ -42,7 +42,7 @@ import("hqueue-sdk").then((imported) => {
 test("the package works outside the checkout", async (t) => {
   const project = await install(t);
   const examples = saveExamples(project);
-  assert.deepEqual(examples, ["tasks.ts", "server.ts", "tasks.test.ts", "put.ts", "produce.ts", "worker.ts", "scan.ts"]);
+  assert.deepEqual(examples, ["tasks.ts", "server.ts", "tasks.test.ts", "put.ts", "produce.ts", "worker.ts", "scan.ts", "orders.test.ts"]);
   writeFileSync(join(project, "both-ways.cts"), BOTH_WAYS);
   const flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022", "--lib", "es2022"];
   await run(join(PACKAGE, "node_modules/.bin/tsc"), [...flags, ...examples, "both-ways.cts"], project);
@@ -62,6 +62,10 @@ test("the package works outside the checkout", async (t) => {
     worker.process.kill("SIGTERM");
     await worker.succeeds();
     assert.equal(worker.errors, "");
+  });
+
+  await t.test("the manual's example of a test broker", async () => {
+    assert.match(await start("orders.test.js", { HQUEUE_BIN: BROKER }).succeeds(), /pass 1/);
   });
 
   await t.test("the manual's examples of tasks", async () => {

@@ -15,7 +15,7 @@ import { Client, type ClientOptions, type Logger } from "hqueue-sdk";
 
 /** The tests run from tests/build. */
 export const PACKAGE = fileURLToPath(new URL("../..", import.meta.url));
-const BROKER = process.env.HQUEUE_BIN ?? "hqueue";
+export const BROKER = process.env.HQUEUE_BIN ?? "hqueue";
 const WAIT_MS = 60_000;
 
 // The settings of a real cluster must not reach the tests.

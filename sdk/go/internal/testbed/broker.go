@@ -123,7 +123,11 @@ func newBroker(t testing.TB) *Broker {
 
 // Program returns the path of the broker's program.
 func Program() string {
-	return Must(exec.LookPath(cmp.Or(os.Getenv("HQUEUE_BIN"), "hqueue")))
+	path, err := exec.LookPath(cmp.Or(os.Getenv("HQUEUE_BIN"), "hqueue"))
+	if err != nil {
+		panic(err.Error() + ". Install the broker on the PATH as described in docs/install.md, or set HQUEUE_BIN to its path.")
+	}
+	return path
 }
 
 func principal(grant string) string {

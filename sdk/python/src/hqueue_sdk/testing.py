@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import time
 from pathlib import Path
@@ -19,16 +20,30 @@ __all__ = ["Broker"]
 _START_SECONDS = 60
 
 
-class Broker:
-    """A broker process on a free port, with a temporary data directory. The program is $HQUEUE_BIN, or else `hqueue` on the PATH.
+def _find_program() -> str:
+    if chosen := os.environ.get("HQUEUE_BIN"):
+        program = shutil.which(chosen)
+        problem = f"HQUEUE_BIN={chosen} is not an executable file"
+    else:
+        # The wheel installs the binary here, which is on the PATH only while the environment is activated.
+        scripts = sysconfig.get_path("scripts")
+        program = shutil.which("hqueue") or shutil.which("hqueue", path=scripts)
+        problem = f"hqueue is neither on the PATH nor in {scripts}"
+    if program is None:
+        advice = "Install it as described in docs/install.md in the HQueue repository, or set HQUEUE_BIN to its path."
+        raise FileNotFoundError(f"cannot find the broker: {problem}. {advice}")
+    return program
 
+
+class Broker:
+    """A broker process on a free port, with a temporary data directory.
+
+    The program is $HQUEUE_BIN, else `hqueue` on the PATH, else `hqueue` in the scripts directory of this Python environment.
     `arguments` are its command and flags, by default `standalone`.
     """
 
     def __init__(self, *arguments: str) -> None:
-        program = shutil.which(os.environ.get("HQUEUE_BIN") or "hqueue")
-        if program is None:
-            raise FileNotFoundError("cannot find the broker: set HQUEUE_BIN, or put hqueue on the PATH")
+        program = _find_program()
         self.address = "127.0.0.1:0"
         self.directory = Path(tempfile.mkdtemp(prefix="hqueue-"))
         """Holds `data` and `log`."""

@@ -66,7 +66,7 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
     Path errors = Files.createTempFile(directory, "errors", "");
     ProcessBuilder command = command(Arrays.asList(arguments)).redirectOutput(output.toFile()).redirectError(errors.toFile());
     command.environment().put("HQUEUE_CONNECT", address);
-    Process child = command.start();
+    Process child = launch(command);
     try {
       child.getOutputStream().close();
       if (child.waitFor() != 0) {
@@ -88,7 +88,7 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
     List<String> arguments = new ArrayList<>(Arrays.asList("standalone", "--data", getDataDirectory().toString(),
         "--listen", address == null ? "127.0.0.1:0" : address, "--http", "127.0.0.1:0"));
     arguments.addAll(flags);
-    process = command(arguments).redirectErrorStream(true).redirectOutput(log.toFile()).start();
+    process = launch(command(arguments).redirectErrorStream(true).redirectOutput(log.toFile()));
     long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(START_SECONDS);
     Matcher serving;
     while (!(serving = SERVING.matcher(read(log))).find()) {
@@ -164,10 +164,20 @@ public final class TestBroker implements BeforeAllCallback, BeforeEachCallback, 
 
   /** The developer's own settings, such as a production token, do not reach the command. */
   private static ProcessBuilder command(List<String> arguments) {
-    ProcessBuilder builder = new ProcessBuilder(System.getenv().getOrDefault("HQUEUE_BIN", "hqueue"));
+    String chosen = System.getenv().getOrDefault("HQUEUE_BIN", "");
+    ProcessBuilder builder = new ProcessBuilder(chosen.isEmpty() ? "hqueue" : chosen);
     builder.command().addAll(arguments);
     builder.environment().keySet().removeIf(name -> name.startsWith("HQUEUE_"));
     return builder;
+  }
+
+  private static Process launch(ProcessBuilder command) throws IOException {
+    try {
+      return command.start();
+    } catch (IOException error) {
+      String advice = "Install the broker on the PATH as described in docs/install.md in the HQueue repository, or set HQUEUE_BIN to its path.";
+      throw new IOException(error.getMessage() + ". " + advice, error);
+    }
   }
 
   private static String read(Path file) throws IOException {
