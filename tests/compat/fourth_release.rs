@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use hqueue_tests::webhook::{Receiver, status};
+use hqueue_tests::webhook::{Receiver, Request, status};
 use hqueue_tests::{PATIENCE, Setup, wait};
 use serde_json::Value;
 
@@ -19,9 +19,7 @@ pub(crate) fn assert_opens(archive: &str, restore: impl FnOnce(&Path) -> Setup) 
     let unfinished: BTreeMap<String, Vec<String>> = serde_json::from_value(expected["unfinished"].clone()).unwrap();
     let open = |days_later: i64| {
         let opened = Opened::start(dir.path(), offset + days_later * 86_400, setup.clone(), &[]);
-        for queue in unfinished.keys().map(String::as_str).chain(["orders", "lettered.dlq"]) {
-            wait("the partitions are online", PATIENCE, || opened.run(&[], &["scan", queue, "--start", "latest"]).is_ok());
-        }
+        opened.wait_until_online(unfinished.keys().map(String::as_str).chain(["orders", "lettered.dlq"]));
         opened
     };
 
@@ -48,7 +46,7 @@ pub(crate) fn assert_opens(archive: &str, restore: impl FnOnce(&Path) -> Setup) 
     assert_eq!(values(&due.admin(&["scan", "orders", "--topic", "later"])), ["later ".repeat(200)]);
 }
 
-fn values(messages: &[Value]) -> Vec<&str> {
+pub(crate) fn values(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["value"].as_str().unwrap()).collect()
 }
 
@@ -57,7 +55,7 @@ fn resume(opened: &Opened<'_>, queue: &str, receiver: &Receiver) {
     opened.admin(&["resume", queue, "hook"]);
 }
 
-fn wait_for_lag(opened: &Opened<'_>, queue: &str, lag: usize) {
+pub(crate) fn wait_for_lag(opened: &Opened<'_>, queue: &str, lag: usize) {
     wait(&format!("the lag of {queue} is {lag}"), 4 * PATIENCE, || {
         opened.admin(&["status", queue])[0]["subscriptions"][0]["lag_messages"] == lag
     });
@@ -82,14 +80,21 @@ fn assert_delivers_exactly(opened: &Opened<'_>, queue: &str, unfinished: &[Strin
     wait_for_lag(opened, queue, 0);
     opened.admin(&["pause", queue, "hook"]);
     let requests = receiver.requests();
+    assert_each_once(&requests, queue, unfinished);
+    assert_key_order(&requests, queue, unfinished);
+}
+
+pub(crate) fn assert_each_once(requests: &[Request], queue: &str, unfinished: &[String]) {
     let expected: BTreeSet<_> = unfinished.iter().collect();
     let delivered: BTreeSet<_> = requests.iter().map(|request| &request.body).collect();
     assert_eq!(expected.difference(&delivered).next(), None, "an unfinished message of {queue} was skipped");
     assert_eq!(delivered.difference(&expected).next(), None, "a finished message of {queue} was sent again");
     assert_eq!(requests.len(), unfinished.len(), "a message of {queue} was sent twice");
+}
 
+pub(crate) fn assert_key_order(requests: &[Request], queue: &str, unfinished: &[String]) {
     let mut latest = BTreeMap::new();
-    for request in &requests {
+    for request in requests {
         let Some(key) = request.headers.get("hq-key") else { continue };
         let place = unfinished.iter().position(|value| *value == request.body).unwrap();
         assert!(latest.insert(key, place) < Some(place), "{:?} of {queue} was overtaken", request.body);

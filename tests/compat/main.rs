@@ -4,6 +4,8 @@ mod api;
 mod api_226a437;
 mod api_39afb96;
 mod api_9ad9738;
+mod api_c9cccdb;
+mod fifth_release;
 mod fourth_release;
 mod named_puts;
 mod opened;

@@ -80,6 +80,13 @@ impl<'a> Opened<'a> {
         opened
     }
 
+    pub(crate) fn wait_until_online<'q>(&self, queues: impl IntoIterator<Item = &'q str>) {
+        for queue in queues {
+            let scan = ["scan", queue, "--start", "latest"];
+            wait(&format!("{queue} is online"), PATIENCE, || self.run(self.admin_credentials, &scan).is_ok());
+        }
+    }
+
     /// The JSON documents that a command prints, or its error.
     pub(crate) fn run(&self, credentials: &[&str], args: &[&str]) -> Result<Vec<Value>, String> {
         let mut command = Command::new(hqueue());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use hqueue_storage::file_queue::FileQueue;
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
@@ -9,7 +10,7 @@ use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
 use serde_json::{Value, json};
 
 use crate::opened::{assert_contains, fixture, unpack};
-use crate::{fourth_release, third_release};
+use crate::{fifth_release, fourth_release, third_release};
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -45,6 +46,29 @@ fn assert_opens(archive: &str, meeting: Option<Meeting>) {
     assert!(broker.put("orders", 0, &["new"])[0] > last);
 }
 
+fn verify(dir: &Path) -> Setup {
+    let report = run(["verify", dir.join("data").to_str().unwrap()], b"");
+    assert_eq!(report.code, Some(0), "{report:?}");
+    Setup::default()
+}
+
+/// A record of waiting messages counts only at one version of its checkpoint, so each node is written until it has its version.
+fn restore_znodes(dir: &Path, versions: &BTreeMap<String, u32>) -> Setup {
+    let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
+    let client = Hand::at(&zookeeper);
+    let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(dir.join("znodes.json")).unwrap()).unwrap();
+    for (path, payload) in znodes.iter().filter(|(path, _)| *path != "/.sessions") {
+        client.create(path, payload);
+    }
+    for (path, &version) in versions {
+        for _ in 0..version {
+            client.set(path, &znodes[path]);
+        }
+    }
+    client.close();
+    Setup { meeting: Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }), ..Setup::default() }
+}
+
 #[test]
 fn a_standalone_data_directory_opens() {
     assert_opens("v1/standalone.tar.gz", None);
@@ -73,24 +97,29 @@ fn a_data_directory_of_the_fourth_release_opens() {
 
 #[test]
 fn a_backup_of_the_fourth_release_is_verified_and_restored() {
-    fourth_release::assert_opens("226a437/backup.tar.gz", |dir| {
-        let report = run(["verify", dir.join("data").to_str().unwrap()], b"");
-        assert_eq!(report.code, Some(0), "{report:?}");
-        Setup::default()
-    });
+    fourth_release::assert_opens("226a437/backup.tar.gz", verify);
 }
 
 #[test]
 fn a_cluster_of_the_fourth_release_opens_with_its_znodes() {
-    fourth_release::assert_opens("226a437/cluster.tar.gz", |dir| {
-        let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
-        let client = Hand::at(&zookeeper);
-        let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(dir.join("znodes.json")).unwrap()).unwrap();
-        for (path, payload) in znodes.iter().filter(|(path, _)| *path != "/.sessions") {
-            client.create(path, payload);
-        }
-        client.close();
-        Setup { meeting: Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }), ..Setup::default() }
+    fourth_release::assert_opens("226a437/cluster.tar.gz", |dir| restore_znodes(dir, &BTreeMap::new()));
+}
+
+#[test]
+fn a_data_directory_of_the_fifth_release_opens() {
+    fifth_release::assert_opens("c9cccdb/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_backup_of_the_fifth_release_is_verified_and_restored() {
+    fifth_release::assert_opens("c9cccdb/backup.tar.gz", verify);
+}
+
+#[test]
+fn a_cluster_of_the_fifth_release_opens_with_its_znodes() {
+    fifth_release::assert_opens("c9cccdb/cluster.tar.gz", |dir| {
+        let versions = serde_json::from_slice(&fs::read(dir.join("versions.json")).unwrap()).unwrap();
+        restore_znodes(dir, &versions)
     });
 }
 

@@ -1,5 +1,7 @@
 //! A released database opens with nothing missing. See `tests/compat/README.md`.
 
+#[path = "../compat/fifth_release.rs"]
+mod fifth_release;
 #[path = "../compat/fourth_release.rs"]
 mod fourth_release;
 #[path = "../compat/opened.rs"]
@@ -7,13 +9,13 @@ mod opened;
 #[path = "../compat/third_release.rs"]
 mod third_release;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::Path;
 
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::{Broker, PATIENCE, Setup, run, wait};
 
-use crate::cluster::setup;
+use crate::cluster::{setup, wait_for_warning};
 
 fn restore(server: &Postgres, dump: &Path) {
     let mut restore = server.command(Postgres::program("pg_restore"));
@@ -40,19 +42,60 @@ fn a_dump_of_the_fourth_release_opens() {
 }
 
 #[test]
+fn a_dump_of_the_fifth_release_opens() {
+    let server = Postgres::start();
+    fifth_release::assert_opens("c9cccdb/postgres.tar.gz", |dir| {
+        restore(&server, &dir.join("hqueue.dump"));
+        setup(&server.url(), "10s")
+    });
+}
+
+#[test]
+fn a_witness_file_of_the_fifth_release_reveals_a_lost_message() {
+    let server = Postgres::start();
+    let (dir, _, offset) = opened::unpack_timed("c9cccdb/postgres.tar.gz");
+    restore(&server, &dir.path().join("hqueue.dump"));
+    fs::rename(dir.path().join("acknowledged-later"), dir.path().join("data/acknowledged")).unwrap();
+    let held = fifth_release::holding_delivery(setup(&server.url(), "10s"));
+    let opened = opened::Opened::start(dir.path(), offset, held, &[]);
+    wait_for_warning(&opened.broker, "lost acknowledged messages of queue orders (partition 1)");
+}
+
+#[test]
 fn an_outbox_of_the_fourth_release_is_relayed() {
-    assert_outbox_is_relayed("");
+    assert_outbox_is_relayed("226a437/outbox.tar.gz", "");
 }
 
 #[test]
 fn an_outbox_of_the_fourth_release_is_relayed_after_the_current_script() {
-    assert_outbox_is_relayed(run(["outbox", "sql"], b"").text());
+    assert_outbox_is_relayed("226a437/outbox.tar.gz", run(["outbox", "sql"], b"").text());
+}
+
+#[test]
+fn an_outbox_of_the_fifth_release_is_relayed() {
+    assert_outbox_is_relayed("c9cccdb/outbox.tar.gz", "");
+}
+
+#[test]
+fn an_outbox_of_the_fifth_release_is_relayed_after_the_current_script() {
+    assert_outbox_is_relayed("c9cccdb/outbox.tar.gz", run(["outbox", "sql"], b"").text());
+}
+
+#[test]
+fn an_outbox_of_the_fifth_release_keeps_its_owner() {
+    let server = Postgres::start();
+    let dir = opened::unpack("c9cccdb/outbox.tar.gz");
+    restore(&server, &dir.path().join("outbox.dump"));
+    let owner = fs::read_to_string(dir.path().join("data/cluster")).unwrap();
+    let other = Broker::with_flags(&["--outbox", &server.url()]);
+    let refusal = format!("it belongs to cluster {owner}");
+    wait("another cluster refuses the outbox", PATIENCE, || other.run(&["status"]).text().contains(&refusal));
 }
 
 /// The rows 1 to 3 were relayed, 4 to 6 were stored but not yet deleted, and the others are waiting.
-fn assert_outbox_is_relayed(migration: &str) {
+fn assert_outbox_is_relayed(archive: &str, migration: &str) {
     let server = Postgres::start();
-    let dir = opened::unpack("226a437/outbox.tar.gz");
+    let dir = opened::unpack(archive);
     restore(&server, &dir.path().join("outbox.dump"));
     server.sql(&format!("SET ROLE hqueue; {migration}"));
     let flags = vec!["--outbox".to_owned(), server.url()];
