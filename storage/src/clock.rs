@@ -44,7 +44,14 @@ impl Clock for SystemClock {
     }
 }
 
-/// The time since the machine started, including suspension. Only Linux reports it.
+/// The time since the machine started, including suspension. `Instant` uses `CLOCK_UPTIME_RAW` on macOS, which leaves that out.
+#[cfg(target_os = "macos")]
+fn since_boot() -> Option<Duration> {
+    rustix::time::clock_gettime(rustix::time::ClockId::Monotonic).try_into().ok()
+}
+
+/// The time since the machine started, including suspension, or `None` on a system without Linux's `/proc`.
+#[cfg(not(target_os = "macos"))]
 fn since_boot() -> Option<Duration> {
     let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
     Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()

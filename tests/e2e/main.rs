@@ -79,6 +79,7 @@ mod security;
 mod set_subscriber;
 mod shell;
 mod skip_key;
+mod sleep;
 mod slow_and_dead_subscribers;
 mod stalled_log;
 mod status;

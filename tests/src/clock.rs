@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use crate::{Broker, PATIENCE, Setup, wait};
 
 /// From Debian's package faketime.
-const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
+pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 
 #[derive(Debug)]
 pub struct LateClock(TempDir);
@@ -16,12 +16,12 @@ impl LateClock {
     /// Starts the broker, and gives queue `q` a message, a delayed put and their idempotency keys, which all last for an hour.
     #[must_use]
     pub fn start(setup: Setup) -> (Self, Broker) {
-        assert!(Path::new(LIBRARY).exists(), "Debian's package faketime is not installed");
+        assert!(Path::new(FAKETIME).exists(), "Debian's package faketime is not installed");
         let clock = Self(tempfile::tempdir().expect("a directory"));
         clock.set("-8h");
         let file = clock.0.path().join("offset").display().to_string();
         let before = format!(
-            "export LD_PRELOAD={LIBRARY} FAKETIME_TIMESTAMP_FILE={file} FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1"
+            "export LD_PRELOAD={FAKETIME} FAKETIME_TIMESTAMP_FILE={file} FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1"
         );
         let broker = Broker::with(Setup { before: Some(before), ..setup });
         broker.run(&["create", "q", "--partitions", "1", "--ttl", "1h", "--dedup-window", "1h"]).text();

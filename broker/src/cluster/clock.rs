@@ -14,8 +14,8 @@ use crate::tasks::TaskScope;
 
 /// Older brokers refuse to secure a tree that has an unknown node at the top level.
 const PARENT: &str = "/store/clock";
-/// Only a reading finds a jump, so an idle broker reads the clock this often.
-const READ_INTERVAL: Duration = Duration::from_secs(5);
+/// Only a reading finds a jump or a sleep, so an idle broker reads the clock this often. What came due during a sleep waits that long.
+const READ_INTERVAL: Duration = Duration::from_secs(1);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default, Deserialize, Serialize)]

@@ -279,7 +279,8 @@ impl Scheduler {
         Some(self.slots.lock().entry(partition).or_insert_with(create).clone())
     }
 
-    fn wake_all(&self) {
+    /// Makes each partition check what is due.
+    pub fn wake_all(&self) {
         self.slots.lock().values().for_each(|slot| self.wake(slot));
     }
 

@@ -8,6 +8,7 @@ use hqueue_metadata::{MetadataStore, paths};
 use hqueue_protocol::dial::DialOptions;
 use hqueue_protocol::server::{BadServerOption, Server, ServerOptions};
 use hqueue_storage::admin::StoreAdmin;
+use hqueue_storage::expiry::GuardedClock;
 
 use super::listeners::Listeners;
 use super::secure_start::secure_server;
@@ -54,14 +55,15 @@ impl Services {
         let Foundation { identity, access, metadata, store, placement, push, hold_delivery, ref scope } = foundation;
         store.use_budgets(memory.for_store());
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
+        let registry = Arc::new(QueueRegistry::new(metadata.clone(), Arc::clone(&memory.footprint)));
         if let Some(clock) = store.clock() {
             if hold_delivery {
                 clock.hold_expiry();
             }
             let local_to = matches!(placement, Placement::Pinned(_)).then_some(identity.name.as_str());
-            ClockKeeper::start(clock, metadata.clone(), local_to, scope).await?;
+            ClockKeeper::start(Arc::clone(&clock), metadata.clone(), local_to, scope).await?;
+            scope.spawn_until_stop(release_after_sleep(clock, Arc::clone(&registry)));
         }
-        let registry = Arc::new(QueueRegistry::new(metadata.clone(), Arc::clone(&memory.footprint)));
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints =
             Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), placement.cluster().is_some(), scope.clone()));
@@ -146,5 +148,15 @@ impl Services {
         self.notifier.finish().await;
         store.close().await;
         metadata.coordinator().close().await;
+    }
+}
+
+/// Timers stop while the machine sleeps, so they do not fire for the delayed puts that came due meanwhile.
+async fn release_after_sleep(clock: Arc<GuardedClock>, registry: Arc<QueueRegistry>) {
+    loop {
+        clock.woke().await;
+        for queue in registry.queues() {
+            queue.delayed.wake_all();
+        }
     }
 }

@@ -4,17 +4,13 @@
 //! low by that much. Stored timestamps are never rewritten. Readers apply a correction instead, so a jump that is taken back leaves no
 //! trace.
 
-use crate::clock::Clock;
-
-/// The wall clock has jumped if it moves against the monotonic clock by more than this many milliseconds.
+/// The wall clock has jumped if it moves against the elapsed time by more than this many milliseconds.
 pub const JUMP_MS: i64 = 60_000;
 
 /// Only this many of the latest corrections are kept.
 pub(super) const MAX_CORRECTIONS: usize = 16;
 /// Every reading of the clock copies this many offsets. Delays from earlier periods follow the corrections, and may end late.
 const MAX_OFFSETS: usize = 8;
-/// A smaller difference between the clocks is not worth asking whether the machine was suspended.
-const MIN_SUSPENSION_MS: i64 = 1000;
 /// The two clocks are read one after the other, so their difference varies. A delay may end this much later for that.
 const JITTER_MS: i64 = 50;
 
@@ -83,27 +79,26 @@ pub(super) struct Periods {
     pub(super) offsets: Offsets,
     /// The earlier periods of this process, including those in which the clock was right or ahead.
     ended: Vec<Correction>,
-    /// The difference between timestamps and the monotonic clock at the last reading.
+    /// The difference between timestamps and the elapsed time at the last reading.
     offset_ms: i64,
-    suspended_ms: i64,
 }
 
 impl Periods {
-    pub(super) const fn starting(wall_ms: i64, monotonic_ms: i64, suspended_ms: i64) -> Self {
-        let (corrections, offset_ms) = ([Correction::NONE; MAX_CORRECTIONS], wall_ms.saturating_sub(monotonic_ms));
-        Self { start_ms: wall_ms, corrections, offsets: Offsets::NONE, ended: Vec::new(), offset_ms, suspended_ms }
+    pub(super) const fn starting(wall_ms: i64, elapsed_ms: i64) -> Self {
+        Self {
+            start_ms: wall_ms,
+            corrections: [Correction::NONE; MAX_CORRECTIONS],
+            offsets: Offsets::NONE,
+            ended: Vec::new(),
+            offset_ms: wall_ms.saturating_sub(elapsed_ms),
+        }
     }
 
     /// Takes the timestamp that new data gets now. Returns true if it starts a new period.
-    pub(super) fn observe(&mut self, stamp_ms: i64, monotonic_ms: i64, clock: &dyn Clock) -> bool {
-        let offset_ms = stamp_ms.saturating_sub(monotonic_ms);
-        let mut step_ms = offset_ms.saturating_sub(std::mem::replace(&mut self.offset_ms, offset_ms));
-        if step_ms > MIN_SUSPENSION_MS {
-            // Time in suspension has really passed.
-            let slept_ms = clock.suspended_ms().saturating_sub(self.suspended_ms).max(0);
-            self.suspended_ms = self.suspended_ms.saturating_add(slept_ms);
-            step_ms -= slept_ms.min(step_ms);
-        }
+    pub(super) fn observe(&mut self, stamp_ms: i64, elapsed_ms: i64) -> bool {
+        let offset_ms = stamp_ms.saturating_sub(elapsed_ms);
+        let step_ms = offset_ms.saturating_sub(self.offset_ms);
+        self.offset_ms = offset_ms;
         if step_ms.saturating_abs() <= JUMP_MS {
             return false;
         }
@@ -142,37 +137,12 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
 
-    #[derive(Debug)]
-    struct Suspended(i64);
-
-    impl Clock for Suspended {
-        fn now_ms(&self) -> i64 {
-            0
-        }
-
-        fn monotonic_ms(&self) -> i64 {
-            0
-        }
-
-        fn suspended_ms(&self) -> i64 {
-            self.0
-        }
-    }
-
-    #[test]
-    fn suspension_is_not_a_correction() {
-        let mut periods = Periods::starting(0, 0, 0);
-        assert!(!periods.observe(8 * HOUR, 0, &Suspended(8 * HOUR)));
-        assert!(periods.observe(11 * HOUR, 0, &Suspended(9 * HOUR)));
-        assert_eq!(periods.merge(Vec::new()), [Correction { start_ms: 0, end_ms: 9 * HOUR, behind_ms: 2 * HOUR }]);
-    }
-
     #[test]
     fn jumps_add_up_and_can_be_taken_back() {
-        let mut periods = Periods::starting(0, 0, 0);
+        let mut periods = Periods::starting(0, 0);
         let mut stored = vec![Correction { start_ms: -9 * HOUR, end_ms: -8 * HOUR, behind_ms: 7 * HOUR }];
         for (hour, behind) in [(1, &[7, 1][..]), (3, &[7, 3, 2]), (0, &[7])] {
-            periods.observe(hour * HOUR, 0, &Suspended(0));
+            periods.observe(hour * HOUR, 0);
             stored = periods.merge(stored);
             assert_eq!(stored.iter().map(|period| period.behind_ms / HOUR).collect::<Vec<_>>(), behind);
         }

@@ -1,6 +1,6 @@
 //! The guarded clock, which every irreversible step uses instead of the wall clock.
 //!
-//! A jump of more than [`JUMP_MS`] against the monotonic clock is doubted until it has lasted for [`BELIEVED_AFTER_MS`]. Until then
+//! A jump of more than [`JUMP_MS`] against the elapsed time is doubted until it has lasted for [`BELIEVED_AFTER_MS`]. Until then
 //! there are two candidates for the time: the wall clock, and what it would show without the jump. New data is stamped with the later
 //! one, and expires or becomes due by the earlier one, so nothing happens early whichever is right.
 //!
@@ -8,9 +8,14 @@
 //!
 //! A jump forward also means that the data from before it is younger than its timestamps say. The `correction` module accounts for that.
 //!
-//! A delay needs neither candidate while the process that took it runs, because the monotonic clock tells how long it has lasted.
+//! A delay needs neither candidate while the process that took it runs, because the elapsed time tells how long it has lasted.
+//!
+//! The elapsed time includes sleep, so a machine that wakes up sees no jump.
 
 mod correction;
+mod elapsed;
+#[cfg(test)]
+mod sleep_tests;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,6 +25,7 @@ use tokio::sync::Notify;
 
 pub use self::correction::{Correction, JUMP_MS};
 use self::correction::{MAX_CORRECTIONS, Offsets, Periods};
+use self::elapsed::Elapsed;
 use crate::clock::Clock;
 
 /// A jump is believed when the wall clock has gone on beside the monotonic one for so long. Milliseconds.
@@ -170,9 +176,17 @@ impl ExpiryClock {
 /// The same clock for many, with its reports in the log.
 #[derive(Debug)]
 pub struct SharedExpiryClock {
-    state: Mutex<(ExpiryClock, Periods)>,
+    state: Mutex<State>,
     jumped: Notify,
+    woke: Notify,
     started_monotonic_ms: i64,
+}
+
+#[derive(Debug)]
+struct State {
+    elapsed: Elapsed,
+    expiry: ExpiryClock,
+    periods: Periods,
 }
 
 // These traits are part of the released API, and parking_lot's locks do not provide them.
@@ -183,10 +197,14 @@ impl SharedExpiryClock {
     /// Believes the wall clock as it is now.
     #[must_use]
     pub fn starting(clock: &dyn Clock) -> Self {
-        let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
-        let state =
-            (ExpiryClock::starting(wall_ms, monotonic_ms), Periods::starting(wall_ms, monotonic_ms, clock.suspended_ms()));
-        Self { state: Mutex::new(state), jumped: Notify::new(), started_monotonic_ms: monotonic_ms }
+        let wall_ms = clock.now_ms();
+        let monotonic_ms = clock.monotonic_ms();
+        let state = State {
+            elapsed: Elapsed::starting(wall_ms, monotonic_ms, clock),
+            expiry: ExpiryClock::starting(wall_ms, monotonic_ms),
+            periods: Periods::starting(wall_ms, monotonic_ms),
+        };
+        Self { state: Mutex::new(state), jumped: Notify::new(), woke: Notify::new(), started_monotonic_ms: monotonic_ms }
     }
 
     /// The time by which messages expire. Milliseconds since 1970 UTC.
@@ -203,11 +221,16 @@ impl SharedExpiryClock {
     #[inline]
     fn read_part<T>(&self, clock: &dyn Clock, take: impl FnOnce(GuardedTime) -> T) -> T {
         let mut state = self.state.lock();
-        let (expiry, periods) = &mut *state;
-        let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
-        let (earliest_ms, report) = expiry.now(wall_ms, monotonic_ms);
-        let latest_ms = wall_ms.max(expiry.expected_ms(monotonic_ms));
-        if periods.observe(latest_ms, monotonic_ms, clock) {
+        let State { elapsed, expiry, periods } = &mut *state;
+        let wall_ms = clock.now_ms();
+        let monotonic_ms = clock.monotonic_ms();
+        if elapsed.observe(wall_ms, monotonic_ms, clock) {
+            self.woke.notify_one();
+        }
+        let elapsed_ms = elapsed.at(monotonic_ms);
+        let (earliest_ms, report) = expiry.now(wall_ms, elapsed_ms);
+        let latest_ms = wall_ms.max(expiry.expected_ms(elapsed_ms));
+        if periods.observe(latest_ms, elapsed_ms) {
             self.jumped.notify_one();
         }
         periods.observe_doubt(latest_ms.saturating_sub(earliest_ms));
@@ -221,7 +244,9 @@ impl SharedExpiryClock {
             holds_expiry: false,
         });
         drop(state);
-        report.into_iter().for_each(log_report);
+        if let Some(report) = report {
+            log_report(report);
+        }
         part
     }
 }
@@ -273,12 +298,17 @@ impl GuardedClock {
 
     /// Applies the stored corrections, and returns the list that should be stored now.
     pub fn merge(&self, stored: Vec<Correction>) -> Vec<Correction> {
-        self.guard.state.lock().1.merge(stored)
+        self.guard.state.lock().periods.merge(stored)
     }
 
     /// Waits until a reading has found a jump since the last call. Only one task may wait. This is cancel-safe.
     pub async fn jumped(&self) {
         self.guard.jumped.notified().await;
+    }
+
+    /// Waits until a reading has found a sleep since the last call. Only one task may wait. This is cancel-safe.
+    pub async fn woke(&self) {
+        self.guard.woke.notified().await;
     }
 
     /// Reads the wall clock without the guard, as ids do.
