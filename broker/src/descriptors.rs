@@ -4,6 +4,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Below so many a start warns.
 const LOW: u64 = 4096;
+/// macOS reports an unlimited hard limit, but can refuse a soft limit above this, its `OPEN_MAX`.
+const FALLBACK: u64 = 10_240;
 
 /// How many descriptors the process may open.
 pub(crate) fn limit() -> usize {
@@ -12,12 +14,7 @@ pub(crate) fn limit() -> usize {
 
 /// Raises the soft limit to the hard one, says what it is, and warns when it is low.
 pub(crate) fn raise_limit() {
-    let found = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: found.maximum, maximum: found.maximum };
-    let limit = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => found.maximum,
-        Err(_) => found.current,
-    };
+    let limit = raise(getrlimit(Resource::Nofile), |wanted| setrlimit(Resource::Nofile, wanted).is_ok());
     match limit {
         Some(limit) if limit < LOW => {
             tracing::warn!(
@@ -28,5 +25,32 @@ pub(crate) fn raise_limit() {
         }
         Some(limit) => tracing::info!(limit, "file descriptors"),
         None => {}
+    }
+}
+
+/// Returns the soft limit that is in effect afterwards. `None` means unlimited.
+fn raise(found: Rlimit, try_set: impl Fn(Rlimit) -> bool) -> Option<u64> {
+    if try_set(Rlimit { current: found.maximum, ..found }) {
+        return found.maximum;
+    }
+    let is_lower = found.current.is_some_and(|current| current < FALLBACK);
+    if is_lower && try_set(Rlimit { current: Some(FALLBACK), ..found }) {
+        return Some(FALLBACK);
+    }
+    found.current
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_limit_falls_back_but_is_never_lowered() {
+        let from = |current| Rlimit { current: Some(current), maximum: None };
+        let refuse_unlimited = |wanted: Rlimit| wanted.current.is_some();
+        assert_eq!(raise(from(256), |_| true), None);
+        assert_eq!(raise(from(256), refuse_unlimited), Some(10_240));
+        assert_eq!(raise(from(20_000), refuse_unlimited), Some(20_000));
+        assert_eq!(raise(from(256), |_| false), Some(256));
     }
 }

@@ -54,8 +54,8 @@ async fn host_address(bound: IpAddr) -> IpAddr {
     if !bound.is_unspecified() {
         return bound;
     }
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host.trim(), 0))).await;
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host.as_str(), 0))).await;
     let is_ours = |address: &SocketAddr| {
         address.is_ipv4() == bound.is_ipv4() && !address.ip().is_unspecified() && std::net::UdpSocket::bind(address).is_ok()
     };

@@ -226,9 +226,18 @@ impl Supervisor {
 
 /// The host name makes the consumer recognizable in `status`.
 pub(super) fn consumer_id() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME")).unwrap_or_default();
-    let host: String = host.chars().filter(|c| c.is_ascii_alphanumeric() || "_.-".contains(*c)).take(64).collect();
+    let host: String = host_name().chars().filter(|c| c.is_ascii_alphanumeric() || "_.-".contains(*c)).take(64).collect();
     format!("{}-{}-{:08x}", if host.is_empty() { "consumer" } else { &host }, std::process::id(), fastrand::u32(..))
+}
+
+#[cfg(unix)]
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+#[cfg(not(unix))]
+fn host_name() -> String {
+    std::env::var("HOSTNAME").unwrap_or_default()
 }
 
 fn cannot_start(error: &std::io::Error) -> Error {
