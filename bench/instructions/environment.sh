@@ -4,11 +4,11 @@
 
 cache=$(realpath -m "${HQUEUE_BENCH_CACHE:-target/bench-peers}")
 
-# need_broker: exports HQUEUE_BIN, which is the release build unless it is set.
+# need_broker: exports HQUEUE_BIN, which is the build of the packages unless it is set.
 need_broker() {
   if [ -z "${HQUEUE_BIN:-}" ]; then
-    cargo build --quiet --locked --release -p hqueue-cli
-    HQUEUE_BIN=${CARGO_TARGET_DIR:-target}/release/hqueue
+    cargo build --quiet --locked --profile dist -p hqueue-cli
+    HQUEUE_BIN=${CARGO_TARGET_DIR:-target}/dist/hqueue
   fi
   HQUEUE_BIN=$(realpath -m "$HQUEUE_BIN")
   export HQUEUE_BIN
