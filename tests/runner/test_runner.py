@@ -34,6 +34,7 @@ case $2 in
   hangs) sleep 600 & echo $! >pid; mv pid child; wait ;;
   fails) echo '<testsuite><testcase classname="c" name="bad" time="1"><failure/></testcase></testsuite>' >"$HQUEUE_TEST_REPORTS/r.xml"; exit 1 ;;
   build) test ! -e broken ;;
+  tier) echo "tier is $HQUEUE_TEST_TIER" ;;
   priority) echo "nice $(nice)" ;;
   times)
     cases=$(for n in {1..30}; do echo "<testcase classname='c' name='t$n' time='$n'/>"; done)
@@ -120,36 +121,46 @@ class Steps(Case):
         return (self.path / "started").read_text().split()
 
     def test_lanes_run_side_by_side_and_wait_where_told(self):
-        table = "left both a 60\nright both b 60\nlater both c 60 left\npriority both idle 60"
+        table = "left core a 60\nright core b 60\nlater core c 60 left\npriority core idle 60"
         self.check(self.steps(table), 0, "[priority] nice 19")
 
     def test_neither_a_failure_nor_a_hang_stops_other_steps(self):
-        table = "hangs both a 3\nfails both a 60\nlast both b 60 hangs fails"
-        texts = ("hangs TIMED OUT", "last passed", "FAILED: [fails] c bad", "repeat with: scripts/test hangs fails\n")
+        table = "hangs core a 3\nfails core a 60\nlast core b 60 hangs fails"
+        texts = ("hangs TIMED OUT", "last passed", "FAILED: [fails] c bad", "repeat with: scripts/test --core hangs fails\n")
         self.check(self.steps(table), 1, *texts)
         self.assert_child_ends()
 
     def test_a_failed_build_stops_only_what_needs_it(self):
         (self.path / "broken").touch()
-        self.check(self.steps("build both a 60\ntests both b 60 build\nlint both a 60"), 1, "scripts/test build tests\n")
+        self.check(self.steps("build core a 60\ntests core b 60 build\nlint core a 60"), 1, "scripts/test --core build tests\n")
         self.assertEqual(self.started(), ["build", "lint"])
 
     def test_steps_are_selected(self):
-        table = "build both a 60\nsmall core a 60\nlarge all a 60 build small"
-        for arguments, started in [([], "build small"), (["--all"], "build large"), (["large"], "build large"), (["small"], "small")]:
+        table = "build core a 60\nsmall ci a 60\nlarge all a 60 build small"
+        for arguments, started in [
+            ([], "build"),
+            (["--ci"], "build small"),
+            (["--all"], "build small large"),
+            (["large"], "build large"),
+            (["--ci", "small"], "small"),
+        ]:
             self.check(self.steps(table, *arguments), 0)
             self.assertEqual(self.started(), started.split())
         self.check(self.steps(table, "lage"), 2, "unknown step: lage", "build small large")
 
+    def test_a_step_knows_its_tier(self):
+        for arguments, tier in [([], "core"), (["--ci"], "ci"), (["tier"], "all"), (["--core", "tier"], "core")]:
+            self.check(self.steps("tier core a 60", *arguments), 0, f"tier is {tier}")
+
     def test_the_twenty_slowest_tests_are_listed(self):
-        output = self.check(self.steps("times both a 60"), 0)
+        output = self.check(self.steps("times core a 60"), 0)
         self.assertEqual([line.split()[-1] for line in output.splitlines() if "[times] c" in line], [f"t{n}" for n in range(30, 10, -1)])
 
     def test_an_interrupted_run_ends_its_steps_and_reports(self):
-        process = self.steps("first both a 60\nhangs both a 600\nlast both a 60")
+        process = self.steps("first core a 60\nhangs core a 600\nlast core a 60")
         self.wait((self.path / "child").exists)
         process.send_signal(signal.SIGTERM)
-        self.check(process, 1, "hangs INTERRUPTED", "scripts/test hangs last\n")
+        self.check(process, 1, "hangs INTERRUPTED", "scripts/test --core hangs last\n")
         self.assert_child_ends()
 
 

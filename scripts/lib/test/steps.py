@@ -1,6 +1,7 @@
-"""Runs the steps of scripts/test, which describes the table: steps.py TABLE SCRIPT [--all | STEP...]
+"""Runs the steps of scripts/test, which describes the table: steps.py TABLE SCRIPT [--core | --ci | --all] [STEP...]
 
-A step is the command `SCRIPT --step NAME`. It may leave JUnit XML files in the directory $HQUEUE_TEST_REPORTS.
+A step is the command `SCRIPT --step NAME`, with the tier in $HQUEUE_TEST_TIER.
+It may leave JUnit XML files in the directory $HQUEUE_TEST_REPORTS.
 """
 
 import signal
@@ -16,12 +17,14 @@ from xml.etree import ElementTree
 from processes import POLL_SECONDS, Process, say, scale
 
 SLOWEST_TESTS = 20
+# Each tier includes those before it.
+TIERS = ("core", "ci", "all")
 
 
 @dataclass
 class Step:
     name: str
-    suite: str
+    tier: str
     lane: str
     deadline: float
     after: list[str]
@@ -34,20 +37,24 @@ class Step:
 
 def parse(table: str) -> list[Step]:
     steps: list[Step] = []
-    for name, suite, lane, seconds, *after in filter(None, map(str.split, table.splitlines())):
+    for name, tier, lane, seconds, *after in filter(None, map(str.split, table.splitlines())):
         # A step can wait only for earlier rows, so there is no cycle.
         if unknown := set(after) - {step.name for step in steps}:
             sys.exit(f"the step {name} comes after {', '.join(unknown)}, which must be above it in the table")
-        steps.append(Step(name, suite, lane, float(seconds) * scale(), after))
+        steps.append(Step(name, tier, lane, float(seconds) * scale(), after))
     return steps
 
 
-def select(steps: list[Step], arguments: list[str]) -> list[Step]:
-    if arguments == ["--all"]:
-        return [step for step in steps if step.suite != "core"]
-    if not arguments:
-        return [step for step in steps if step.suite != "all"]
-    names = set(arguments)
+def split_arguments(arguments: tuple[str, ...]) -> tuple[str, set[str]]:
+    """Returns the tier and the named steps. Steps that are named without a tier run in full."""
+    if arguments and arguments[0] in [f"--{tier}" for tier in TIERS]:
+        return arguments[0].removeprefix("--"), set(arguments[1:])
+    return "all" if arguments else "core", set(arguments)
+
+
+def select(steps: list[Step], tier: str, names: set[str]) -> list[Step]:
+    if not names:
+        return [step for step in steps if TIERS.index(step.tier) <= TIERS.index(tier)]
     if unknown := names - {step.name for step in steps}:
         print(f"unknown step: {' '.join(unknown)}\nthe steps are: {' '.join(step.name for step in steps)}", file=sys.stderr)
         sys.exit(2)
@@ -60,7 +67,8 @@ def select(steps: list[Step], arguments: list[str]) -> list[Step]:
 
 
 class Run:
-    def __init__(self, steps: list[Step], script: str, reports: Path) -> None:
+    def __init__(self, steps: list[Step], tier: str, script: str, reports: Path) -> None:
+        self.tier = tier
         self.steps = steps
         self.script = script
         self.reports = reports
@@ -76,7 +84,8 @@ class Run:
         reports.mkdir()
         priority = ["nice", "-n", "19"] if step.lane == "idle" else []
         command = [*priority, self.script, "--step", step.name]
-        step.process = Process(command, {"HQUEUE_TEST_REPORTS": str(reports)}, lambda line: say(f"[{step.name}] {line}"))
+        environment = {"HQUEUE_TEST_REPORTS": str(reports), "HQUEUE_TEST_TIER": self.tier}
+        step.process = Process(command, environment, lambda line: say(f"[{step.name}] {line}"))
 
     def end(self, step: Step, process: Process, outcome_if_running: str) -> None:
         step.seconds = self.now() - step.began
@@ -137,17 +146,18 @@ class Run:
                 say(f"FAILED: {name}")
         unfinished = [step.name for step in self.steps if step.outcome != "passed"]
         if unfinished:
-            say(f"repeat with: scripts/test {' '.join(unfinished)}")
+            say(f"repeat with: scripts/test --{self.tier} {' '.join(unfinished)}")
         return not unfinished
 
 
 def main(table: str, script: str, *arguments: str) -> int:
-    steps = select(parse(table), list(arguments))
+    tier, names = split_arguments(arguments)
+    steps = select(parse(table), tier, names)
     interrupted = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: interrupted.set())
     with tempfile.TemporaryDirectory(prefix="hqueue-reports-") as reports:
-        run = Run(steps, script, Path(reports))
+        run = Run(steps, tier, script, Path(reports))
         run.run(interrupted)
         return 0 if run.summarize() else 1
 
