@@ -38,7 +38,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: broker
-          # Build this from the Containerfile, and push it to your registry.
+          # Load or build the image (docs/install.md), and push it to your registry.
           image: hqueue:0.1.4
           args: [standalone, --data, /var/lib/hqueue/data, --listen, "0.0.0.0:9190", --http, "0.0.0.0:9191"]
           ports:

@@ -1,7 +1,11 @@
+import os
+import platform
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
-from containers import Container
+from containers import ROOT, Container
 
 
 @pytest.fixture
@@ -9,3 +13,16 @@ def container() -> Iterator[Container]:
     container = Container()
     yield container
     container.remove()
+
+
+@pytest.fixture(scope="session")
+def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The directory $HQUEUE_PACKAGES, or else new packages of $HQUEUE_BIN."""
+    if given := os.environ.get("HQUEUE_PACKAGES"):
+        return Path(given)
+    directory = tmp_path_factory.mktemp("packages")
+    binary = directory / "hqueue"
+    # The symbols of a test build would be compressed three times.
+    subprocess.run(["strip", "-o", binary, os.environ["HQUEUE_BIN"]], check=True)
+    subprocess.run([ROOT / "scripts/lib/package/wrap", binary, f"{platform.machine()}-unknown-linux-gnu", directory], check=True)
+    return directory

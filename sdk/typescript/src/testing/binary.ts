@@ -1,4 +1,4 @@
-// Finds the broker's binary. The project's package comes before the PATH, where `npm test` puts only the package's launcher.
+// Finds the broker's binary. The project's package comes before the PATH, so that tests run the version that the project has locked.
 
 import { accessSync, constants, statSync } from "node:fs";
 import { createRequire } from "node:module";
