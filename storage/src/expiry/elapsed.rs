@@ -23,13 +23,13 @@ impl Elapsed {
         Self { offset_ms: wall_ms.saturating_sub(monotonic_ms), reported_ms: clock.suspended_ms(), slept_ms: 0 }
     }
 
-    /// Takes a reading of both clocks, and returns true if it finds a sleep.
+    /// Takes a reading of both clocks, and returns the length of the sleep that it finds, or 0.
     #[inline]
-    pub(super) fn observe(&mut self, wall_ms: i64, monotonic_ms: i64, clock: &dyn Clock) -> bool {
+    pub(super) fn observe(&mut self, wall_ms: i64, monotonic_ms: i64, clock: &dyn Clock) -> i64 {
         let offset_ms = wall_ms.saturating_sub(monotonic_ms);
         let step_ms = offset_ms.saturating_sub(self.offset_ms);
         if step_ms.saturating_abs() <= MIN_STEP_MS {
-            return false;
+            return 0;
         }
         let reported_ms = clock.suspended_ms().max(self.reported_ms);
         // Only what the wall clock confirms is counted, so that a sleep that is reported late does not look like a jump back.
@@ -37,7 +37,7 @@ impl Elapsed {
         self.offset_ms = offset_ms;
         self.reported_ms = reported_ms;
         self.slept_ms = self.slept_ms.saturating_add(slept_ms);
-        slept_ms > 0
+        slept_ms
     }
 
     /// Converts a reading of the monotonic clock to elapsed time.

@@ -167,6 +167,13 @@ impl ExpiryClock {
         }
     }
 
+    /// Nobody can correct a wrong clock while the machine sleeps, so that time does not count toward believing a jump.
+    const fn extend_doubt(&mut self, slept_ms: i64) {
+        if let Some(jump) = &mut self.doubted {
+            jump.since_monotonic_ms = jump.since_monotonic_ms.saturating_add(slept_ms);
+        }
+    }
+
     /// What the wall clock would show without a doubted jump.
     const fn expected_ms(&self, monotonic_ms: i64) -> i64 {
         self.believed.wall_ms.saturating_add(monotonic_ms.saturating_sub(self.believed.monotonic_ms))
@@ -224,7 +231,9 @@ impl SharedExpiryClock {
         let State { elapsed, expiry, periods } = &mut *state;
         let wall_ms = clock.now_ms();
         let monotonic_ms = clock.monotonic_ms();
-        if elapsed.observe(wall_ms, monotonic_ms, clock) {
+        let slept_ms = elapsed.observe(wall_ms, monotonic_ms, clock);
+        if slept_ms > 0 {
+            expiry.extend_doubt(slept_ms);
             self.woke.notify_one();
         }
         let elapsed_ms = elapsed.at(monotonic_ms);

@@ -43,6 +43,17 @@ fn a_jump_during_a_sleep_is_doubted_and_recorded() {
 }
 
 #[test]
+fn a_jump_is_believed_only_after_enough_time_awake() {
+    let (machine, clock) = start();
+    machine.set_wall(100 * HOUR);
+    clock.read();
+    machine.sleep(HOUR);
+    assert_eq!(candidates(&clock), [HOUR, 101 * HOUR]);
+    machine.advance(BELIEVED_AFTER_MS);
+    assert_eq!(candidates(&clock), [101 * HOUR + BELIEVED_AFTER_MS; 2]);
+}
+
+#[test]
 fn earlier_short_sleeps_do_not_excuse_a_jump() {
     let (machine, clock) = start();
     for _ in 0..HOUR / 600 {
