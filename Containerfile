@@ -2,7 +2,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo install --locked --path cli --root /out
+RUN cargo install --locked --path cli --profile dist --root /out
 
 FROM debian:bookworm-slim
 # Webhooks need the CAs, and the health check needs curl.
