@@ -10,9 +10,9 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
 from pathlib import Path
 
-import tomllib
 from binary import PLATFORMS, Binary, Platform, UnsupportedBinary, inspect
 from wheel.wheelfile import WheelFile
 
