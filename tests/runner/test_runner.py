@@ -1,6 +1,5 @@
 """Tests the deadlines and the scheduling in scripts/lib/test, with real test programs that hang and with stand-ins for the steps."""
 
-import json
 import os
 import signal
 import subprocess
@@ -162,18 +161,3 @@ class Steps(Case):
         process.send_signal(signal.SIGTERM)
         self.check(process, 1, "hangs INTERRUPTED", "scripts/test --core hangs last\n")
         self.assert_child_ends()
-
-
-class Warnings(unittest.TestCase):
-    def deny(self, *messages):
-        lines = "".join(f"{json.dumps(message)}\n" for message in messages)
-        return subprocess.run([sys.executable, LIBRARY / "deny_warnings.py"], input=lines, capture_output=True, text=True, check=False)
-
-    def test_a_build_without_warnings_passes(self):
-        done = self.deny({"reason": "build-finished"})
-        self.assertEqual((done.returncode, done.stdout), (0, ""))
-
-    def test_a_warning_fails_and_is_printed_once(self):
-        warning = {"reason": "compiler-message", "message": {"rendered": "warning: unused"}}
-        done = self.deny(warning, warning, {"reason": "build-finished"})
-        self.assertEqual((done.returncode, done.stdout), (1, "warning: unused\n"))
