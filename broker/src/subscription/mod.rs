@@ -30,7 +30,6 @@
 //! `health` and `delivery` do no I/O and read no clock. Locks are taken in this order: worker, endpoint group, scheduler.
 
 mod checkpoint;
-mod delivery;
 mod endpoint;
 mod flow;
 mod gate;
@@ -51,11 +50,11 @@ mod warnings;
 mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
-pub use delivery::{Held, KeyStanding, MessageState, Obstacle};
 #[cfg(test)]
 pub use endpoint::IGNORES_WORKERS;
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
+pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
 pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};

@@ -2,24 +2,15 @@
 
 use std::time::Duration;
 
+pub use hqueue_delivery::{MAX_OUTAGE_DELAY, Unaccepted};
+
 use crate::time::Moment;
 
-/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
-pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
 /// How long a responsive worker needs to name its running jobs, after its stream broke or their partition got a new owner.
 pub const JOB_GRACE: Duration = Duration::from_secs(3);
 
 /// How many redriven dead letters were consumed, counted from the first.
 pub type Redelivered = Result<u32, Unaccepted>;
-
-/// Why no redriven dead letter was consumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unaccepted {
-    /// The subscriber failed on them.
-    Failed(String),
-    /// Nothing can be delivered at the moment.
-    Untried(String),
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {

@@ -8,10 +8,10 @@ use std::sync::{Arc, OnceLock};
 use hqueue_metadata::Ordering;
 use parking_lot::{Mutex, RwLock};
 
-use super::delivery::{Blockage, KeyStanding, MessageState};
 use super::endpoint::EndpointGroup;
 use super::warnings;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
+use hqueue_delivery::{Blockage, KeyStanding, MessageState};
 
 /// The most blocked keys that `status` lists.
 const MAX_BLOCKED_KEYS: usize = 100;

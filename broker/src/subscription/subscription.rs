@@ -11,7 +11,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::checkpoint::Checkpointed;
-use super::delivery::Event;
 use super::endpoint::{Endpoint, EndpointGroup, EndpointSet};
 use super::gate::Gate;
 use super::health::Evidence;
@@ -22,6 +21,7 @@ use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext};
 use crate::partition::TopicFilter;
+use hqueue_delivery::Event;
 
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use hqueue_protocol::duration;
 use hqueue_protocol::text::{escaped, trim};
 
-use super::delivery::{MessageState, Obstacle};
 use super::endpoint::Endpoint;
 use super::health::State;
 use super::report::Reporter;
 use super::worker::Summary;
+use hqueue_delivery::{MessageState, Obstacle};
 
 /// A message is named after this many failures in a row that were not attempts.
 const UNCOUNTED_FAILURES: u32 = 2;

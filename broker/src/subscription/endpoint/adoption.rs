@@ -14,10 +14,10 @@ use super::flight::Flight;
 use super::server::Endpoint;
 use super::source::Source;
 use super::supervisor::{CHECK_INTERVAL, Supervisor};
-use crate::subscription::delivery::Unadopted;
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{EndpointSpec, Job, Link, NamedJob};
 use crate::time::Moment;
+use hqueue_delivery::Unadopted;
 
 /// How long another call may be in the way of a job. That may be the job's own call on a broken stream, which then takes it over.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-use crate::subscription::delivery::{CallId, Request, Suspicion};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Exchange;
 use crate::subscription::report::listed_topic;
 use crate::subscription::transport::Bodies;
+use hqueue_delivery::{CallId, Request, Suspicion};
 
 #[derive(Debug)]
 pub struct Batch {

@@ -11,7 +11,7 @@ use super::scheduler::{Start, Task};
 use super::sender::MessageSender;
 use super::server::Endpoint;
 use super::source::Source;
-use crate::subscription::delivery::Event;
+use hqueue_delivery::Event;
 
 /// How often `auto` reviews its extra connections.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);

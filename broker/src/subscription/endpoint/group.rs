@@ -16,11 +16,11 @@ use super::scheduler::{Shared, Ticket};
 use super::server::Endpoint;
 use super::sharing::SharedQueue;
 use super::source::Source;
-use crate::subscription::delivery::{Event, Reply};
 use crate::subscription::health::{Case, Evidence, Ledger, State, judge};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::{EndpointSpec, Reach, Takes};
+use hqueue_delivery::{Event, Reply};
 
 #[derive(Debug)]
 pub struct EndpointGroup {

@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use super::connections::{Connection, ConnectionSet};
 use super::ready::ReadyQueue;
 use super::source::Source;
-use crate::subscription::delivery::Capacity;
 use crate::subscription::flow::{ConnectionAccount, Measured, Tuning};
 use crate::subscription::health::{Health, State, Trial};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::Link;
+use hqueue_delivery::Capacity;
 
 /// A receiver reopens its TCP window in steps of 64 KiB or more, so even a steady one pauses.
 const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(500);

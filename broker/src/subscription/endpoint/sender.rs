@@ -18,10 +18,10 @@ use super::reservations;
 use super::server::Endpoint;
 use super::source::Source;
 use super::supervisor::Supervisor;
-use crate::subscription::delivery::Capacity;
 use crate::subscription::flow::Room;
 use crate::subscription::outcome::Outcome;
 use crate::trace;
+use hqueue_delivery::Capacity;
 
 /// A connection, lent to one source for one call.
 pub struct MessageSender<'a> {

@@ -8,10 +8,10 @@ use hqueue_coordination::BoxFuture;
 use hqueue_protocol::id::MessageId;
 
 use super::batch::Batch;
-use crate::subscription::delivery::{Capacity, Event, Reply, Unadopted};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Outcome;
 use crate::time::Moment;
+use hqueue_delivery::{Capacity, Event, Reply, Unadopted};
 
 /// One partition of a subscription. It is in at most one ready queue, and whoever takes it from there has its turn.
 pub trait Source: Debug + Send + Sync {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::rate::Bucket;
-use crate::subscription::delivery::Capacity;
+use hqueue_delivery::Capacity;
 
 #[derive(Debug)]
 pub struct Limits {

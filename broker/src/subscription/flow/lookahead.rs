@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::memory::{DeliveryBudget, Reservation, Tenant};
-use crate::subscription::delivery::LANE_BYTES;
+use hqueue_delivery::LANE_BYTES;
 
 /// Every worker may have this much without counting it, so that calls of 8 messages continue when the quota is used up.
 const FREE_BYTES: usize = 20 * LANE_BYTES;

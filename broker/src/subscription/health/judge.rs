@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 use super::ledger::{Ledger, Place};
 use super::state::{Health, State, Trial};
-use crate::subscription::delivery::{Failure, Reply, Suspicion};
 use crate::subscription::outcome::{Doubt, Outcome};
+use hqueue_delivery::{Failure, Reply, Suspicion};
 
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
 const PAUSE_DELAY: Duration = Duration::from_secs(10);

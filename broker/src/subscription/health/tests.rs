@@ -5,8 +5,8 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::*;
-use crate::subscription::delivery::{Reply, Suspicion};
 use crate::subscription::outcome::{Doubt, Outcome};
+use hqueue_delivery::{Reply, Suspicion};
 
 /// One endpoint, whose clock advances with every step.
 struct Fixture {

@@ -9,7 +9,7 @@ use hqueue_storage::delayed::{Row, Value};
 use hqueue_storage::store::StoreError;
 
 use super::table::{Lease, RecordTable};
-use crate::subscription::delivery::{Damaged, Query, RecordWrite, Token};
+use hqueue_delivery::{Damaged, Query, RecordWrite, Token};
 
 /// Bounds the memory of a round of scans, and the load that one partition puts on a remote store.
 const CONCURRENT_SCANS: usize = 32;

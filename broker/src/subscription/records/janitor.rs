@@ -9,7 +9,7 @@ use hqueue_storage::delayed::Change;
 
 use super::table::{Lease, RecordTable};
 use crate::refusal::Refusal;
-use crate::subscription::delivery::{Token, head_key, rows_of, subscriber_of, token_of};
+use hqueue_delivery::{Token, head_key, rows_of, subscriber_of, token_of};
 
 /// Pieces have a few kilobytes, so a page of them takes a few megabytes at most.
 const PAGE_ROWS: usize = 1000;

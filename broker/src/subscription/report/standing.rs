@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
 
-use crate::subscription::delivery::Obstacle;
 use crate::time::Moment;
+use hqueue_delivery::Obstacle;
 
 #[derive(Clone, Debug)]
 pub struct InFlightCall {

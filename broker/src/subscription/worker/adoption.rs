@@ -11,10 +11,10 @@ use super::reader::BatchReader;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Found, look_up};
-use crate::subscription::delivery::{Adoption, Event, Unadopted};
 use crate::subscription::endpoint::{Batch, await_workers};
 use crate::subscription::outcome::JOB_GRACE;
 use crate::time::Moment;
+use hqueue_delivery::{Adoption, Event, Unadopted};
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a>(&'a Arc<SubscriptionWorker>);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use hqueue_storage::store::StoreError;
 
 use crate::partition::{Fill, Hole, MessageScanner, MissingCounts};
-use crate::subscription::delivery::{Chunk, Position};
+use hqueue_delivery::{Chunk, Position};
 
 /// Chunks that the scanner may be ahead of the sender. Each is at most one full batch.
 const CAPACITY: usize = 1;

@@ -16,8 +16,8 @@ use super::hold::Hold;
 use super::state::WorkerState;
 use crate::memory::{Charge, Size};
 use crate::subscription::checkpoint::CheckpointState;
-use crate::subscription::delivery::{Delivery, Start};
 use crate::subscription::flow::Lookahead;
+use hqueue_delivery::{Delivery, Start};
 
 /// A worker that is woken twice within this time is busy, and keeps its state with what it has learned about its consumer.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);

@@ -13,10 +13,10 @@ use super::ahead::{self, Unread};
 use super::keeper::Keeper;
 use super::state::Update;
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::key_of;
 use crate::subscription::health::State;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
 use crate::subscription::report::Standing;
+use hqueue_delivery::key_of;
 
 /// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
 pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);

@@ -16,10 +16,10 @@ use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
-use crate::subscription::delivery::{Event, Letter};
 use crate::subscription::letter::DeadLetter;
 use crate::subscription::report::{Reporter, What};
 use crate::webhook::without_excerpt;
+use hqueue_delivery::{Event, Letter};
 
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// A write that takes longer returns its share of the budget, which other subscriptions may be waiting for.

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use super::context::WorkerContext;
 use super::state::{Update, WorkerState};
 use crate::partition::MessageScanner;
-use crate::subscription::delivery::Event;
 use crate::subscription::report::What;
+use hqueue_delivery::Event;
 
 /// The shortest time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
-use crate::subscription::delivery::CallId;
 use crate::subscription::outcome::JOB_GRACE;
+use hqueue_delivery::CallId;
 
 /// With a worker for each, this many jobs take 42 KB of the checkpoint's 60. Beyond that, only their workers are listed.
 const MAX_LISTED_JOBS: usize = 1000;

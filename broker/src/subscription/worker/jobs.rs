@@ -9,9 +9,9 @@ use tokio::time::Instant;
 use super::keeper::Keeper;
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::MessageScanner;
-use crate::subscription::delivery::{MessageState, Obstacle};
 use crate::subscription::report::{InFlightCall, Job, Jobs, Stage};
 use crate::time::Moment;
+use hqueue_delivery::{MessageState, Obstacle};
 
 #[derive(Debug)]
 pub struct PartitionJobs<'a>(pub(super) &'a Arc<SubscriptionWorker>);

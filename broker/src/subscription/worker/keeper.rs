@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Occasion, Query};
 use crate::subscription::records::{RecordError, RecordHandle};
 use crate::subscription::report::Reporter;
+use hqueue_delivery::{Occasion, Query};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A record that cannot be written for this long is given up if it keeps delivery from going on. That repeats messages, so a failure

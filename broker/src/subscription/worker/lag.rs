@@ -7,7 +7,7 @@ use hqueue_storage::store::{Backlog, Count, StoreError};
 
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Shortcut, Tally, count_between};
-use crate::subscription::delivery::Split;
+use hqueue_delivery::Split;
 
 impl SubscriptionWorker {
     /// How many messages after the checkpoint are finished. Some of them may no longer be stored.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::context::WorkerContext;
 use super::state::{Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Event, Position};
+use hqueue_delivery::{Event, Position};
 
 /// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);

@@ -11,8 +11,8 @@ use super::state::Update;
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::MissingCounts;
 use crate::subscription::checkpoint::{Checkpointed, Commit};
-use crate::subscription::delivery::Event;
 use crate::subscription::report::Mover;
+use hqueue_delivery::Event;
 
 #[derive(Debug)]
 pub struct PullCursor<'a>(pub(super) &'a Arc<SubscriptionWorker>);

@@ -15,10 +15,10 @@ use super::state::{Turn, Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Hole, MessageScanner};
 use crate::subscription::checkpoint::Urgency;
-use crate::subscription::delivery::{Action, Capacity, Event};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
+use hqueue_delivery::{Action, Capacity, Event};
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.

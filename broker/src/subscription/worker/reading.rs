@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::buffer::ScanBuffer;
 use crate::partition::TopicFilter;
-use crate::subscription::delivery::Event;
+use hqueue_delivery::Event;
 
 #[derive(Debug)]
 pub(super) struct Reading {

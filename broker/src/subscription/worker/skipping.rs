@@ -8,7 +8,7 @@ use super::state::{Turn, Update};
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::Unwanted;
 use crate::subscription::checkpoint::Urgency;
-use crate::subscription::delivery::{Chunk, Event, Position};
+use hqueue_delivery::{Chunk, Event, Position};
 
 impl SubscriptionWorker {
     /// Returns false if the worker has to read the messages after all, because it has not reached them or is busy.

@@ -12,12 +12,12 @@ use super::adoption::adopt;
 use super::reader::BatchReader;
 use super::state::{Turn, Update};
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::delivery::{Capacity, Event, Failure, Reply, Unadopted};
 use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall, What};
 use crate::time::Moment;
+use hqueue_delivery::{Capacity, Event, Failure, Reply, Unadopted};
 
 impl Source for SubscriptionWorker {
     fn partition(&self) -> i16 {

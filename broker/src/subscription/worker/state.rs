@@ -15,11 +15,11 @@ use super::reading::Reading;
 use super::timers::Timers;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
-use crate::subscription::delivery::{Blockage, CallId, Delivery, Event, KeyStanding, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::report::{InFlightCall, Standing};
 use crate::time::Moment;
+use hqueue_delivery::{Blockage, CallId, Delivery, Event, KeyStanding, Obstacle, Request};
 
 /// How often a worker that is stuck for lack of memory checks whether others have freed some.
 const MEMORY_CHECK: Duration = Duration::from_secs(5);

@@ -20,9 +20,9 @@ use super::state::{Summary, Turn, Update, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, keeper};
 use crate::partition::{Finished, Guide, Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
-use crate::subscription::delivery::{Event, Token};
 use crate::subscription::records::RecordHandle;
 use crate::subscription::report::{Mover, What};
+use hqueue_delivery::{Event, Token};
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);

@@ -5,7 +5,7 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use super::class::{Class, RANK_GAP, Rules};
 use super::setback::{History, Setback, Trouble};
-use crate::subscription::delivery::ids::{Mark, Ordinal};
+use crate::ids::{Mark, Ordinal};
 
 /// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
 pub const LANE_BYTES: usize = size_of::<Lane>() + 192;

@@ -35,12 +35,13 @@ mod upkeep;
 mod view;
 mod waiting;
 
-pub use event::{Action, CallId, Capacity, Chunk, Event, Failure, Position, Reply, Request, Suspicion};
+pub use event::{
+    Action, CallId, Capacity, Chunk, Event, Failure, MAX_OUTAGE_DELAY, Position, Reply, Request, Suspicion, Unaccepted,
+};
 pub use jobs::{Adoption, Unadopted};
 pub use lanes::{LANE_BYTES, key_of};
 pub use machine::{Delivery, Start};
 pub use poison::Letter;
-#[cfg(test)]
 pub use record::finished_ids;
 pub use record::{Damaged, Query, RecordWrite, Token, head_key, rows_of, subscriber_of, token_of};
 pub use upkeep::Occasion;

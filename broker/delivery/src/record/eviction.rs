@@ -2,7 +2,7 @@
 
 use super::loading::{Sizes, runs_per_lane};
 use super::state::Record;
-use crate::subscription::delivery::lanes::{Classes, LaneId, Lanes};
+use crate::lanes::{Classes, LaneId, Lanes};
 
 /// The waiting lanes with the largest backlogs stay, because `status` lists this many.
 const LISTED: usize = 20;

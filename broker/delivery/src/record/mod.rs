@@ -14,7 +14,6 @@ mod absent;
 mod codec;
 mod eviction;
 mod head;
-#[cfg(test)]
 mod inspect;
 mod key_filter;
 mod keys;
@@ -24,7 +23,6 @@ mod state;
 
 pub use eviction::evict;
 pub use head::{Head, subscriber_of};
-#[cfg(test)]
 pub use inspect::finished_ids;
 pub use keys::{Token, head_key, rows_of, token_of};
 pub use loading::{Loader, Query, queries, queries_for, queries_for_first};

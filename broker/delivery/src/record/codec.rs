@@ -12,9 +12,9 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::subscription::delivery::event::Suspicion;
-use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
-use crate::subscription::delivery::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
+use crate::event::Suspicion;
+use crate::ids::{Mark, Ordinal, Run};
+use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
 
 const HAS_TROUBLE: u64 = 1;
 const IS_POSTPONED: u64 = 2;

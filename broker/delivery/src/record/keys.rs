@@ -12,8 +12,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::subscription::delivery::ids::Ordinal;
-use crate::subscription::delivery::lanes::{Class, LaneId};
+use crate::ids::Ordinal;
+use crate::lanes::{Class, LaneId};
 
 pub type Token = u64;
 

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
+use crate::ids::{Mark, Ordinal, Run};
 
 /// The memory of a run, with the average spare capacity of its list.
 pub const RUN_BYTES: usize = size_of::<Run>() * 3 / 2;

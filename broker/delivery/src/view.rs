@@ -13,7 +13,7 @@ use super::read_ahead::Room;
 use super::record::{Record, Token};
 use super::reload::MAX_LINKED_BYTES;
 use super::restored::Fate;
-use crate::subscription::outcome::Unaccepted;
+use crate::event::Unaccepted;
 
 /// How a position divides the unfinished messages that have been read.
 #[derive(Clone, Copy, Debug)]

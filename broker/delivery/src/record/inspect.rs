@@ -11,8 +11,8 @@ use super::codec::{decode_lane, decode_piece};
 use super::head::Head;
 use super::keys::{Index, Token, head_key, piece_key};
 use super::state::Damaged;
-use crate::subscription::delivery::ids::{Run, id_of};
-use crate::subscription::delivery::lanes::{Kind, Timeline};
+use crate::ids::{Run, id_of};
+use crate::lanes::{Kind, Timeline};
 
 /// The ids that a record calls finished. Fails unless its head, its indexes and its pieces agree.
 pub fn finished_ids(token: Token, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<RangeInclusive<MessageId>>, Damaged> {

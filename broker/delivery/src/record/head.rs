@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::subscription::delivery::ids::Ordinal;
-use crate::subscription::delivery::lanes::{Cause, Classes, Naming};
+use crate::ids::Ordinal;
+use crate::lanes::{Cause, Classes, Naming};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Head {

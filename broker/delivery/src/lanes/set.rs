@@ -6,7 +6,7 @@ use super::class::{Class, Classes, Rules};
 use super::index::{Entry, Index};
 use super::lane::{Kind, Lane};
 use super::naming::{LaneId, LaneMap};
-use crate::subscription::delivery::ids::{Mark, Ordinal};
+use crate::ids::{Mark, Ordinal};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
 const MIN_CAPACITY: usize = 3;

@@ -17,7 +17,7 @@ use super::lanes::{LaneId, Lanes};
 use super::pacer::Pacer;
 use super::replies::postponement;
 use super::retry::RetryState;
-use crate::subscription::outcome::Unaccepted;
+use crate::event::Unaccepted;
 
 /// Enough to keep the largest pool of handlers busy. Further messages are taken when the command offers them again.
 const MAX_MESSAGES: usize = 1000;

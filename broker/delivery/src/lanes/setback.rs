@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::subscription::delivery::event::Suspicion;
-use crate::subscription::delivery::ids::Ordinal;
+use crate::event::Suspicion;
+use crate::ids::Ordinal;
 
 /// Enough for a status line and the start of a response, and small enough to store for every failing message.
 const MAX_ERROR_BYTES: usize = 1024;

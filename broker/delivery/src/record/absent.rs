@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::head::Head;
 use super::keys::Cursor;
-use crate::subscription::delivery::lanes::{Class, Classes, LaneId, Stored};
+use crate::lanes::{Class, Classes, LaneId, Stored};
 
 pub const START: Cursor = (0, 0);
 

@@ -1,7 +1,7 @@
 //! Redriven messages follow the same rules as others, and are tried once.
 
 use super::*;
-use crate::subscription::outcome::Unaccepted;
+use crate::event::Unaccepted;
 
 /// A subscriber that has finished 8 messages, which are offered again.
 fn redriving(ordering: Ordering, keys: i64) -> Fixture {

@@ -11,8 +11,8 @@ use super::codec::{decode_lane, decode_piece};
 use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
 use super::snapshot::PIECE_RUNS;
 use super::state::{Damaged, Record};
-use crate::subscription::delivery::ids::ordinal;
-use crate::subscription::delivery::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
+use crate::ids::ordinal;
+use crate::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;

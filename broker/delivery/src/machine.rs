@@ -25,7 +25,7 @@ use super::retry::RetryState;
 use super::selector::{Head, Selector};
 use super::view::View;
 use super::waiting::Waiting;
-use crate::subscription::outcome::Unaccepted;
+use crate::event::Unaccepted;
 
 /// Finished messages are skipped in reads of at least this size, however small the batches are.
 const RESTORE_READ: u32 = 1000;

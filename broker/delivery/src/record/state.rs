@@ -6,8 +6,8 @@ use super::absent::Absent;
 use super::head::Head;
 use super::key_filter::KeyFilter;
 use super::keys::Token;
-use crate::subscription::delivery::ids::{Mark, Ordinal};
-use crate::subscription::delivery::lanes::{Cause, Class, Classes, LaneId, Lanes};
+use crate::ids::{Mark, Ordinal};
+use crate::lanes::{Cause, Class, Classes, LaneId, Lanes};
 
 /// The rows contradict each other, or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

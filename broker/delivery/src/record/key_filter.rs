@@ -2,7 +2,7 @@
 //!
 //! It is a Bloom filter, which cannot forget a key. So it is built again from the record when it has become too full.
 
-use crate::subscription::delivery::lanes::LaneId;
+use crate::lanes::LaneId;
 
 /// With four bits set for each key, this makes about one lookup in 200 unnecessary.
 const KEYS_PER_WORD: usize = 4;

@@ -8,7 +8,19 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
+/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
+pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
+
 pub type CallId = u64;
+
+/// Why no redriven dead letter was consumed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unaccepted {
+    /// The subscriber failed on them.
+    Failed(String),
+    /// Nothing can be delivered at the moment.
+    Untried(String),
+}
 
 /// A point between two messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::class::{Class, Classes};
 use super::lane::Lane;
 use super::naming::LaneId;
-use crate::subscription::delivery::ids::Ordinal;
+use crate::ids::Ordinal;
 
 /// Sums over the lanes in memory.
 #[derive(Clone, Copy, Debug, Default)]

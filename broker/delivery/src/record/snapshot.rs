@@ -7,8 +7,8 @@ use hqueue_storage::delayed::Change;
 use super::codec::{encode_lane, encode_piece};
 use super::keys::{Index, Token, piece_key};
 use super::state::Record;
-use crate::subscription::delivery::ids::{Mark, Ordinal, Run};
-use crate::subscription::delivery::lanes::{Class, Classes, Kind, Lane, LaneId, Lanes, Stored, Timeline};
+use crate::ids::{Mark, Ordinal, Run};
+use crate::lanes::{Class, Classes, Kind, Lane, LaneId, Lanes, Stored, Timeline};
 
 /// A table takes 7 MiB in one write. The rest is the margin of the estimate.
 const MAX_WRITE_BYTES: usize = 5 << 20;

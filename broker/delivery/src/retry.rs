@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::event::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
 use super::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
-use crate::subscription::outcome::MAX_OUTAGE_DELAY;
+use crate::event::MAX_OUTAGE_DELAY;
 
 /// The length of the streak at which throttling starts.
 const OUTAGE_STREAK: u32 = 32;

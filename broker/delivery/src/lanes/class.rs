@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::lane::Lane;
 use super::naming::Naming;
 use super::setback::{Cause, History, Wake};
-use crate::subscription::delivery::ids::Ordinal;
+use crate::ids::Ordinal;
 
 /// A lane overtakes those whose rank is higher by this much, which is a backlog about eight times as large. Keys with more similar
 /// backlogs stay in their order, because then they share their reads of the log.
