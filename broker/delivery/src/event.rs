@@ -3,68 +3,68 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
-use tokio::time::Instant;
+use hqueue_storage::delayed::Row;
 
-/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
-pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
+use crate::call::{CallId, Capacity, Reply, Request};
+use crate::choose::adoption::Unadopted;
+use crate::chunk::Chunk;
+use crate::fail::Letter;
+use crate::record::{Damaged, Occasion, Query, RecordWrite, Token};
 
-pub type CallId = u64;
-
-/// Why no redriven dead letter was consumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unaccepted {
-    /// The subscriber failed on them.
-    Failed(String),
-    /// Nothing can be delivered at the moment.
-    Untried(String),
+/// Where delivery begins.
+#[derive(Clone, Debug)]
+pub struct Start {
+    pub checkpoint: Checkpoint,
+    pub progress: Progress,
+    /// The fingerprint of the filter.
+    pub filter: u64,
+    /// The time of the latest `resume`, or 0. A record with an earlier one has missed it.
+    pub last_resume: i64,
+    /// False for subscribers of a dead-letter queue.
+    pub can_dead_letter: bool,
+    pub seed: u64,
 }
 
-/// A point between two messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// The id before this point.
-    pub id: MessageId,
-    /// The running number of the message after it, if known.
-    pub number: Option<u64>,
-}
-
-/// Consecutive output of the scanner.
-#[derive(Debug)]
-pub struct Chunk {
-    pub slices: Vec<StoredSlice>,
-    /// Every matching message up to here is in this chunk or an earlier one.
-    pub end: Position,
-    /// Messages may have been skipped, so running numbers cannot be derived from `end`.
-    pub is_filtered: bool,
-    /// The running number after the messages that were found to be expired.
-    pub expired_to: Option<u64>,
-    /// The partition had no further messages.
-    pub at_end: bool,
-}
-
-impl Chunk {
-    pub fn messages(&self) -> u32 {
-        self.slices.iter().map(|slice| slice.count).sum()
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.slices.iter().map(|slice| slice.bytes.len()).sum()
-    }
-}
-
-#[derive(Debug)]
+/// What has happened. `wall_ms` is always the time since 1970.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Event<'a> {
+    /// Time has passed. Everything but the bodies may now take this much memory.
+    Tick {
+        memory: usize,
+    },
+    /// The periodic visit, at which the record follows the wall clock and an idle subscriber frees its memory.
+    Review {
+        wall_ms: i64,
+    },
+    /// Message bodies have to be dropped to free memory.
+    Evict,
+
     /// The result of [`Action::Read`].
     Read(Chunk),
-    /// The result of [`Action::Send`].
+    /// The result of [`Action::Reload`], whose range began at `from`.
+    Reloaded {
+        from: MessageId,
+        chunk: Chunk,
+    },
+    /// The result of [`Action::Regroup`], whose range began at `from`.
+    Regrouped {
+        from: MessageId,
+        chunk: Chunk,
+    },
+    /// Every message below this id has expired.
+    Expired(MessageId),
+    /// The running number of the message after the read position has changed.
+    Renumbered(Option<u64>),
+
+    /// The result of [`Action::Send`]. `time_left` is what remains of the TTL of the call's first message.
     Completed {
         call: CallId,
         reply: Reply,
         error: &'a str,
-        /// What is left of the TTL of the call's first message.
         time_left: Duration,
     },
     /// The first `count` messages of a call were consumed. The call completes with the rest, of which there is at least one.
@@ -77,131 +77,152 @@ pub enum Event<'a> {
         call: CallId,
         count: u32,
     },
-    /// The dead letter of this message is stored, or the message no longer exists.
-    DeadLettered(MessageId),
-    /// Dead letters cannot be stored at the moment, so later messages stop waiting for them.
-    DeadLettersDelayed,
-    /// Every message below this id has expired.
-    Expired(MessageId),
-    /// The checkpoint was moved. Calls in flight no longer affect it.
-    Seek(Checkpoint),
-    /// The filter has changed, or the queue was truncated. It takes effect once the calls in flight have completed.
-    Rescan {
-        /// The fingerprint of the filter.
-        filter: u64,
-        /// Some messages that were read may no longer be stored or wanted.
-        may_exclude: bool,
-    },
-    /// The running number of the message after the read position has changed.
-    Renumbered(Option<u64>),
-    /// An operator asked to retry everything from the first attempt.
-    Resume,
     /// An endpoint was added or removed.
     EndpointsChanged,
     /// The partition has moved to a healthier endpoint.
     Rerouted,
     /// A message was consumed, on any broker, after a call of this partition had failed.
     Recovered,
-    Reconfigured(&'a SubscriptionOptions),
-    /// Message bodies have to be dropped to free memory.
-    Evict,
-}
 
-/// What the end of a call means for its messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reply {
-    All,
-    /// Only the first N were consumed.
-    First(u32),
-    /// `has_evidence`: see [`Failure`].
-    Busy {
-        has_evidence: bool,
+    /// The result of one query of [`Action::Scan`].
+    Scanned {
+        query: &'a Query,
+        rows: &'a [Row],
+        wall_ms: i64,
     },
-    /// The handler wants the first message again after this long. With no time, it may mean any message of the call.
-    Deferred(Duration),
-    /// The first message was permanently rejected.
-    Rejected,
-    Failed(Failure),
-    /// The worker was lost, which does not count against the messages yet.
-    Lost,
-    /// The first message was not sent, because another one that may crash the consumer is running there.
-    KeptApart,
-    /// The call says nothing about its messages, which can be sent again at once.
-    Inconclusive,
+    /// The result of [`Action::Write`].
+    Written {
+        token: Token,
+        occasion: Occasion,
+        is_stored: bool,
+    },
+    /// The record cannot be used any more.
+    RecordLost,
+    /// A checkpoint at this id is durable.
+    CheckpointStored(MessageId),
+
+    /// One letter of [`Action::StoreLetters`] is stored, or its message no longer exists.
+    DeadLettered(MessageId),
+    /// Dead letters cannot be stored at the moment, so later messages stop waiting for them.
+    DeadLettersDelayed,
+    /// The result of [`Action::RemoveLetters`].
+    LettersRemoved(&'a [MessageId]),
+    /// A command wants these dead letters or finished messages sent once more, and repeats this until they have results. If a `refusal`
+    /// says why the subscriber cannot be called, that is their result.
+    Offered {
+        slice: StoredSlice,
+        are_letters: bool,
+        refusal: Option<&'a str>,
+    },
+    /// The offered messages that are not in a call are given up for this reason.
+    OffersRefused(&'a str),
+    /// The command has the results of these messages.
+    ResultsTaken(&'a [MessageId]),
+
+    /// The checkpoint was moved. Calls in flight no longer affect it.
+    Seek(Checkpoint),
+    /// The filter has this fingerprint now, or the queue was truncated. With `may_exclude`, some messages that were read may no longer
+    /// be stored or wanted.
+    Rescan {
+        filter: u64,
+        may_exclude: bool,
+    },
+    Reconfigured(&'a SubscriptionOptions),
+    /// The time between two messages of a key has changed.
+    KeyInterval(Option<Duration>),
+    /// An operator asked at this time to retry everything from the first attempt.
+    Resume(i64),
+    /// The first message of a lane becomes a dead letter, unless a call in flight consumes it.
+    Skip(MessageId),
+    /// The same for all messages in the lane of this key.
+    SkipKey(&'a [u8]),
+    /// While this is on, even quiet lanes are evicted to make room for further messages.
+    ReadToEnd(bool),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// It counts toward `--max-attempts`.
-    pub is_attempt: bool,
-    /// The endpoint has accepted another message since [`Suspicion::since`], so the cause is probably the message.
-    pub has_evidence: bool,
-    /// Dead-lettering is suspended, because the consumer fails on every message.
-    pub is_outage: bool,
-    /// The consumer has crashed during the call, so the message is kept apart from now on.
-    pub is_crash: bool,
-}
-
-/// The earlier failures of a call's first message.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Suspicion {
-    /// Failed calls that it has led, whether or not they were attempts.
-    pub failures: u32,
-    /// When it first failed, or last failed with evidence.
-    pub since: Option<Instant>,
-    /// How often its consumer has crashed with it, up to [`MAX_LOSSES`].
-    pub losses: u8,
-}
-
-/// Every job of a worker that is killed has one loss, so only the second one suggests that the job is the cause.
-pub const REPEATED_LOSSES: u8 = 2;
-/// One more says that its latest failure was a crash while it was kept apart, and that this did not count.
-pub const MAX_LOSSES: u8 = REPEATED_LOSSES + 1;
-
-impl Suspicion {
-    /// Whether it may be what crashes its consumer, and must not run beside another such message.
-    pub const fn is_kept_apart(self) -> bool {
-        self.losses >= REPEATED_LOSSES
-    }
-
-    pub const fn has_crashed_apart(self) -> bool {
-        self.losses >= MAX_LOSSES
-    }
-}
-
-/// What the next call can carry.
+/// What the caller could do now. `can_read` means that the partition may have unread messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Capacity {
-    pub messages: u32,
-    /// The size of the shortest call that still uses the connection well.
-    pub brief_messages: u32,
-    pub bytes: usize,
-    /// The number of connections that this partition could use.
-    pub connections: u32,
-    /// Other calls are late, so the oldest messages may be ones that hang.
-    pub prefers_newest: bool,
-    /// A call takes this fraction of the keys or unordered messages that it could, so that few share one that hangs.
-    pub parts: u32,
+#[non_exhaustive]
+pub enum Demand<'a> {
+    /// Use a free connection. This gives [`Action::Read`], [`Action::Reload`] or [`Action::Send`].
+    Call { capacity: Capacity, can_read: bool },
+    /// Make a call of a job that a worker is already running. This gives [`Action::Read`] or [`Action::Scan`] until the job is found,
+    /// and then [`Action::Refuse`] or an [`Action::Send`] without bodies.
+    Adoption { ids: &'a [MessageId], can_read: bool },
+    /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
+    ReadAhead { can_read: bool },
+    /// Load from the record. This gives [`Action::Scan`].
+    Scan(Rows<'a>),
+    /// Store the record. This gives [`Action::Write`]. No scan may be running, since its rows could be older than what is evicted.
+    Write { occasion: Occasion, subscriber: &'a str, wall_ms: i64 },
+    /// Store up to this many dead letters. This gives [`Action::StoreLetters`].
+    Letters(usize),
+    /// Remove the letters that were redriven and accepted. This gives [`Action::RemoveLetters`].
+    Removals,
+}
+
+/// Which rows of the record to load.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Rows<'a> {
+    /// Those that delivery needs, with the lookups first.
+    Needed,
+    /// The lanes of these messages and of this key.
+    Of { ids: &'a [MessageId], key: Option<&'a [u8]> },
+    /// The lanes of this many messages that are due next for another attempt, unless memory is full.
+    Due(usize),
+}
+
+/// A reason to make a [`Demand`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Need {
+    Call {
+        can_read: bool,
+    },
+    ReadAhead {
+        can_read: bool,
+    },
+    /// A scan of [`Rows::Needed`].
+    Scan,
+    /// The same, and new messages wait for it.
+    Lookup,
+    /// A restart would lose something that the checkpoint cannot hold.
+    Write,
+    /// A write on [`Occasion::Memory`].
+    Eviction,
+    Letters,
+    Removals,
 }
 
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum Action {
     /// Read up to this many new messages.
     Read(u32),
-    /// Read earlier messages again, up to this many bytes.
+    /// Read earlier messages again for their bodies, up to this many bytes.
     Reload(RangeInclusive<MessageId>, usize),
+    /// Read earlier messages again for their keys.
+    Regroup(RangeInclusive<MessageId>),
     Send(Request),
+    Refuse(Unadopted),
+    Scan(Vec<Query>),
+    Write(RecordWrite),
+    /// Append these to the dead-letter queue, in this order.
+    StoreLetters(Vec<Letter>),
+    RemoveLetters(Vec<MessageId>),
 }
 
-#[derive(Debug, Default)]
-pub struct Request {
-    pub call: CallId,
-    pub slices: Vec<StoredSlice>,
-    /// Earlier attempts of the first message.
-    pub attempts: u32,
-    pub suspicion: Suspicion,
-    /// Ids between the slices that belong to other calls.
-    pub gaps: Vec<RangeInclusive<MessageId>>,
-    /// Its messages are finished already, and are sent again by command.
-    pub is_redelivery: bool,
+/// What an event has shown to be lost, which the caller has to report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Losses {
+    /// Messages that have expired in their lanes.
+    pub expired: u64,
+    /// Unfinished messages that were not in the log when they were read again.
+    pub missing: u64,
+    /// The rows of a scan are unusable.
+    pub damage: Option<Damaged>,
+    /// A write has failed, and delivery stands still until one succeeds or the record is given up.
+    pub is_stuck: bool,
 }

@@ -1,49 +1,93 @@
-//! Delivery of one partition to one subscription, as a pure state machine.
+//! Delivery of one partition to one subscriber, as a state machine without I/O, locks or a clock. It is not a stable API.
 //!
-//! [`Delivery::handle`] takes an [`Event`]. [`Delivery::poll`] returns the next [`Action`] for a free
-//! connection. There is no I/O, lock or clock in here: the `SubscriptionWorker` supplies those.
+//! Two methods change a [`Delivery`]. [`Delivery::handle`] takes an [`Event`], which says what has happened. [`Delivery::poll`] takes a
+//! [`Demand`], which says what the caller could do now, and returns the [`Action`] to carry out. The result of an action comes back as
+//! another event. The same inputs always give the same actions. The caller is the broker's `SubscriptionWorker`.
 //!
-//! Unfinished messages wait in `lanes`. Those that wait for long, or do not fit in memory, are stored in the `record`, of which
-//! memory is then only a cache. Their bodies stay in the log. Two rules decide what happens next:
+//! A message that has been read and is not finished waits in a *lane*: a queue of ids, of which only the first can lead a call. Bodies
+//! stay in the log. Lanes that wait for long, or do not fit in memory, are stored in the *record*. The *checkpoint* is the point before
+//! the oldest message of any lane.
 //!
-//! - **The next call** carries the oldest message, unless a lane with a much smaller backlog is ready (`selector`).
-//! - **The next read** happens while too few quiet lanes are ready. Lanes that wait or have a backlog do not count (`read_ahead`).
+//! # The life of a message
+//!
+//! ```text
+//!                +------------ waiting <----+ failed, busy or deferred
+//!                v                          |
+//! log --read--> ready ---send---> in a call +---------------------------------------> finished
+//!                ^                          |          accepted                          ^
+//!                |                          | rejected, or out of attempts               | the letter is stored
+//!                +--resume--- blocked <-----+----> dead ---------------------------------+
+//! ```
+//!
+//! To follow a failed job from the reply to its dead letter:
+//!
+//! 1. `machine.rs` gets [`Event::Completed`] with [`Reply::Failed`], and passes it to `Replies::apply` in `fail/replies.rs`.
+//! 2. `decline_first` there blames the call's first message. `RetryState::on_failure` in `fail/retry.rs` counts the attempt and chooses
+//!    the backoff. Both are kept in the lane's *setback* (`lanes/setback.rs`).
+//! 3. After every change, `Lane::class_under` in `lanes/lane.rs` derives what the lane waits for. Once the backoff has passed, its class
+//!    is `RETRY`, and `choose/selector.rs` gives it another call.
+//! 4. When the job fails its last attempt, `decline_first` calls `Poison::give_up` in `fail/poison.rs`, and the class becomes `DEAD`.
+//! 5. [`Demand::Letters`] now returns the job from `letters` in the same file. The broker appends it to the dead-letter queue
+//!    (`broker/src/subscription/worker/dead_letter.rs`), and [`Event::DeadLettered`] finishes it.
+//!
+//! A redrive brings the letter back with [`Event::Offered`]. It takes steps 1 to 4 in a second set of lanes, which allows one attempt and
+//! does not affect the checkpoint (`redrive/mod.rs`). If it is accepted, [`Action::RemoveLetters`] takes it out of the dead-letter queue.
+//!
+//! # Phases
+//!
+//! ```text
+//!           head read            new filter or ordering            calls have ended
+//! Opening ------------> Running ------------------------> Draining ------------------> Regrouping
+//!                        ^ | ^                                                             |
+//!       calls have ended | | +------------------ no former lane is left -------------------+
+//!                        | v the record is lost
+//!                      Abandoning
+//! ```
+//!
+//! [`Phase`] says what each allows. A seek leads from any phase to `Running`.
+//!
+//! # Modules
+//!
+//! Each module imports only those below it.
+//!
+//! | Module | Owns |
+//! |---|---|
+//! | `machine`, `event` | Events in, actions out |
+//! | `report` | What the broker and its operators are told |
+//! | `redrive` | Messages that are sent again by command |
+//! | `choose` | The next call and the next read |
+//! | `read` | Sorting what was read into lanes, and the checkpoint |
+//! | `fail` | Replies, backoff and poison |
+//! | `record` | Loading, writing, eviction and the format |
+//! | `lanes` | What waits, and what is in a call |
+//! | `call`, `chunk`, `ids`, `phase` | Types that several of these share |
 
-mod bodies;
-mod calls;
-mod checkpointing;
+mod call;
+mod choose;
+mod chunk;
 mod event;
+mod fail;
 mod ids;
-mod intake;
-mod jobs;
 mod lanes;
 mod machine;
-mod pacer;
-mod poison;
-mod policy;
-mod read_ahead;
+mod phase;
+mod read;
 mod record;
-mod redriven;
-mod reload;
-mod replies;
-mod restored;
-mod retry;
-mod selector;
+mod redrive;
+mod report;
 #[cfg(test)]
 mod tests;
-mod upkeep;
-mod view;
-mod waiting;
 
-pub use event::{
-    Action, CallId, Capacity, Chunk, Event, Failure, MAX_OUTAGE_DELAY, Position, Reply, Request, Suspicion, Unaccepted,
-};
-pub use jobs::{Adoption, Unadopted};
+pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
+pub use choose::adoption::Unadopted;
+pub use chunk::{Chunk, Position};
+pub use event::{Action, Demand, Event, Losses, Need, Rows, Start};
+pub use fail::{Letter, MAX_OUTAGE_DELAY};
 pub use lanes::{LANE_BYTES, key_of};
-pub use machine::{Delivery, Start};
-pub use poison::Letter;
-pub use record::finished_ids;
-pub use record::{Damaged, Query, RecordWrite, Token, head_key, rows_of, subscriber_of, token_of};
-pub use upkeep::Occasion;
-pub use view::Split;
-pub use waiting::{Blockage, Held, KeyStanding, MessageState, Obstacle};
+pub use machine::Delivery;
+pub use phase::{Change, Phase};
+pub use record::{Damaged, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of};
+pub use redrive::{MAX_OFFERS, Unaccepted};
+pub use report::{
+    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Split,
+};

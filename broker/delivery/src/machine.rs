@@ -1,106 +1,66 @@
-//! The state transitions.
+//! Passes each event and demand to the parts that it concerns, and moves between the phases.
 
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
 
-use super::bodies::Bodies;
-use super::calls::Calls;
-use super::checkpointing::Floor;
-use super::event::{Action, CallId, Capacity, Chunk, Event, Position, Reply};
-use super::ids::{Mark, Ordinal, ordinal};
-use super::intake::{Cursor, Intake};
-use super::lanes::{Cause, Class, Classes, Lane, LaneId, Lanes, Naming, Rules, Timeline};
-use super::poison::{self, Letter, Poison};
-use super::policy::Policy;
-use super::record::{Record, Token};
-use super::redriven::Redriven;
-use super::reload;
-use super::replies::Replies;
-use super::restored::Restored;
-use super::retry::RetryState;
-use super::selector::{Head, Selector};
-use super::view::View;
-use super::waiting::Waiting;
-use crate::event::Unaccepted;
+use crate::call::{CallId, Capacity};
+use crate::choose::adoption::{self, Adoption, Unadopted};
+use crate::choose::{self, CallLimits, Policy, Room, Selector};
+use crate::chunk::Position;
+use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
+use crate::fail::{self, Poison, Replies, RetryState, poison};
+use crate::ids::ordinal;
+use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Rules, Timeline};
+use crate::phase::{Change, Phase};
+use crate::read::{Cursor, Floor, Intake, Restored, regroup, reload};
+use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
+use crate::redrive::Redrives;
+use crate::report::{Details, Report};
 
-/// Finished messages are skipped in reads of at least this size, however small the batches are.
-const RESTORE_READ: u32 = 1000;
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
 const MAX_ALLOWANCE: usize = 16 << 20;
-const SKIPPED: &str = "skipped by an operator";
-
-/// Where delivery begins.
-#[derive(Debug)]
-pub struct Start {
-    pub checkpoint: Checkpoint,
-    pub progress: Progress,
-    /// The fingerprint of the filter.
-    pub filter: u64,
-    /// False for subscribers of a dead-letter queue.
-    pub can_dead_letter: bool,
-    pub seed: u64,
-}
-
-/// A change that waits for the calls in flight. Each includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rescan {
-    /// Read again what nothing has happened to yet.
-    Rewind,
-    /// Sort the unfinished messages into new lanes.
-    Regroup,
-    /// Give up the record, and start at the checkpoint.
-    Restart,
-}
-
-/// The filter that the lanes were formed with.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Filter {
-    pub fingerprint: u64,
-    /// The offset from which it has applied.
-    pub since: u64,
-    /// The fingerprint after the pending rescan.
-    pub next: u64,
-}
+/// How long consumers take to come back after their broker has restarted.
+const RETURN_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Delivery {
-    pub(super) policy: Policy,
-    pub(super) poison: Poison,
-    pub(super) lanes: Lanes,
-    pub(super) cursor: Cursor,
-    pub(super) floor: Floor,
-    pub(super) calls: Calls,
-    pub(super) selector: Selector,
-    pub(super) bodies: Bodies,
-    pub(super) redriven: Option<Box<Redriven>>,
-    pub(super) record: Option<Box<Record>>,
-    /// The record that the checkpoint names, until its head has been read.
-    pub(super) opening: Option<Token>,
-    /// Where the record would have ended an interval ago.
-    pub(super) earlier_end: Ordinal,
+    phase: Phase,
+    policy: Policy,
+    poison: Poison,
+    lanes: Lanes,
+    bodies: Bodies,
+    calls: Calls,
+    cursor: Cursor,
+    floor: Floor,
+    selector: Selector,
+    retry: RetryState,
+    /// Set with `--rate-per-key`.
+    pacer: Option<Box<Pacer>>,
+    record: Option<Box<Record>>,
+    write_rule: WriteRule,
+    redrives: Option<Box<Redrives>>,
+    /// Chooses the tokens of records.
+    random: fastrand::Rng,
     /// Endpoints that appear before this time are returning after a restart, and end no wait.
-    pub(super) returning_until: Option<Instant>,
-    /// The time of the latest `resume`, or 0. A record with an earlier one has missed it.
-    pub(super) last_resume: i64,
-    pub(super) rescan: Option<Rescan>,
-    pub(super) filter: Filter,
+    returning_until: Option<Instant>,
+    last_resume: i64,
     /// The memory that the lanes may take.
-    pub(super) allowance: usize,
+    allowance: usize,
     /// The byte limit of the latest call.
     call_bytes: usize,
 }
 
 impl Delivery {
     pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
-        let Start { checkpoint, progress, filter, can_dead_letter, seed } = start;
-        let mut retry = RetryState::new(options, seed);
+        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, seed } = start;
+        let mut random = fastrand::Rng::with_seed(seed);
         let rules = Rules {
             ordering: options.ordering,
-            naming: Naming::new(&mut retry.random),
+            naming: Naming::new(&mut random),
             interval: None,
             now,
             timeline: Timeline { instant: now, time: 0 },
@@ -108,389 +68,559 @@ impl Delivery {
             expired_below: 0,
         };
         let floor = Floor::new(checkpoint);
-        let opening = progress.record;
-        let restored = Some(progress).filter(|progress| progress.topics == filter).and_then(Restored::new);
+        let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
+        let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
+            phase,
             policy: Policy::new(options),
             poison: Poison::new(options, can_dead_letter),
-            lanes: Lanes::new(rules, floor.mark),
-            cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, 0, restored),
-            floor,
-            calls: Calls::default(),
-            selector: Selector::new(retry),
+            lanes: Lanes::new(rules, floor.mark()),
             bodies: Bodies::default(),
-            redriven: None,
+            calls: Calls::default(),
+            cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
+            floor,
+            selector: Selector::default(),
+            retry: RetryState::new(options.retry_min, options.retry_max, random.fork()),
+            pacer: None,
             record: None,
-            opening,
-            earlier_end: 0,
+            write_rule: WriteRule::default(),
+            redrives: None,
+            random,
             returning_until: None,
-            last_resume: 0,
-            rescan: None,
-            filter: Filter { fingerprint: filter, since: 0, next: filter },
+            last_resume,
             allowance: MAX_ALLOWANCE,
             call_bytes: options.batch_bytes as usize,
         }
     }
 
-    pub const fn view(&self) -> View<'_> {
-        View(self)
-    }
-
-    pub const fn waiting(&self) -> Waiting<'_> {
-        Waiting(self)
-    }
-
-    pub fn handle(&mut self, event: Event<'_>, now: Instant) {
+    pub fn handle(&mut self, event: Event<'_>, now: Instant) -> Losses {
         self.advance(now);
+        let mut losses = Losses::default();
+        // The most frequent event finishes no message, so it leaves nothing to settle.
+        let is_tick = matches!(event, Event::Tick { .. });
+        let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.pacer.as_deref() };
         match event {
-            Event::Read(chunk) => self.append(chunk),
-            Event::Completed { call, reply, error, time_left } => self.complete(call, reply, error, time_left),
-            Event::Acknowledged { call, count } => self.acknowledge(call, count),
-            Event::Kept { call, count } => self.keep(call, count),
-            Event::DeadLettered(id) => {
-                if let Some(lane) = poison::lane_of_letter(&self.lanes, id) {
-                    self.lanes.finish(lane, ordinal(id) + 1, |_, _| ());
-                }
-                self.selector.retry.reset();
+            Event::Tick { memory } => self.limit_memory(memory),
+            Event::Review { wall_ms } => self.review(wall_ms),
+            Event::Evict => self.bodies = Bodies::default(),
+
+            Event::Read(chunk) => self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes),
+            Event::Reloaded { from, chunk } => {
+                losses.missing = reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
             }
-            Event::DeadLettersDelayed => poison::set_aside(&mut self.lanes),
+            Event::Regrouped { from, chunk } => regroup::apply(intake, from, chunk, self.allowance),
             Event::Expired(below) => {
                 self.lanes.expire(ordinal(below));
                 self.bodies.forget_below(ordinal(below));
             }
-            Event::Seek(to) => self.restart(to),
-            Event::Rescan { filter, may_exclude } => {
-                self.filter.next = filter;
-                self.rescan = self.rescan.max(Some(if may_exclude { Rescan::Regroup } else { Rescan::Rewind }));
-            }
             Event::Renumbered(number) => {
                 self.cursor.renumber(number);
-                self.record.iter_mut().for_each(|record| record.is_head_outdated = true);
+                if let Some(record) = &mut self.record {
+                    record.outdate_head();
+                }
             }
-            Event::Resume => {
-                self.floor.inherited = None;
-                self.selector.retry.reset();
-                self.wake(Cause::Resume);
-            }
+
+            Event::Completed { call, reply, error, time_left } => self.replies(call).apply(call, reply, error, time_left),
+            Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
+            Event::Kept { call, count } => self.replies(call).keep(call, count),
             Event::EndpointsChanged if self.returning_until.is_some_and(|until| now < until) => {}
             Event::EndpointsChanged => self.wake(Cause::NewEndpoint),
             Event::Rerouted => self.wake(Cause::Reroute),
-            Event::Recovered => {
-                self.selector.retry.reset();
-                self.wake(Cause::Recovery);
+            Event::Recovered => self.wake(Cause::Recovery),
+
+            Event::Scanned { query, rows, wall_ms } if query.is_head() => self.open(query.token, rows, wall_ms),
+            Event::Scanned { query, rows, .. } => losses.damage = self.load(query, rows).err(),
+            Event::Written { token, occasion, is_stored } => losses.is_stuck = self.end_write(token, occasion, is_stored),
+            Event::RecordLost if self.record.is_some() => self.phase = Phase::Abandoning,
+            Event::RecordLost => self.phase = self.phase.opened(),
+            Event::CheckpointStored(id) => {
+                let passed = ordinal(id).min(self.floor.mark().after);
+                if self.usable_record().is_some_and(|record| record.end().after <= passed && record.absent().is_empty()) {
+                    record::forget(&mut self.record, &mut self.lanes);
+                }
+            }
+
+            Event::DeadLettered(id) => {
+                poison::finish_letter(&mut self.lanes, id);
+                self.retry.reset();
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.results_mut().forget(id);
+                }
+            }
+            Event::DeadLettersDelayed => poison::set_aside(&mut self.lanes),
+            Event::Offered { refusal: None, .. } if !self.phase.sends() => {}
+            Event::Offered { slice, are_letters, refusal } => {
+                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
+                redrives.offer(slice, are_letters, refusal, intake);
+            }
+            Event::OffersRefused(reason) => {
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.refuse(reason);
+                }
+            }
+            Event::ResultsTaken(ids) => {
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.results_mut().take(ids);
+                }
+            }
+            Event::LettersRemoved(ids) => {
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.results_mut().on_removed(ids, now);
+                }
+            }
+
+            Event::Seek(to) => self.restart(to),
+            Event::Rescan { filter, may_exclude } => {
+                self.cursor.set_next_filter(filter);
+                self.phase = self.phase.with(if may_exclude { Change::Regroup } else { Change::Rewind });
             }
             Event::Reconfigured(options) => self.reconfigure(options),
-            Event::Evict => self.bodies = Bodies::default(),
+            Event::KeyInterval(interval) => self.limit_keys(interval),
+            Event::Resume(time) => {
+                self.last_resume = time;
+                self.wake(Cause::Resume);
+            }
+            Event::Skip(id) => poison::skip(&mut self.lanes, id),
+            Event::SkipKey(key) => poison::skip_key(&mut self.lanes, key, self.cursor.mark()),
+            Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
-        self.settle();
+        // The checkpoint must not follow a record that is loaded only in part.
+        if !is_tick && losses.damage.is_none() {
+            self.settle();
+        }
+        losses.expired = self.lanes.take_expired();
+        losses
     }
 
-    /// Takes the result of [`Action::Reload`]. Returns how many unfinished messages have disappeared from the store.
-    pub fn restore_bodies(&mut self, from: MessageId, chunk: Chunk, now: Instant) -> u64 {
+    pub fn poll(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
         self.advance(now);
-        let lost = reload::restore(&mut self.lanes, &mut self.bodies, self.record.as_deref(), from, chunk, self.call_bytes);
-        self.settle();
-        lost
+        match demand {
+            Demand::Call { capacity, can_read } => self.next_call(capacity, can_read),
+            Demand::Adoption { ids, can_read } => Some(self.adopt(ids, can_read).unwrap_or_else(Action::Refuse)),
+            Demand::ReadAhead { can_read } => match self.wanted_ahead(can_read) {
+                0 => regroup::range(&self.lanes, self.record.as_deref(), self.regroup_depth()?).map(Action::Regroup),
+                messages => Some(Action::Read(messages)),
+            },
+            Demand::Scan(rows) => {
+                let queries = self.queries(rows);
+                (!queries.is_empty()).then_some(Action::Scan(queries))
+            }
+            Demand::Write { occasion, subscriber, wall_ms } => self.begin_write(occasion, subscriber, wall_ms),
+            Demand::Letters(limit) => {
+                self.needs(Need::Letters).then(|| Action::StoreLetters(poison::letters(&self.lanes, limit)))
+            }
+            Demand::Removals => {
+                let ids = self.redrives.as_ref()?.results().unremoved();
+                (!ids.is_empty()).then(|| Action::RemoveLetters(ids.iter().copied().collect()))
+            }
+        }
     }
 
-    /// Ends the waits that are over. Questions about what can be sent are answered for this time.
-    pub fn advance(&mut self, now: Instant) {
+    /// Whether a demand is worth making, as of the latest event.
+    #[inline]
+    pub fn needs(&self, need: Need) -> bool {
+        match need {
+            Need::Call { can_read } => {
+                self.can_call()
+                    && (!choose::ready(&self.lanes, &self.retry).is_empty()
+                        || (can_read && self.phase.reads() && self.room().wanted(None, Capacity::SMALLEST, 0) > 0)
+                        || self.redrives.as_ref().is_some_and(|redrives| redrives.is_ready()))
+            }
+            Need::ReadAhead { can_read } => self.wanted_ahead(can_read) > 0 || self.regroup_depth().is_some(),
+            Need::Scan => match self.usable_record() {
+                Some(record) => record::queries(record, &self.lanes, self.allowance, !self.room().is_cramped()).next().is_some(),
+                None => matches!(self.phase, Phase::Opening { .. }),
+            },
+            Need::Lookup => self.usable_record().is_some() && self.lanes.index().needing_lookups().len() > 0,
+            Need::Write => self.phase.uses_record() && record::has_changes(&self.lanes, self.record.as_deref(), self.extent()),
+            Need::Eviction => self.phase.uses_record() && self.room().needs_eviction(),
+            Need::Letters => self.lanes.index().classes().has(Class::DEAD),
+            Need::Removals => self.redrives.as_ref().is_some_and(|redrives| !redrives.results().unremoved().is_empty()),
+        }
+    }
+
+    /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let absent = self.record.as_ref().and_then(|record| record.next_due(self.lanes.rules()));
+        let redriven = self.redrives.as_ref().and_then(|redrives| redrives.deadline());
+        let throttle = self.retry.deadline(self.lanes.index().classes(), self.lanes.rules().now);
+        [self.lanes.next_due(), absent, redriven, throttle].into_iter().flatten().min()
+    }
+
+    #[inline]
+    pub fn report(&self) -> Report {
+        let unfinished = record::unfinished(&self.lanes, self.record.as_deref());
+        let finished_unread = self.cursor.restored().map_or(0, Restored::count);
+        let token = match self.phase {
+            Phase::Opening { token, .. } => Some(token),
+            _ => self.record.as_ref().map(|record| record.token()),
+        };
+        Report {
+            phase: self.phase,
+            checkpoint: self.floor.checkpoint(),
+            token,
+            read_position: self.cursor.end(),
+            oldest: self.floor.oldest(),
+            unfinished,
+            finished: self.room().span.saturating_sub(unfinished) + finished_unread,
+            finished_unread,
+            spans_filters: self.floor.mark().offset < self.cursor.filter().since,
+            is_span_full: self.room().span_left() == 0,
+            can_call: self.can_call(),
+            obsolete_to: if self.phase.sends() { self.calls.untracked_to() } else { CallId::MAX },
+            last_resume: self.last_resume,
+            memory: self.lanes.index().tally().bytes + self.other_memory(),
+            body_bytes: self.bodies.bytes(),
+        }
+    }
+
+    /// Answers the questions that take a search or a calculation.
+    #[inline]
+    pub fn details(&self) -> Details<'_> {
+        Details::new(self.room(), &self.floor, &self.retry, self.pacer.as_deref(), self.redrives.as_deref())
+    }
+
+    /// Checks that the indexes and sums match the lanes, and that the checkpoint precedes all of them.
+    #[cfg(test)]
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        self.lanes.check(ordinal(self.floor.checkpoint().id), self.cursor.mark().after)?;
+        self.calls.check(&self.lanes, false)?;
+        self.bodies.check()?;
+        if let Some(record) = &self.record {
+            record.absent().check()?;
+        }
+        match &self.redrives {
+            Some(redrives) => redrives.check(&self.lanes, &self.calls)?,
+            None if self.lanes.iter().any(|(_, lane)| lane.is_lent) => return Err("a lane is lent to no redrive"),
+            None => {}
+        }
+        if self.phase.reads() && record::has_former(&self.lanes, self.record.as_deref()) {
+            return Err("new messages could overtake those of a former lane");
+        }
+        Ok(())
+    }
+
+    // What several events and demands need.
+
+    #[inline]
+    fn room(&self) -> Room<'_> {
+        Room {
+            policy: &self.policy,
+            lanes: &self.lanes,
+            record: self.record.as_deref(),
+            cursor: &self.cursor,
+            allowance: self.allowance,
+            span: self.cursor.offset().saturating_sub(self.floor.mark().offset),
+        }
+    }
+
+    fn extent(&self) -> Extent {
+        Extent { checkpoint: self.floor.mark(), read: self.cursor.mark() }
+    }
+
+    #[inline]
+    fn usable_record(&self) -> Option<&Record> {
+        if self.phase.uses_record() { self.record.as_deref() } else { None }
+    }
+
+    #[inline]
+    fn can_call(&self) -> bool {
+        self.phase.sends() && self.policy.allows_call(self.calls.count(), self.calls.has_untracked())
+    }
+
+    /// The memory of everything but the lanes and the bodies.
+    #[inline]
+    fn other_memory(&self) -> usize {
+        self.record.as_ref().map_or(0, |record| record.bytes())
+            + self.pacer.as_ref().map_or(0, |pacer| pacer.bytes())
+            + self.redrives.as_ref().map_or(0, |redrives| redrives.bytes())
+    }
+
+    /// Ends the waits that are over, and lets the redriven lanes follow the ordinary ones.
+    fn advance(&mut self, now: Instant) {
         self.lanes.advance(now);
-        self.redriven.iter_mut().for_each(|redriven| redriven.expire(&mut self.lanes));
-        self.redriven.take_if(|redriven| redriven.is_empty());
-    }
-
-    pub const fn note_resume(&mut self, time: i64) {
-        self.last_resume = time;
-    }
-
-    /// Sets the memory that everything but the bodies may take.
-    pub fn limit_memory(&mut self, bytes: usize) {
-        if let Some(pacer) = &mut self.selector.pacer {
-            pacer.prune(bytes / 2, self.lanes.rules.now);
-        }
-        let others = self.view().memory() - self.lanes.index().tally().bytes;
-        self.allowance = (bytes - others.min(bytes / 2)).min(MAX_ALLOWANCE);
-    }
-
-    /// Sets the time between two messages of a key.
-    pub fn limit_keys(&mut self, interval: Option<Duration>) {
-        let interval = interval.filter(|_| self.policy.ordering == Ordering::Key);
-        match interval {
-            Some(interval) => self.selector.pacer.get_or_insert_default().interval = interval,
-            None => self.selector.pacer = None,
-        }
-        if std::mem::replace(&mut self.lanes.rules.interval, interval) != interval {
-            self.lanes.adjust_where(|lane| lane.sent.is_some(), |_| ());
+        if let Some(redrives) = &mut self.redrives {
+            redrives.settle(&mut self.lanes, self.pacer.as_deref());
+            self.redrives.take_if(|redrives| redrives.is_empty());
         }
     }
 
-    /// The next step toward a call. `can_read`: the partition may have unread messages.
-    pub fn poll(&mut self, capacity: Capacity, can_read: bool, now: Instant) -> Option<Action> {
-        self.advance(now);
-        if !self.view().can_call() {
+    /// Takes the next phase if its condition is met, and moves the checkpoint.
+    fn settle(&mut self) {
+        match self.phase {
+            Phase::Abandoning if self.calls.count() == 0 => self.restart(self.floor.checkpoint()),
+            // A lane that waits for a lookup has no place among the others yet.
+            Phase::Draining(change) if self.calls.count() == 0 && !self.needs(Need::Lookup) => self.apply(change),
+            _ => {}
+        }
+        if self.phase.sends() {
+            self.phase = if record::has_former(&self.lanes, self.record.as_deref()) { Phase::Regrouping } else { Phase::Running };
+        }
+        if self.phase.uses_record() {
+            self.floor.advance(&mut self.lanes, self.record.as_deref(), &self.cursor);
+        }
+        if self.floor.oldest().is_none() {
+            self.retry.reset();
+        }
+        if self.redrives.is_some() {
+            self.advance(self.lanes.rules().now);
+        }
+    }
+
+    // Calls and reads.
+
+    fn next_call(&mut self, capacity: Capacity, can_read: bool) -> Option<Action> {
+        if !self.can_call() {
             return None;
         }
         self.call_bytes = capacity.bytes;
-        let newest = capacity.prefers_newest.then(|| self.selector.newest_head(&self.lanes)).flatten();
-        let is_flood = self.view().is_flood();
-        let head = newest.or_else(|| self.selector.next_head(&self.lanes, is_flood));
-        let wanted = if can_read { self.wanted(head, capacity) } else { 0 };
-        let id = self.calls.next_id();
-        if let Some(redriven) =
-            self.redriven.as_mut().filter(|redriven| !redriven.had_last_turn || (head.is_none() && wanted == 0))
-            && let Some(request) = redriven.start(id, &self.lanes, capacity, self.selector.messages_per_key())
+        let newest = if capacity.prefers_newest { choose::newest_leader(&self.lanes, &self.retry) } else { None };
+        let is_flood = self.room().is_flood();
+        let leader = newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, is_flood));
+        let wanted = if can_read && self.phase.reads() { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
+        let limits = CallLimits { capacity, window: self.policy.window, pacer: self.pacer.as_deref() };
+        // Redriven and ordinary messages take turns.
+        if let Some(redrives) = &mut self.redrives
+            && (!self.calls.was_last_redelivery() || (leader.is_none() && wanted == 0))
+            && let Some(request) = redrives.begin_call(&mut self.calls, limits)
         {
-            redriven.had_last_turn = true;
-            self.calls.begin(None);
             return Some(Action::Send(request));
         }
         if wanted > 0 {
             return Some(Action::Read(wanted));
         }
-        let head = head?;
-        if !self.bodies.has(head.lane.first()) {
+        let leader = leader?;
+        if !self.bodies.has(leader.lane.first()) {
             // Further bodies would be dropped again while their lanes wait.
-            let is_single = head.lane.is_isolated() || self.selector.pacer.as_ref().is_some_and(|pacer| pacer.is_slow());
-            let ids = reload::range(&self.lanes, head.lane, head.company, if is_single { 1 } else { u64::MAX });
+            let is_single = leader.lane.is_isolated() || limits.pacer.is_some_and(Pacer::is_slow);
+            let ids = reload::range(&self.lanes, leader.lane, leader.company, if is_single { 1 } else { u64::MAX });
             return Some(Action::Reload(ids, capacity.bytes));
         }
-        let (request, call) = self.selector.gather(id, head, &self.lanes, &mut self.bodies, capacity, self.policy.window);
-        let overtakes = head.overtakes;
-        request.slices.first()?;
-        self.selector.start(&call, overtakes, &mut self.lanes);
-        self.calls.begin(Some(call));
-        self.redriven.iter_mut().for_each(|redriven| redriven.had_last_turn = false);
+        let (request, call) = choose::gather(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits)?;
+        self.selector.start(call, leader.overtakes, &mut self.lanes, &mut self.retry, &mut self.calls);
         Some(Action::Send(request))
     }
 
-    /// Whether `poll` would return an action.
-    pub fn has_work(&mut self, can_read: bool, now: Instant) -> bool {
-        self.advance(now);
-        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1, prefers_newest: false, parts: 1 };
-        self.view().can_call()
-            && (!self.selector.ready(&self.lanes).is_empty()
-                || (can_read && self.wanted(None, smallest) > 0)
-                || self.redriven.as_ref().is_some_and(|redriven| redriven.heads(&self.lanes).next().is_some()))
-    }
-
-    /// Offers messages that are to be sent once more. If an `obstacle` keeps the subscriber from being called, that is their result.
-    pub fn redrive(&mut self, slice: StoredSlice, obstacle: Option<&str>, now: Instant) {
-        self.advance(now);
-        if obstacle.is_some() || (self.opening.is_none() && self.rescan.is_none()) {
-            let pacer = self.selector.pacer.as_deref();
-            let mut intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer };
-            self.redriven.get_or_insert_default().offer(slice, &mut intake);
+    fn adopt(&mut self, ids: &[MessageId], can_read: bool) -> Result<Action, Unadopted> {
+        if !self.phase.sends() {
+            return Err(Unadopted::NotYet);
         }
-        obstacle.into_iter().for_each(|reason| self.give_up_redriven(reason));
-    }
-
-    /// Drops the results of the messages that were given up, so that the next command tries them.
-    pub fn forget_untried(&mut self) {
-        self.redriven.iter_mut().for_each(|redriven| redriven.forget_untried());
-    }
-
-    /// Takes the result of one of those messages, if it has one.
-    pub fn take_redriven(&mut self, id: MessageId) -> Option<Result<(), Unaccepted>> {
-        self.redriven.as_mut()?.take_result(id)
-    }
-
-    /// Ends the wait of those messages, because the subscriber cannot be called.
-    pub fn give_up_redriven(&mut self, reason: &str) {
-        self.redriven.iter_mut().for_each(|redriven| redriven.give_up(reason, &mut self.lanes));
-    }
-
-    /// Up to `limit` dead letters that can be stored in any order.
-    pub fn letters(&self, limit: usize) -> Vec<Letter> {
-        poison::letters(&self.lanes, limit)
-    }
-
-    /// Dead-letters the first message of a lane, unless a call in flight consumes it.
-    pub fn skip(&mut self, id: MessageId) {
-        if let Some((lane, _)) = self.lanes.at(ordinal(id)).filter(|(_, lane)| lane.class != Class::DEAD) {
-            self.lanes.update(lane, |lane| poison::condemn(lane, ordinal(id) + 1, SKIPPED));
+        match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after) {
+            Ok(Adoption::Done(request)) => Ok(Action::Send(request)),
+            Ok(Adoption::Load) => Ok(Action::Scan(self.queries(Rows::Needed))),
+            _ if !self.phase.reads() => Err(Unadopted::NotYet),
+            Ok(Adoption::Unread(found)) if can_read => {
+                adoption::next_read(self.room(), found).map(Action::Read).ok_or(Unadopted::Never)
+            }
+            Ok(Adoption::Unread(_)) => Err(Unadopted::Never),
+            Err(why) => Err(why),
         }
     }
 
-    /// Dead-letters the messages of a key that have been read, except for those that a call in flight consumes.
-    pub fn skip_key(&mut self, key: &[u8]) {
-        let id = self.lanes.rules.naming.of_key(key);
-        self.lanes.update(id, |lane| poison::condemn(lane, lane.backlog.end(), SKIPPED));
-        // The record has to cover all of them, so that a restart goes on with the rest.
-        self.lanes.touched = self.cursor.mark();
+    /// How many messages are worth reading while every connection is busy, to find the keys that should go next.
+    #[inline]
+    fn wanted_ahead(&self, can_read: bool) -> u32 {
+        let is_useful = can_read && self.cursor.has_backlog() && self.calls.count() > 0 && self.phase.reads();
+        if is_useful { self.room().wanted_by_key(true) } else { 0 }
     }
 
-    /// While this is set, even quiet lanes are evicted to make room for further messages.
-    pub const fn read_to_end(&mut self, is_on: bool) {
-        self.cursor.is_read_to_end = is_on;
+    #[inline]
+    fn regroup_depth(&self) -> Option<u64> {
+        if self.lanes.index().classes().has(Class::FORMER) && self.phase.sends() { self.room().regroup_depth() } else { None }
     }
 
-    /// Returns how many messages have expired since the last call.
-    pub const fn take_expired(&mut self) -> u64 {
-        std::mem::replace(&mut self.lanes.expired, 0)
-    }
-
-    /// Frees what an idle subscriber does not need.
-    pub fn shrink(&mut self) {
-        self.lanes.release_if_empty();
-        if self.lanes.len() == 0 {
-            self.bodies = Bodies::default();
-            self.cursor.flood_watch = None;
+    /// The parts that a reply to this call changes.
+    fn replies(&mut self, call: CallId) -> Replies<'_> {
+        let Self { lanes, bodies, calls, retry, poison, .. } = self;
+        let pacer = self.pacer.as_deref_mut();
+        match &mut self.redrives {
+            Some(redrives) if calls.is_redelivery(call) => redrives.replies(calls, pacer),
+            _ => Replies { lanes, bodies, calls, retry, pacer, poison: *poison },
         }
     }
 
-    fn wanted(&self, head: Option<Head<'_>>, mut capacity: Capacity) -> u32 {
-        let view = self.view();
-        if view.is_changing() {
-            return 0;
-        } else if self.policy.ordering == Ordering::Key {
-            return view.room().wanted_by_key(self.policy, &self.lanes, head.is_some());
-        } else if head.is_none() && self.cursor.restored.is_some() {
-            capacity.messages = capacity.messages.max(RESTORE_READ);
-        }
-        view.room().wanted_in_order(self.policy, &self.lanes, head, capacity, self.bodies.bytes())
-    }
-
-    fn append(&mut self, chunk: Chunk) {
-        let unfinished = self.view().unfinished();
-        let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.selector.pacer.as_deref() };
-        self.cursor.append(chunk, intake, &mut self.bodies, unfinished, self.call_bytes);
-    }
-
-    fn replies(&mut self) -> (Replies<'_>, &mut Calls) {
-        let Self { lanes, bodies, selector, poison, calls, .. } = self;
-        (Replies { lanes, bodies, retry: &mut selector.retry, pacer: selector.pacer.as_deref_mut(), poison: *poison }, calls)
-    }
-
-    fn complete(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration) {
-        self.selector.retry.end_call(id);
-        if let Some(call) = self.calls.end(id) {
-            self.replies().0.apply(call, reply, error, time_left);
-        } else if let Some(redriven) = &mut self.redriven {
-            let Selector { retry, pacer, .. } = &mut self.selector;
-            redriven.complete(id, reply, error, &mut self.lanes, retry, pacer.as_deref_mut());
-        }
-    }
-
-    fn acknowledge(&mut self, id: CallId, count: u32) {
-        let (mut replies, calls) = self.replies();
-        if let Some(call) = calls.get_mut(id) {
-            replies.acknowledge(call, count);
-        } else if let Some(redriven) = &mut self.redriven {
-            redriven.acknowledge(id, count, &mut self.lanes, self.selector.pacer.as_deref_mut());
-        }
-    }
-
-    fn keep(&mut self, id: CallId, count: u32) {
-        let (mut replies, calls) = self.replies();
-        if let Some(call) = calls.get_mut(id) {
-            let returned = u32::try_from(call.messages()).unwrap_or(u32::MAX).saturating_sub(count);
-            let end = call.parts.last().map_or(0, |(_, end)| *end);
-            replies.keep(call, count);
-            self.selector.given_back =
-                Some((end, returned)).filter(|_| returned > 0 && self.policy.ordering != Ordering::Partition);
-        } else if let Some(redriven) = &mut self.redriven {
-            redriven.keep(id, count);
-        }
-    }
-
-    /// Applies an event to the lanes in memory. The others follow when they are loaded.
     fn wake(&mut self, cause: Cause) {
-        let ids: Vec<LaneId> = if cause == Cause::Resume {
-            self.lanes.iter().filter(|(_, lane)| lane.setback.is_some()).map(|(id, _)| id).collect()
-        } else {
-            let classes = Classes::woken_by(cause).and(self.lanes.index().classes());
-            classes.iter().flat_map(|class| self.lanes.index().filed(class, 0)).map(|(_, id)| id).collect()
-        };
-        let now = self.lanes.rules.now;
-        for id in ids {
-            self.lanes.update(id, |lane| wake(lane, cause, &mut self.selector.retry, self.poison, now));
+        if cause == Cause::Resume {
+            self.floor.forget_attempts();
         }
-        self.record.iter_mut().for_each(|record| record.note(cause));
+        fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
+        if let Some(record) = &mut self.record {
+            record.note(cause);
+        }
+        if let Some(redrives) = &mut self.redrives {
+            redrives.wake(cause, &mut self.retry);
+        }
+    }
+
+    // The record.
+
+    fn queries(&self, rows: Rows<'_>) -> Vec<Query> {
+        if let Phase::Opening { token, .. } = self.phase {
+            return vec![Query::head(token)];
+        }
+        let Some(record) = self.usable_record() else { return Vec::new() };
+        let has_room = !self.room().is_cramped();
+        match rows {
+            Rows::Needed => record::queries(record, &self.lanes, self.allowance, has_room).collect(),
+            Rows::Of { ids, key } => record::queries_for(record, &self.lanes, ids, self.lanes.rules().lane_of(key)),
+            Rows::Due(count) if has_room => record::queries_for_first(record, &self.lanes, Classes::SET_BACK, count),
+            Rows::Due(_) => Vec::new(),
+        }
+    }
+
+    /// Continues from a record, unless it is missing, has another format, or the checkpoint has passed it.
+    fn open(&mut self, token: Token, rows: &[Row], wall_ms: i64) {
+        if !matches!(self.phase, Phase::Opening { token: awaited, .. } if awaited == token) {
+            return;
+        }
+        self.phase = self.phase.opened();
+        let head = rows.first().and_then(|(_, value)| Head::decode(value));
+        let Some(head) = head.filter(|head| head.end > self.floor.mark().after) else { return };
+        let Some(record) = Record::open(token, &head) else { return };
+        let Some(rules) = head.rules(*self.lanes.rules(), wall_ms) else { return };
+        if rules.ordering != self.policy.ordering || head.filter != self.cursor.filter().next {
+            self.phase = self.phase.with(Change::Regroup);
+        }
+        self.lanes = Lanes::new(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
+        self.cursor.open(&head);
+        self.floor.open(head.checkpoint_offset);
+        self.record = Some(Box::new(record));
+        self.returning_until = Some(rules.now + RETURN_TIME);
+        if head.last_resume < self.last_resume {
+            self.wake(Cause::Resume);
+        }
+        self.last_resume = self.last_resume.max(head.last_resume);
+    }
+
+    fn load(&mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
+        let now = self.lanes.rules().now;
+        match &mut self.record {
+            Some(record) if record.token() == query.token && self.phase.uses_record() => {
+                let catch_up = |lane: &mut _, cause| fail::wake(lane, cause, &mut self.retry, self.poison, now);
+                Loader { record, lanes: &mut self.lanes, allowance: self.allowance, catch_up }.apply(query, rows)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn begin_write(&mut self, occasion: Occasion, subscriber: &str, wall_ms: i64) -> Option<Action> {
+        if !self.phase.uses_record() {
+            return None;
+        }
+        let extent = self.extent();
+        let mut write = None;
+        if let Some(target) = self.write_rule.due(occasion, &self.lanes, self.record.as_deref(), extent) {
+            let context = HeadContext {
+                subscriber,
+                wall_ms,
+                checkpoint_offset: extent.checkpoint.offset,
+                filter: self.cursor.filter().fingerprint,
+                filter_offset: self.cursor.filter().since,
+                last_resume: self.last_resume,
+            };
+            let record = self.record.get_or_insert_with(|| Box::new(Record::new(self.random.u64(..), extent.checkpoint)));
+            write = record::begin_write(record, &mut self.lanes, target, context, |end| self.cursor.position_at(end).number);
+        }
+        if write.is_none() && occasion == Occasion::Memory {
+            self.evict(true);
+        }
+        write.map(Action::Write)
+    }
+
+    /// Returns true if delivery is [stuck](Losses::is_stuck).
+    fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) -> bool {
+        let Some(record) = self.record.as_mut().filter(|record| record.token() == token) else { return false };
+        if is_stored {
+            record::confirm(record, &mut self.lanes);
+        }
+        if occasion == Occasion::Memory {
+            self.evict(false);
+        }
+        if is_stored {
+            return false;
+        }
+        let Some(record) = self.usable_record() else { return false };
+        let is_cramped = self.room().is_cramped();
+        if record::is_expendable(record, &self.lanes, is_cramped) {
+            record::forget(&mut self.record, &mut self.lanes);
+            return false;
+        }
+        let is_idle = self.calls.count() == 0 && choose::ready(&self.lanes, &self.retry).is_empty();
+        is_idle && is_cramped && record::holds_up_delivery(record, &self.lanes)
+    }
+
+    fn evict(&mut self, is_complete: bool) {
+        let classes = self.room().evictable();
+        if let Some(record) = &mut self.record {
+            record::evict(record, &mut self.lanes, classes, self.allowance, is_complete);
+        }
+    }
+
+    fn review(&mut self, wall_ms: i64) {
+        if let Some(record) = &mut self.record {
+            record::refresh(record, &self.lanes, self.cursor.mark(), wall_ms);
+        }
+        if self.lanes.release_if_empty() {
+            self.bodies = Bodies::default();
+            self.cursor.forget_backlog();
+        }
+    }
+
+    // New limits, options and positions.
+
+    /// The lanes get at least half of the memory.
+    fn limit_memory(&mut self, bytes: usize) {
+        if let Some(pacer) = &mut self.pacer {
+            pacer.prune(bytes / 2, self.lanes.rules().now);
+        }
+        self.allowance = (bytes - self.other_memory().min(bytes / 2)).min(MAX_ALLOWANCE);
+    }
+
+    fn limit_keys(&mut self, interval: Option<Duration>) {
+        let interval = if self.policy.ordering == Ordering::Key { interval } else { None };
+        match interval {
+            Some(interval) => self.pacer.get_or_insert_default().set_interval(interval),
+            None => self.pacer = None,
+        }
+        self.lanes.set_interval(interval);
     }
 
     fn reconfigure(&mut self, options: &SubscriptionOptions) {
         if options.ordering != self.policy.ordering {
-            self.rescan = self.rescan.max(Some(Rescan::Regroup));
+            self.phase = self.phase.with(Change::Regroup);
         }
         self.policy = Policy::new(options);
-        self.poison = Poison::new(options, self.poison.can_dead_letter);
-        self.selector.retry.reconfigure(options);
+        self.poison.reconfigure(options);
+        self.retry.reconfigure(options);
         self.wake(Cause::NewOptions);
     }
 
-    /// Brings everything that is derived from the lanes up to date.
-    pub(super) fn settle(&mut self) {
-        if self.opening.is_some() {
-            return;
-        }
-        // A lane that waits for a lookup has no place among the others yet.
-        let is_resolved = self.rescan == Some(Rescan::Restart) || self.lanes.index().needing_lookups().next().is_none();
-        if self.calls.count() == 0
-            && is_resolved
-            && let Some(rescan) = self.rescan.take()
-        {
-            self.apply(rescan);
-        }
-        let unfinished = self.view().unfinished();
-        if self.rescan != Some(Rescan::Restart) && self.record.as_ref().is_none_or(|record| record.knows_oldest(&self.lanes)) {
-            self.floor.advance(&mut self.lanes, &self.cursor, unfinished);
-        }
-        let passed = if self.lanes.touched.offset == self.cursor.offset { self.cursor.mark() } else { self.floor.mark };
-        if passed.after > self.lanes.touched.after {
-            self.lanes.touched = passed;
-        }
-        if unfinished == 0 {
-            self.selector.retry.reset();
-        }
-    }
-
-    fn apply(&mut self, rescan: Rescan) {
-        if rescan == Rescan::Restart {
-            return self.restart(self.floor.checkpoint);
-        }
-        self.redriven.iter_mut().for_each(|redriven| redriven.detach(&mut self.lanes));
-        let end: Mark = self.lanes.touched.max(self.record.as_ref().map(|record| record.end).unwrap_or_default());
-        self.lanes.adjust_where(|lane| lane.backlog.end() > end.next(), |lane| lane.backlog.truncate(end.next()));
+    fn apply(&mut self, change: Change) {
+        let end = record::passed(&self.lanes, self.record.as_deref());
+        self.lanes.rewind(end);
         self.cursor.rewind(end);
-        self.lanes.rules.expired_below = self.lanes.rules.expired_below.min(end.next());
         self.bodies = Bodies::default();
-        if std::mem::replace(&mut self.filter.fingerprint, self.filter.next) != self.filter.next {
-            self.filter.since = end.offset;
+        if change == Change::Regroup {
+            self.lanes.begin_generation(self.policy.ordering);
         }
-        self.record.iter_mut().for_each(|record| record.is_head_outdated = true);
-        if rescan == Rescan::Regroup {
-            self.lanes.rules.ordering = self.policy.ordering;
-            self.lanes.rules.naming.generation += 1;
-            self.lanes.adjust_where(|_| true, |_| ());
-            self.record.iter_mut().for_each(|record| record.find_former());
+        match &mut self.record {
+            Some(record) if change == Change::Regroup => record.find_former(),
+            Some(record) => record.outdate_head(),
+            None => {}
         }
+        self.phase = Phase::Running;
     }
 
     fn restart(&mut self, to: Checkpoint) {
-        self.redriven.iter_mut().for_each(|redriven| redriven.detach(&mut self.lanes));
+        let rules = Rules { ordering: self.policy.ordering, finished_below: 0, expired_below: 0, ..*self.lanes.rules() };
+        self.phase = Phase::Running;
         self.floor = Floor::new(to);
-        let rules = Rules { ordering: self.policy.ordering, finished_below: 0, expired_below: 0, ..self.lanes.rules };
-        self.lanes = Lanes::new(rules, self.floor.mark);
-        self.cursor = Cursor::new(Position { id: to.id, number: to.number }, 0, None);
-        self.filter = Filter { fingerprint: self.filter.next, since: 0, ..self.filter };
+        self.lanes = Lanes::new(rules, self.floor.mark());
+        self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);
         self.bodies = Bodies::default();
         self.calls.untrack_all();
         self.record = None;
-        self.opening = None;
-        self.earlier_end = 0;
-        self.rescan = None;
-        self.selector.given_back = None;
-        self.selector.retry.reset();
-    }
-}
-
-pub(super) fn wake(lane: &mut Lane, cause: Cause, retry: &mut RetryState, poison: Poison, now: Instant) {
-    let first = lane.first();
-    let Some(setback) = &mut lane.setback else { return };
-    match cause {
-        Cause::Resume => setback.resume(first),
-        Cause::NewOptions => setback.reconfigure(|failures| retry.delay(failures), poison.blocks(), now),
-        Cause::NewEndpoint | Cause::Reroute | Cause::Recovery => setback.wake(cause),
+        self.write_rule = WriteRule::default();
+        self.retry = self.retry.fork();
     }
 }

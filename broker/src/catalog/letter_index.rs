@@ -1,6 +1,6 @@
 //! The in-memory index of a dead-letter queue: which letters exist, and which messages readers must not see.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,6 +15,8 @@ use super::letter_format::{self, Key};
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 
 const READ_BYTES: usize = 4 << 20;
+/// The offered letters of a few redrives that are between two calls.
+const MAX_ACCEPTED: usize = 4 * hqueue_delivery::MAX_OFFERS;
 
 /// The partition and id that a message had before it was dead-lettered.
 type Origin = (i16, MessageId);
@@ -28,15 +30,20 @@ pub struct LetterIndex {
     /// The letters that are being added.
     claims: Mutex<HashSet<Key>>,
     claim_ended: Notify,
+    /// The latest letters that were removed as accepted without their redrive, oldest first.
+    accepted: Mutex<VecDeque<MessageId>>,
 }
 
-/// The exclusive right to add one letter.
+/// The exclusive right to add some letters.
 #[derive(Debug)]
-struct Claim<'a>(&'a LetterIndex, &'a Key);
+struct Claim<'a>(&'a LetterIndex, &'a [Key]);
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.claims.lock().remove(self.1);
+        let mut claims = self.0.claims.lock();
+        for key in self.1 {
+            claims.remove(key);
+        }
         self.0.claim_ended.notify_waiters();
     }
 }
@@ -107,15 +114,34 @@ impl LetterIndex {
         Ok(())
     }
 
-    /// Waits until nobody else is adding this letter, and keeps others from doing so until the result is dropped.
-    pub async fn claim<'a>(&'a self, key: &'a Key) -> impl Sized + 'a {
+    /// Waits until nobody else is adding one of these letters, and keeps others from doing so until the result is dropped.
+    pub async fn claim<'a>(&'a self, keys: &'a [Key]) -> impl Sized + 'a {
         loop {
             let ended = self.claim_ended.notified();
-            if self.claims.lock().insert(key.clone()) {
-                return Claim(self, key);
+            {
+                let mut claims = self.claims.lock();
+                if !keys.iter().any(|key| claims.contains(key)) {
+                    claims.extend(keys.iter().cloned());
+                    return Claim(self, keys);
+                }
             }
             ended.await;
         }
+    }
+
+    pub fn note_accepted(&self, id: MessageId) {
+        let mut accepted = self.accepted.lock();
+        if accepted.len() == MAX_ACCEPTED {
+            accepted.pop_front();
+        }
+        accepted.push_back(id);
+    }
+
+    /// How many of these removed letters were noted as accepted. Each is counted only once.
+    pub fn take_accepted(&self, mut ids: BTreeSet<MessageId>) -> usize {
+        let count = ids.len();
+        self.accepted.lock().retain(|id| !ids.remove(id));
+        count - ids.len()
     }
 
     pub fn id_of(&self, key: &Key) -> Option<MessageId> {

@@ -23,7 +23,7 @@ use crate::delayed::Scheduler;
 use crate::memory::ReleaseBudget;
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
-use crate::subscription::{RecordTable, Subscription, SubscriptionWorker, Unread};
+use crate::subscription::{RecordTable, Subscription, SubscriptionWorker, Unread, lag};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -331,11 +331,11 @@ impl Queue {
             return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
         }
         if worker.awaits_survey() {
-            return Ok(worker.known_backlog());
+            return Ok(lag::known_backlog(worker));
         }
         if !filter.conditions().is_empty() {
             let first_number = self.number_after(partition, from.predecessor()).await.ok().flatten();
-            return worker.tally_backlog(first_number, max_inspected).await;
+            return lag::tally_backlog(worker, first_number, max_inspected).await;
         }
         if let Some(backlog) = self.store.backlog(partition, from, filter.store_topics()).await? {
             return Ok(backlog);

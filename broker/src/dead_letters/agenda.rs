@@ -1,32 +1,32 @@
 //! Decides which dead letters a redrive offers at a time, and remembers those that are still to come. It does no I/O.
 //!
-//! Letters that have to keep their order form a *lane*. A lane gets only a share of the *window* of offered letters. The rest of it is
-//! held back as ids and read again later, so that a key that has to wait does not hold up the letters that are stored behind it.
+//! The workers' lanes order and schedule the letters. The agenda only keeps one key from filling the *window* of offered letters: each
+//! *group* of letters that share a lane gets a quota. The rest of a group is held back as ids and read again later, so that a key that
+//! has to wait does not hold up the letters that are stored after it.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use hqueue_delivery::MAX_OFFERS;
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::{KEY_HEADER, key_hash};
 
 use super::selection::Letter;
 
-/// As many as a partition's worker takes.
-const WINDOW_LETTERS: usize = 1000;
 /// A quarter of a redrive's memory, since an offer copies the window twice. The last letter may exceed it.
 const WINDOW_BYTES: usize = 2 << 20;
 /// Enough to share a round and its sync among many letters of one key.
-const LANE_LETTERS: usize = 100;
+const QUOTA: usize = 100;
 /// These ids take 1 MiB.
 pub(super) const MAX_HELD: usize = 1 << 16;
 
 /// A partition, and a hash of whatever orders its letters.
-type LaneId = (i16, u64);
+type GroupId = (i16, u64);
 /// The partition and the id of a letter's message.
 pub(super) type Origin = (i16, MessageId);
 
 #[derive(Debug, Default)]
-struct Lane {
+struct Group {
     /// How many of its letters are in the window.
     offered: usize,
     /// Where its later letters are stored, oldest first.
@@ -40,7 +40,7 @@ pub(super) struct Agenda {
     next: MessageId,
     /// No letter is stored at or after `next`.
     is_at_end: bool,
-    lanes: BTreeMap<LaneId, Lane>,
+    groups: BTreeMap<GroupId, Group>,
     held: usize,
     window: BTreeMap<Origin, Letter>,
     window_bytes: usize,
@@ -52,7 +52,7 @@ impl Agenda {
             ordering,
             next: start,
             is_at_end: false,
-            lanes: BTreeMap::new(),
+            groups: BTreeMap::new(),
             held: 0,
             window: BTreeMap::new(),
             window_bytes: 0,
@@ -70,13 +70,13 @@ impl Agenda {
 
     /// Where the oldest letter that has not been tried is stored, or an earlier id. `None` once all have been tried.
     pub(super) fn oldest(&self) -> Option<MessageId> {
-        let held = self.lanes.values().filter_map(|lane| lane.held.front().copied());
+        let held = self.groups.values().filter_map(|group| group.held.front().copied());
         held.chain(self.window().map(|letter| letter.stored_id)).chain((!self.is_at_end).then_some(self.next)).min()
     }
 
     /// The oldest held letter for which the window has room now.
     pub(super) fn next_held(&self) -> Option<MessageId> {
-        self.lanes.values().filter(|lane| self.has_room(lane.offered)).filter_map(|lane| lane.held.front().copied()).min()
+        self.groups.values().filter(|group| self.has_room(group.offered)).filter_map(|group| group.held.front().copied()).min()
     }
 
     /// Where the letters begin that have never been read, if there is room for some.
@@ -84,40 +84,39 @@ impl Agenda {
         (!self.is_at_end && self.held < MAX_HELD && self.has_room(0)).then_some(self.next)
     }
 
-    /// Takes the page that was read at one of those two ids.
-    pub(super) fn add(&mut self, from: MessageId, page: Vec<Letter>) {
+    /// Takes the page that was read at one of those two ids. Returns the held letters that turn out to be gone.
+    pub(super) fn add(&mut self, from: MessageId, page: Vec<Letter>) -> Vec<MessageId> {
         self.is_at_end |= page.is_empty();
         let first = page.first().map_or(MessageId::MAX, |letter| letter.stored_id);
-        if from < first.min(self.next) {
-            self.forget(from..first);
-        }
+        let gone = if from < first.min(self.next) { self.forget(from..first) } else { Vec::new() };
         for letter in page {
             let is_new = letter.stored_id >= self.next;
             if is_new && self.held >= MAX_HELD {
                 break;
             }
-            let id = self.lane_of(&letter);
+            let id = self.group_of(&letter);
             if is_new {
                 self.next = letter.stored_id.successor();
-                self.lanes.entry(id).or_default().held.push_back(letter.stored_id);
+                self.groups.entry(id).or_default().held.push_back(letter.stored_id);
                 self.held += 1;
             }
-            let is_due = |lane: &Lane| lane.held.front() == Some(&letter.stored_id) && self.has_room(lane.offered);
-            if self.lanes.get(&id).is_some_and(is_due) {
+            let is_due = |group: &Group| group.held.front() == Some(&letter.stored_id) && self.has_room(group.offered);
+            if self.groups.get(&id).is_some_and(is_due) {
                 self.admit(id, letter);
             }
         }
+        gone
     }
 
     /// Takes a letter that has been tried out of the window.
     pub(super) fn remove(&mut self, origin: Origin) -> Option<Letter> {
         let letter = self.window.remove(&origin)?;
         self.window_bytes -= letter.bytes;
-        let id = self.lane_of(&letter);
-        let lane = self.lanes.get_mut(&id)?;
-        lane.offered -= 1;
-        if lane.offered == 0 && lane.held.is_empty() {
-            self.lanes.remove(&id);
+        let id = self.group_of(&letter);
+        let group = self.groups.get_mut(&id)?;
+        group.offered -= 1;
+        if group.offered == 0 && group.held.is_empty() {
+            self.groups.remove(&id);
         }
         Some(letter)
     }
@@ -127,46 +126,48 @@ impl Agenda {
         let mut letters: Vec<Letter> = std::mem::take(&mut self.window).into_values().collect();
         letters.sort_unstable_by_key(|letter| letter.stored_id);
         for letter in letters.iter().rev() {
-            let id = self.lane_of(letter);
-            let lane = self.lanes.entry(id).or_default();
-            lane.held.push_front(letter.stored_id);
-            lane.offered = 0;
+            let id = self.group_of(letter);
+            let group = self.groups.entry(id).or_default();
+            group.held.push_front(letter.stored_id);
+            group.offered = 0;
         }
         self.held += letters.len();
         self.window_bytes = 0;
         self.is_at_end = false;
     }
 
-    /// Half of the window is kept for the first letters of lanes.
+    /// Half of the window is kept for the first letters of groups.
     fn has_room(&self, offered: usize) -> bool {
         let parts = if offered == 0 { 1 } else { 2 };
-        offered < LANE_LETTERS && self.window.len() < WINDOW_LETTERS / parts && self.window_bytes < WINDOW_BYTES / parts
+        offered < QUOTA && self.window.len() < MAX_OFFERS / parts && self.window_bytes < WINDOW_BYTES / parts
     }
 
-    fn admit(&mut self, id: LaneId, letter: Letter) {
+    fn admit(&mut self, id: GroupId, letter: Letter) {
         let origin = (letter.key.partition, letter.key.id);
         // A letter can be dropped and stored again while it is offered.
         self.remove(origin);
-        let lane = self.lanes.entry(id).or_default();
-        lane.held.pop_front();
-        lane.offered += 1;
+        let group = self.groups.entry(id).or_default();
+        group.held.pop_front();
+        group.offered += 1;
         self.held -= 1;
         self.window_bytes += letter.bytes;
         self.window.insert(origin, letter);
     }
 
     /// Drops held letters that have expired or were removed.
-    fn forget(&mut self, gone: std::ops::Range<MessageId>) {
-        self.lanes.retain(|_, lane| {
-            while lane.held.front().is_some_and(|id| gone.contains(id)) {
-                lane.held.pop_front();
+    fn forget(&mut self, gone: std::ops::Range<MessageId>) -> Vec<MessageId> {
+        let mut forgotten = Vec::new();
+        self.groups.retain(|_, group| {
+            while group.held.front().is_some_and(|id| gone.contains(id)) {
+                forgotten.extend(group.held.pop_front());
                 self.held -= 1;
             }
-            lane.offered > 0 || !lane.held.is_empty()
+            group.offered > 0 || !group.held.is_empty()
         });
+        forgotten
     }
 
-    fn lane_of(&self, letter: &Letter) -> LaneId {
+    fn group_of(&self, letter: &Letter) -> GroupId {
         let key = letter.message.headers.as_ref().and_then(|headers| headers.get(KEY_HEADER));
         let hash = match self.ordering {
             Ordering::Partition => 0,
@@ -211,7 +212,7 @@ mod tests {
         for bytes in [10, 20_000] {
             let window = fill(&mut Agenda::new(Ordering::Key, MessageId::MIN), &stored, bytes);
             assert!(window.iter().any(|(_, id)| id.timestamp == 6000), "{bytes}");
-            assert!(window.len() <= WINDOW_LETTERS && (window.len() - 1) * bytes < WINDOW_BYTES, "{bytes}");
+            assert!(window.len() <= MAX_OFFERS && (window.len() - 1) * bytes < WINDOW_BYTES, "{bytes}");
         }
     }
 
@@ -219,7 +220,7 @@ mod tests {
     fn the_held_ids_are_bounded() {
         let stored: Stored = (0..MAX_HELD as i64 + 1000).map(|number| (number, 0)).collect();
         let mut agenda = Agenda::new(Ordering::Key, MessageId::MIN);
-        assert_eq!(fill(&mut agenda, &stored, 10).len(), LANE_LETTERS);
+        assert_eq!(fill(&mut agenda, &stored, 10).len(), QUOTA);
         assert_eq!(agenda.held(), MAX_HELD);
     }
 
@@ -255,7 +256,7 @@ mod tests {
             for key in (0..keys).filter(|_| ordering != Ordering::None) {
                 assert!(tried.iter().filter(|number| all[number] == key).is_sorted(), "seed {seed}");
             }
-            assert!(agenda.lanes.is_empty() && agenda.held() == 0, "seed {seed}");
+            assert!(agenda.groups.is_empty() && agenda.held() == 0, "seed {seed}");
         }
     }
 }

@@ -16,7 +16,7 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs};
+use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs, RedeliverArgs};
 pub use offers::{offer_local, redeliver_local};
 pub use redrive::Redrives;
 pub use selection::Selection;
@@ -25,7 +25,7 @@ pub use store::{find_local, locate_local};
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Queue, QueueRegistry, create_queue};
 use crate::peer::ask;
-use crate::peer::calls::{FindFormerLetters, FormerLetter};
+use crate::peer::calls::{AddDeadLetters, FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
 use crate::subscription::{DeadLetter, DeadLetterBox};
@@ -100,12 +100,32 @@ impl DeadLetters {
         }
     }
 
-    /// Stores a dead letter durably in the dead-letter queue `letters`.
-    pub async fn add(&self, origin: Origin, letters: &Queue, letter: TMessage) -> Result<(), Refusal> {
-        match self.router.owner(origin, letters, 0, Access::Write).await? {
-            None => store::add_local(letters, letter).await,
-            Some(owner) => {
-                Ok(owner.call::<AddDeadLetter>(&AddDeadLetterArgs { queue_name: letters.wire_name(), letter }).await?)
+    /// Stores dead letters durably in the dead-letter queue `letters`, in this order.
+    pub async fn add(&self, origin: Origin, letters: &Queue, messages: Vec<TMessage>) -> Result<(), Refusal> {
+        let Some(owner) = self.router.owner(origin, letters, 0, Access::Write).await? else {
+            return store::add_local(letters, messages).await;
+        };
+        let batch = RedeliverArgs { queue_name: letters.wire_name(), subscriber: Vec::new(), partition: 0, messages };
+        if batch.messages.len() == 1 || owner.call_if_supported::<AddDeadLetters>(&batch).await?.is_none() {
+            for letter in batch.messages {
+                owner.call::<AddDeadLetter>(&AddDeadLetterArgs { queue_name: letters.wire_name(), letter }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes redriven letters that their subscriber has accepted.
+    pub async fn remove_accepted(&self, origin: Origin, accepted: RemoveAccepted) -> Result<(), Refusal> {
+        let queue = match self.registry.find(accepted.queue.as_bytes()).await {
+            Err(refusal) if refusal.is_not_found() => return Ok(()),
+            other => other?,
+        };
+        match self.locate(origin, &queue).await? {
+            Location::Absent => Ok(()),
+            Location::Local(letters) => store::remove_accepted(&letters, &accepted).await,
+            Location::Remote(owner) => {
+                let answer = ask(&owner, accepted).await?;
+                answer.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, "their owner runs an older release"))
             }
         }
     }
@@ -130,12 +150,24 @@ impl DeadLetterBox for DeadLetters {
         !is_dead_letter_queue(queue)
     }
 
-    fn keep(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, batch: Vec<DeadLetter>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let message = letter_format::letter(&letter)?;
-            drop(letter.message);
-            let letters = self.find_or_create(&letter.queue).await.map_err(|refusal| refusal.message)?;
-            self.add(Origin::Client, &letters, message).await.map_err(|refusal| refusal.message)
+            let Some(queue) = batch.first().map(|letter| letter.queue.clone()) else { return Ok(()) };
+            let messages = batch.into_iter().map(|letter| letter_format::letter(&letter)).collect::<Result<_, _>>()?;
+            let letters = self.find_or_create(&queue).await.map_err(|refusal| refusal.message)?;
+            self.add(Origin::Client, &letters, messages).await.map_err(|refusal| refusal.message)
         })
+    }
+
+    fn remove<'a>(
+        &'a self,
+        queue: &'a str,
+        subscriber: &'a str,
+        partition: i16,
+        ids: &'a [MessageId],
+    ) -> BoxFuture<'a, Result<(), String>> {
+        let ids = ids.iter().map(|id| (id.timestamp, id.sequence)).collect();
+        let accepted = RemoveAccepted { queue: queue.to_owned(), subscriber: subscriber.to_owned(), partition, ids };
+        Box::pin(async move { self.remove_accepted(Origin::Client, accepted).await.map_err(|refusal| refusal.message) })
     }
 }

@@ -15,7 +15,7 @@ use super::selection::Letter;
 use crate::catalog::{Queue, letter_format};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{SubscriptionWorker, Unaccepted};
+use crate::subscription::{Commands, SubscriptionWorker, Unaccepted};
 use crate::wire::{to_i32, wire_id};
 
 /// A broker before 0.1.3 replies only when its call to the subscriber has ended.
@@ -122,7 +122,7 @@ pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffer
     for (partition, messages) in by_partition(messages.into_iter()) {
         let worker = worker_of(queue, &String::from_utf8_lossy(&subscriber), partition)?;
         let Some(slice) = slice_of(partition, messages)? else { continue };
-        offers.push(async move { (partition, worker.commands().offer(slice, wait, withdraw).await) });
+        offers.push(async move { (partition, Commands(&worker).offer(slice, wait, withdraw).await) });
     }
     let mut reply = TOffered::new(None, None, None, None, false);
     for (partition, offered) in join_all(offers).await {
@@ -138,7 +138,7 @@ pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffer
 pub async fn redeliver_local(queue: &Queue, args: RedeliverArgs) -> Result<i32, Refusal> {
     let worker = worker_of(queue, &String::from_utf8_lossy(&args.subscriber), args.partition)?;
     let Some(slice) = slice_of(args.partition, args.messages)? else { return Ok(0) };
-    worker.commands().redeliver(slice).await.map(to_i32).map_err(|why| match why {
+    Commands(&worker).redeliver(slice, true).await.map(to_i32).map_err(|why| match why {
         Unaccepted::Failed(reason) => Refusal::new(TErrorCode::FAILED, reason),
         Unaccepted::Untried(reason) => Refusal::new(TErrorCode::WRONG_STATE, reason),
     })

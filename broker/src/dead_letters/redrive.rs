@@ -2,11 +2,12 @@
 //!
 //! A redrive tries every dead letter once, in calls of a few seconds that each say where the next one resumes. A call works in rounds:
 //! it offers the window of its [`Agenda`] to the partitions' workers, which do the sending, and removes the letters that were accepted.
+//! A worker removes an accepted letter itself if the command does not.
 //!
 //! A call resumes at the oldest untried letter. Later ones may have failed already, so the agenda is kept for the next call. If it is
 //! lost, as in a restart, those are tried again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
@@ -32,7 +33,7 @@ use crate::wire::{read_id, to_i32, wire_id};
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// A round ends early only if all of its letters have results. So it is short while some do, and letters that wait delay no others.
 const SHORTEST_ROUND: Duration = Duration::from_millis(10);
-/// Rounds without a result grow to this length, because each one copies the window.
+/// RoundResultss without a result grow to this length, because each one copies the window.
 const LONGEST_ROUND: Duration = Duration::from_millis(200);
 /// Clients resume at once, so the oldest agendas are those of commands that were interrupted.
 const MAX_SUSPENDED: usize = 32;
@@ -85,7 +86,7 @@ impl Redrives {
         let mut moved_at = Instant::now();
         let mut wait = SHORTEST_ROUND;
         loop {
-            fill(&mut agenda, &mut selection).await?;
+            totals.accepted += fill(&mut agenda, &mut selection).await?;
             if moved_at.elapsed() >= REDELIVERY_PATIENCE {
                 totals.obstacle.get_or_insert_with(|| NO_ANSWER.to_owned());
             }
@@ -96,7 +97,7 @@ impl Redrives {
             let is_late = Instant::now() >= deadline;
             let Some(oldest) = agenda.oldest() else { return Ok(totals.result(None)) };
             if is_stopping {
-                // Calls in flight get the rest of the time. The next redrive finds the results of those that take longer.
+                // Calls in flight get the rest of the time. Their workers remove the letters of those that take longer.
                 if is_late || !round.is_moving {
                     return Ok(totals.result(None));
                 }
@@ -131,22 +132,25 @@ impl Redrives {
 }
 
 /// Fills the window. Reading on behind letters that have to wait gets the time of a short round, so that it does not delay the offer.
-async fn fill(agenda: &mut Agenda, selection: &mut Selection<'_>) -> Result<(), Refusal> {
+///
+/// Returns how many letters were accepted and removed since the previous call of the redrive.
+async fn fill(agenda: &mut Agenda, selection: &mut Selection<'_>) -> Result<usize, Refusal> {
+    let mut gone = BTreeSet::new();
     while let Some(from) = agenda.next_held() {
-        agenda.add(from, selection.read(from).await?);
+        gone.extend(agenda.add(from, selection.read(from).await?));
     }
     let deadline = Instant::now() + SHORTEST_ROUND;
     while let Some(from) = agenda.next_unread() {
-        agenda.add(from, selection.read(from).await?);
+        gone.extend(agenda.add(from, selection.read(from).await?));
         if agenda.held() > 0 && Instant::now() >= deadline {
             break;
         }
     }
-    Ok(())
+    Ok(selection.letters.letters.as_ref().map_or(0, |index| index.take_accepted(gone)))
 }
 
 #[derive(Debug, Default)]
-struct Round {
+struct RoundResults {
     accepted: Vec<Key>,
     has_results: bool,
     is_moving: bool,
@@ -164,8 +168,8 @@ struct Totals {
 }
 
 impl Totals {
-    fn apply(&mut self, agenda: &mut Agenda, replies: Vec<TOffered>) -> Round {
-        let mut round = Round::default();
+    fn apply(&mut self, agenda: &mut Agenda, replies: Vec<TOffered>) -> RoundResults {
+        let mut round = RoundResults::default();
         let mut failures = 0;
         for TOffered { accepted, failed, error, obstacle, moving } in replies {
             round.accepted.extend(origins(accepted).filter_map(|origin| agenda.remove(origin)).map(|letter| letter.key));
@@ -176,7 +180,7 @@ impl Totals {
         }
         self.accepted += round.accepted.len();
         self.failed += failures;
-        Round { has_results: round.accepted.len() + failures > 0, ..round }
+        RoundResults { has_results: round.accepted.len() + failures > 0, ..round }
     }
 
     fn result(self, resume_at: Option<MessageId>) -> TRedriven {

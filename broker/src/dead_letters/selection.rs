@@ -62,8 +62,8 @@ impl<'a> Selection<'a> {
         let wanted = wanted.ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))?;
         let end = letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
         let oldest = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
-        let (filter, start) =
-            (letters.filter(vec![subscriber.into()], Default::default()), oldest.max(resumed_at.unwrap_or(oldest)));
+        let filter = letters.filter(vec![subscriber.into()], Default::default());
+        let start = oldest.max(resumed_at.unwrap_or(oldest));
         let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
         let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });
         let places = wanted.iter().filter_map(place).filter(|at| (start..end).contains(at)).collect();
@@ -76,7 +76,8 @@ impl<'a> Selection<'a> {
         let (Some(index), Some(first)) = (&self.letters.letters, self.letters.store.statistics(0).await?.first) else {
             return Ok(0);
         };
-        let (mut from, mut removed) = (first.max(self.start), 0);
+        let mut from = first.max(self.start);
+        let mut removed = 0;
         loop {
             let page: Vec<_> = if self.wanted.is_empty() {
                 index.page(self.subscriber, from..self.end, REMOVE_LETTERS)

@@ -1,5 +1,6 @@
 //! Reads and writes a dead-letter queue that this broker owns.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use hqueue_protocol::generated::{TDeadLetterID, TKeptLetter, TMessage, TMessageID};
@@ -10,23 +11,43 @@ use hqueue_storage::store::StoreError;
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{LetterIndex, Queue};
 use crate::partition::{MessageScanner, TopicFilter};
+use crate::peer::calls::RemoveAccepted;
 use crate::refusal::Refusal;
 use crate::wire::{read_id, to_i32, wire_id};
 
-/// Stores a dead letter durably, unless it is already there. Concurrent calls share a sync.
-pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
+/// Stores those of the dead letters that are not there yet, durably and in this order. Concurrent calls share a sync.
+pub async fn add_local(queue: &Queue, letters: Vec<TMessage>) -> Result<(), Refusal> {
     let index = index_of(queue)?;
-    let Some(key) = letter_format::key(&letter) else {
+    let Some(keys) = letters.iter().map(letter_format::key).collect::<Option<Vec<Key>>>() else {
         return Err(Refusal::invalid("invalid dead letter: its headers do not name a partition and an id"));
     };
-    let _claim = index.claim(&key).await;
+    let _claim = index.claim(&keys).await;
     let _writing = index.writing.read().await;
-    if index.id_of(&key).is_none()
-        && let Some(id) = append(queue, vec![letter]).await?.pop()
-    {
-        index.add(key.clone(), id);
+    let mut seen = HashSet::new();
+    let (new_keys, letters): (Vec<&Key>, Vec<TMessage>) =
+        keys.iter().zip(letters).filter(|(key, _)| index.id_of(key).is_none() && seen.insert(*key)).unzip();
+    if !letters.is_empty() {
+        let ids = append(queue, letters).await?;
+        for (key, id) in new_keys.into_iter().zip(ids) {
+            index.add(key.clone(), id);
+        }
     }
     Ok(())
+}
+
+/// Removes the accepted letters that their command has not removed, and lets it count them if it is only between two calls.
+pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) -> Result<(), Refusal> {
+    let index = index_of(queue)?;
+    let mut keys = Vec::new();
+    for &(timestamp, sequence) in &accepted.ids {
+        let id = MessageId::new(timestamp, sequence);
+        let key = Key { subscriber: accepted.subscriber.as_str().into(), partition: accepted.partition, id };
+        if let Some(stored_id) = index.id_of(&key) {
+            index.note_accepted(stored_id);
+        }
+        keys.push(key);
+    }
+    remove(queue, &keys, Removal::Accepted).await
 }
 
 /// Removes dead letters durably, by appending a tombstone for each.
@@ -56,7 +77,8 @@ pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<
         let Some(Ok(message)) = slices.first().and_then(|slice| slice.messages().next()) else { continue };
         let (attempts, error) =
             letter_format::decode(&message).map(|m| letter_format::attempts_and_error(&m)).unwrap_or_default();
-        let (id, attempts) = (Some(wire_id(at)), Some(to_i32(attempts)));
+        let id = Some(wire_id(at));
+        let attempts = Some(to_i32(attempts));
         found.push(TKeptLetter { subscriber: Some(subscriber), id, attempts, error: Some(error) });
     }
     Ok(found)

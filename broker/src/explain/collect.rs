@@ -18,7 +18,7 @@ use crate::partition::{Found, MessageScanner, TopicFilter, count_between, look_u
 use crate::peer::Origin;
 use crate::refusal::Refusal;
 use crate::subscription::{
-    Call, CallResult, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What,
+    Call, CallResult, Commands, LogEntry, Obstacle, Standing, Subscription, SubscriptionState, SubscriptionWorker, What, lag,
 };
 
 /// With a topic filter at most so many messages are looked at to count those before the message.
@@ -151,7 +151,7 @@ impl<'a> Explainer<'a> {
 async fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Option<&StoredMessage<'_>>) -> Facts {
     // Where it is comes before what was noted: a call is noted before it shows in the checkpoint.
     let standing = match subscription.worker(partition) {
-        Some(worker) => Some(worker.commands().standing(id, message).await),
+        Some(worker) => Some(Commands(&worker).standing(id, message).await),
         None => None,
     };
     facts_with(standing, subscription, partition, id, message)
@@ -224,7 +224,7 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
     } else if subscription.gate().is_held() {
         Some(Held::ByBroker)
     } else {
-        subscription.worker(partition)?.is_changing().then_some(Held::Changing)
+        (!subscription.worker(partition)?.report().phase.reads()).then_some(Held::Changing)
     }
 }
 
@@ -253,12 +253,12 @@ async fn before(queue: &Queue, worker: &SubscriptionWorker, id: MessageId) -> Re
     scanner.fill_cold(1, 1).await?;
     let first = scanner.take(1, usize::MAX)?.first().map(|slice| slice.first);
     let stored = count_between(&*queue.store, worker.partition(), &filter, from..id, LOOK_AT_MOST).await?.messages;
-    if worker.finished_out_of_order() == 0 {
+    if worker.report().finished == 0 {
         return Ok((first, stored));
     }
     // The store also counts finished messages, which the lag leaves out.
     let backlog = queue.backlog(worker, 0).await?;
-    let lag = worker.lag(backlog.count.messages, backlog.oldest).await?;
+    let lag = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
     Ok((first, stored.min(lag.saturating_sub(1))))
 }
 

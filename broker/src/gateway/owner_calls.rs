@@ -56,9 +56,11 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadLag => figures.lag_local,
         calls::ReadSighting => censuses.sighting_local,
         calls::ReadUsage => figures.usage_local,
+        calls::RemoveAccepted => messages.remove_accepted,
         calls::SkipOwnedKey => key_skips.skip_local,
     }
     handle! {
+        calls::AddDeadLetters => messages.add_dead_letters,
         calls::FindLeftover => leftovers.find_local,
         calls::ForwardedRenew => registrations.renew_local,
         calls::ForwardedUnsubscribe => registrations.unsubscribe_local,

@@ -59,11 +59,14 @@ questions! {
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
     ReadSighting = "readSighting" -> Sighting;
     ReadUsage = "readUsage" -> Usage;
+    RemoveAccepted = "removeAccepted" -> ();
     /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
     SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
 }
 
 methods! {
+    /// Like `addDeadLetter`, for several letters, which keep their order. Only the queue and the messages of the arguments are used.
+    AddDeadLetters = "addDeadLetters" (rpc::RedeliverArgs) -> ();
     /// Looks for the data of an earlier queue with this name. The result is what was found as JSON, or `null`.
     FindLeftover = "findLeftover" (rpc::DescribeQueueArgs) -> String;
     ForwardedRenew = "renew" (RegistrationArgs) -> ();
@@ -91,6 +94,16 @@ pub struct FindFormerLetters {
     pub partition: i16,
     #[serde(with = "IdFields")]
     pub id: MessageId,
+}
+
+/// Has the owner of a queue's dead letters remove those that were redriven and accepted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemoveAccepted {
+    pub queue: String,
+    pub subscriber: String,
+    pub partition: i16,
+    /// The timestamps and sequence numbers of their messages.
+    pub ids: Vec<(i64, i16)>,
 }
 
 /// A dead letter that has been removed.

@@ -15,7 +15,7 @@ use hqueue_storage::store::Cursor;
 use crate::catalog::Queue;
 use crate::partition::TopicFilter;
 use crate::refusal::Refusal;
-use crate::subscription::Subscription;
+use crate::subscription::{Commands, Subscription};
 use crate::time::Moment;
 
 const READ_BYTES: usize = 256 << 10;
@@ -63,7 +63,7 @@ impl FilterChange {
         let mut partitions = Vec::new();
         for worker in subscription.workers() {
             let checkpoint = worker.checkpoint();
-            let passed = checkpoint.began.map_or(MessageId::MIN, MessageId::successor)..worker.commands().passed().successor();
+            let passed = checkpoint.began.map_or(MessageId::MIN, MessageId::successor)..Commands(&worker).passed().successor();
             partitions.push(Progress { partition: worker.partition(), passed, checkpoint: checkpoint.id });
         }
         let seeks = subscription.reporter().seeks.load(Relaxed);

@@ -1,12 +1,13 @@
-//! A message that could not be consumed, on its way to where it is kept.
+//! The interface through which workers store and remove dead letters.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-/// A dead letter with its story.
+/// A message that could not be consumed, with the reason.
 #[derive(Clone, Debug)]
 pub struct DeadLetter {
     pub queue: String,
@@ -21,11 +22,20 @@ pub struct DeadLetter {
 
 /// Keeps dead letters.
 pub trait DeadLetterBox: Debug + Send + Sync + 'static {
-    /// Can letters of this queue be kept? Those of a dead-letter queue itself cannot.
+    /// Whether this queue can have dead letters. A dead-letter queue itself cannot.
     fn takes(&self, queue: &str) -> bool;
 
-    /// Keeps a letter; durable when it returns. The same one twice is kept once. The error is for people.
-    fn keep(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), String>>;
+    /// Durably stores letters of one subscriber and partition, in this order. Those that are stored already are left out.
+    fn keep(&self, letters: Vec<DeadLetter>) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Durably removes the letters of these messages, which the subscriber has accepted. Those that do not exist are left out.
+    fn remove<'a>(
+        &'a self,
+        queue: &'a str,
+        subscriber: &'a str,
+        partition: i16,
+        ids: &'a [MessageId],
+    ) -> BoxFuture<'a, Result<(), String>>;
 }
 
 /// A shared box.

@@ -24,10 +24,10 @@
 //! | `flow` | Windows, rates, batch size, concurrency and memory |
 //! | `health` | Whether an endpoint works, and whether a failure counts against its message |
 //! | `report` | Counters, history and errors |
-//! | `delivery` | Ordering, retries and the checkpoint |
 //! | `gate`, `letter`, `outcome` | Types that several of these share |
 //!
-//! `health` and `delivery` do no I/O and read no clock. Locks are taken in this order: worker, endpoint group, scheduler.
+//! Ordering, retries and the checkpoint are decided by [`hqueue_delivery`].
+//! `health` does no I/O and reads no clock. Locks are taken in this order: worker, endpoint group, scheduler.
 
 mod checkpoint;
 mod endpoint;
@@ -70,4 +70,7 @@ pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
 pub use warnings::{hide_warned_key, warned_key};
-pub use worker::{KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unskippable};
+pub use worker::{
+    Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unskippable,
+    lag, list_jobs,
+};

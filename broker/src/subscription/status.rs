@@ -5,13 +5,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use hqueue_delivery::{Blockage, KeyStanding, MessageState};
 use hqueue_metadata::Ordering;
 use parking_lot::{Mutex, RwLock};
 
 use super::endpoint::EndpointGroup;
 use super::warnings;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
-use hqueue_delivery::{Blockage, KeyStanding, MessageState};
 
 /// The most blocked keys that `status` lists.
 const MAX_BLOCKED_KEYS: usize = 100;
@@ -126,7 +126,7 @@ impl Status<'_> {
 
     fn summaries(&self) -> &[(i16, Summary)] {
         self.snapshot
-            .get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.snapshot(self.lists_keys))).collect())
+            .get_or_init(|| self.workers().iter().map(|worker| (worker.partition(), worker.summary(self.lists_keys))).collect())
     }
 
     /// Includes the keys in the snapshot, which takes longer.
@@ -200,7 +200,8 @@ impl Status<'_> {
 
     #[must_use]
     pub fn state(&self) -> SubscriptionState {
-        let (partitions, endpoints) = (self.summaries(), self.group().endpoints());
+        let partitions = self.summaries();
+        let endpoints = self.group().endpoints();
         let workers = || partitions.iter().map(|(_, summary)| summary);
         let has_unserved = || self.unserved(partitions).next().is_some();
         if self.context.gate.is_disabled() || self.context.gate.is_paused() {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use hqueue_delivery::Event;
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
@@ -21,7 +22,6 @@ use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext};
 use crate::partition::TopicFilter;
-use hqueue_delivery::Event;
 
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);
@@ -93,7 +93,9 @@ impl Subscription {
         let is_changed = *former != *options;
         if is_changed {
             self.endpoints.reconfigure(options.clone());
-            self.workers().iter().for_each(|worker| worker.reconfigure(former.ordering));
+            for worker in &self.workers() {
+                worker.reconfigure(former.ordering);
+            }
         }
         is_changed
     }
@@ -140,9 +142,8 @@ impl Subscription {
     pub fn start(&self, partition: i16, checkpoint: Checkpoint, progress: Progress) {
         self.context.stored(partition, checkpoint.id);
         let dead_in_a_row = progress.dead_in_a_row;
-        let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress));
         let resumes = self.resumes.lock();
-        worker.note_resume(resumes.last);
+        let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress, resumes.last));
         if dead_in_a_row > 0 {
             self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row);
             self.context.dispatcher.context.watch_owners();
@@ -193,38 +194,50 @@ impl Subscription {
         let has_workers = !self.workers.read().is_empty();
         if resumes.learn(via, time, has_workers) {
             self.group().resume();
-            self.workers().iter().for_each(|worker| worker.resume(resumes.last));
+            for worker in &self.workers() {
+                worker.handle(Event::Resume(resumes.last));
+            }
         }
     }
 
     pub fn set_filter(&self, next: TopicFilter) {
         let before = self.filter();
         if before != next {
-            self.workers().iter().for_each(|worker| self.queue.waiters.add(worker.partition(), worker, &next));
+            for worker in &self.workers() {
+                self.queue.waiters.add(worker.partition(), worker, &next);
+            }
             *self.context.filter.lock() = next;
             self.reporter().pull_notice.set(None);
             self.reporter().calls.note(None, What::Topics { before });
-            self.workers().iter().for_each(|worker| worker.rescan(false));
+            for worker in &self.workers() {
+                worker.rescan(false);
+            }
         }
     }
 
     /// Moves the checkpoints past recent commits that did not wake the workers.
     pub fn catch_up(&self) {
         if self.filter().is_selective() {
-            self.workers().iter().for_each(|worker| worker.catch_up());
+            for worker in &self.workers() {
+                worker.catch_up();
+            }
         }
     }
 
     /// Drops what was read before the queue was truncated.
     pub fn truncated(&self) {
         self.group().end_streak();
-        self.workers().iter().for_each(|worker| worker.rescan(true));
+        for worker in &self.workers() {
+            worker.rescan(true);
+        }
     }
 
     /// Starts no more calls, and waits for those in flight.
     pub async fn stop(&self, at_most: Duration) {
         let workers = self.workers();
-        workers.iter().for_each(|worker| self.queue.waiters.remove(worker.partition(), worker));
+        for worker in &workers {
+            self.queue.waiters.remove(worker.partition(), worker);
+        }
         self.set_endpoints(Vec::new());
         let _ = tokio::time::timeout(at_most, self.endpoints.drained()).await;
         workers.iter().for_each(SubscriptionWorker::close);
@@ -245,7 +258,9 @@ impl Subscription {
 
     /// Stores no more checkpoints, because the subscription is deleted and its name may be reused.
     pub fn forget(&self) {
-        self.workers().iter().for_each(|worker| worker.checkpoint_state().detach());
+        for worker in &self.workers() {
+            worker.checkpoint_state().detach();
+        }
     }
 
     // Endpoints.

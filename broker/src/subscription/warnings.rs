@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use hqueue_delivery::{MessageState, Obstacle};
 use hqueue_protocol::duration;
 use hqueue_protocol::text::{escaped, trim};
 
@@ -11,7 +12,6 @@ use super::endpoint::Endpoint;
 use super::health::State;
 use super::report::Reporter;
 use super::worker::Summary;
-use hqueue_delivery::{MessageState, Obstacle};
 
 /// A message is named after this many failures in a row that were not attempts.
 const UNCOUNTED_FAILURES: u32 = 2;

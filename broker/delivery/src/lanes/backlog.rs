@@ -153,7 +153,9 @@ impl Backlog {
             run.count > 0
         };
         self.front.retain_mut(keep);
-        self.paged.iter_mut().for_each(|paged| paged.tail.retain_mut(keep));
+        if let Some(paged) = &mut self.paged {
+            paged.tail.retain_mut(keep);
+        }
         let last = self.loaded().next_back();
         self.end = last.map_or(0, Run::end).max(self.paged_to());
     }

@@ -5,9 +5,8 @@ use std::time::Duration;
 use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
-use super::lane::Lane;
-use super::naming::Naming;
-use super::setback::{Cause, History, Wake};
+use super::naming::{LaneId, Naming};
+use super::setback::{Cause, Wake};
 use crate::ids::Ordinal;
 
 /// A lane overtakes those whose rank is higher by this much, which is a backlog about eight times as large. Keys with more similar
@@ -44,6 +43,17 @@ pub struct Rules {
     pub expired_below: Ordinal,
 }
 
+impl Rules {
+    /// The lane of a message with this key. It is `None` if the message has a loose lane, or its key is needed and unknown.
+    pub fn lane_of(&self, key: Option<&[u8]>) -> Option<LaneId> {
+        match self.ordering {
+            Ordering::Partition => Some(self.naming.of_key(&[])),
+            Ordering::Key => key.map(|key| self.naming.of_key(key)),
+            Ordering::None => None,
+        }
+    }
+}
+
 impl Class {
     /// Classes 0 to 23 are the ranks of lanes that are ready and have not failed.
     pub const FIRST: Self = Self(0);
@@ -59,7 +69,7 @@ impl Class {
     /// It was formed under another ordering or filter, and its messages have to be sorted into lanes again.
     pub const FORMER: Self = Self(29);
     /// Classes 30 to 37 wait for a backoff or a rate limit, and differ in their [`Wake`].
-    const BACKOFF: Self = Self(30);
+    pub(super) const BACKOFF: Self = Self(30);
     /// It waits for a time that the handler chose.
     pub const POSTPONED: Self = Self(38);
     /// It waits for a time after its message's expiry.
@@ -68,6 +78,14 @@ impl Class {
 
     pub fn from_number(number: u8) -> Option<Self> {
         (usize::from(number) < Self::COUNT).then_some(Self(number))
+    }
+
+    pub(super) fn ranked(rank: u8) -> Self {
+        Self(rank.min(Self::SUSPECT.0 - 1))
+    }
+
+    pub(super) const fn backoff(wake: Wake) -> Self {
+        Self(Self::BACKOFF.0 + wake.bits())
     }
 
     pub const fn number(self) -> u8 {
@@ -98,31 +116,6 @@ impl Class {
             Self::RETRY | Self::FAILED => RANK_GAP,
             Self(rank) => rank,
         }
-    }
-
-    /// The class of a lane, and the time that it waits for.
-    pub(super) fn of(lane: &Lane, rules: &Rules) -> (Self, Option<Instant>) {
-        if lane.generation != rules.naming.generation {
-            return (Self::FORMER, None);
-        }
-        let paced = lane.paced_until(rules);
-        let ranked = Self(lane.rank.min(Self::SUSPECT.0 - 1));
-        let Some(setback) = &lane.setback else { return (paced.map_or(ranked, |_| Self::BACKOFF), paced) };
-        let wait = setback.wait.filter(|wait| wait.until > rules.now);
-        let trouble = setback.trouble.unwrap_or_default();
-        let class = match wait {
-            _ if lane.first() < setback.dead_to => return (Self::DEAD, None),
-            _ if setback.is_blocked => return (Self::BLOCKED, None),
-            Some(wait) if wait.outlasts_message && wait.wake == Wake::default() => Self::OUTLASTING,
-            Some(_) if trouble.is_postponed => Self::POSTPONED,
-            Some(wait) => Self(Self::BACKOFF.0 + wait.wake.bits()),
-            None if paced.is_some() => Self::BACKOFF,
-            None if trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0) => Self::RETRY,
-            None if trouble.is_isolated => Self::FAILED,
-            None if lane.history() != History::Clean => Self::SUSPECT,
-            None => ranked,
-        };
-        (class, wait.map(|wait| wait.until).max(paced))
     }
 }
 

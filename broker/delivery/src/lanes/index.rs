@@ -7,8 +7,14 @@ use super::lane::Lane;
 use super::naming::LaneId;
 use crate::ids::Ordinal;
 
+#[cfg(test)]
+thread_local! {
+    /// A planted fault: the first failure of a lane counts one message too many.
+    pub static MISCOUNTS_FAILURES: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// Sums over the lanes in memory.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub messages: u64,
     /// The messages of the lanes that wait for nothing but a connection, or are in a call.
@@ -47,6 +53,22 @@ pub struct Index {
     needing_pieces: BTreeSet<LaneId>,
     needing_lookups: BTreeSet<LaneId>,
     tally: Tally,
+}
+
+impl Tally {
+    const fn replace(&mut self, old: &Self, new: &Self) {
+        *self = Self {
+            messages: self.messages + new.messages - old.messages,
+            ready_messages: self.ready_messages + new.ready_messages - old.ready_messages,
+            bytes: self.bytes + new.bytes - old.bytes,
+            quiet_bytes: self.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
+            quiet_messages: self.quiet_messages + new.quiet_messages - old.quiet_messages,
+            lanes_in_flight: self.lanes_in_flight + new.lanes_in_flight - old.lanes_in_flight,
+            troubled: self.troubled + new.troubled - old.troubled,
+            outdated: self.outdated + new.outdated - old.outdated,
+            linked_bytes: self.linked_bytes + new.linked_bytes - old.linked_bytes,
+        };
+    }
 }
 
 impl Entry {
@@ -131,7 +153,7 @@ impl Index {
         self.needing_pieces.iter().copied()
     }
 
-    pub fn needing_lookups(&self) -> impl Iterator<Item = LaneId> + '_ {
+    pub fn needing_lookups(&self) -> impl ExactSizeIterator<Item = LaneId> + '_ {
         self.needing_lookups.iter().copied()
     }
 
@@ -150,20 +172,44 @@ impl Index {
         replace_in(&mut self.places, place(old), place(new));
         replace_in(&mut self.needing_pieces, old.needs_piece.then_some(id), new.needs_piece.then_some(id));
         replace_in(&mut self.needing_lookups, old.needs_lookup.then_some(id), new.needs_lookup.then_some(id));
-        let sum = &self.tally;
-        let old = &old.tally;
-        let new = &new.tally;
-        self.tally = Tally {
-            messages: sum.messages + new.messages - old.messages,
-            ready_messages: sum.ready_messages + new.ready_messages - old.ready_messages,
-            bytes: sum.bytes + new.bytes - old.bytes,
-            quiet_bytes: sum.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
-            quiet_messages: sum.quiet_messages + new.quiet_messages - old.quiet_messages,
-            lanes_in_flight: sum.lanes_in_flight + new.lanes_in_flight - old.lanes_in_flight,
-            troubled: sum.troubled + new.troubled - old.troubled,
-            outdated: sum.outdated + new.outdated - old.outdated,
-            linked_bytes: sum.linked_bytes + new.linked_bytes - old.linked_bytes,
-        };
+        self.tally.replace(&old.tally, &new.tally);
+        #[cfg(test)]
+        if new.tally.troubled > old.tally.troubled && MISCOUNTS_FAILURES.get() {
+            self.tally.messages += 1;
+        }
+    }
+
+    /// Checks that the index and the sums describe exactly these lanes.
+    #[cfg(test)]
+    pub(super) fn check<'a>(&self, lanes: impl Iterator<Item = (LaneId, &'a Lane)>) -> Result<(), &'static str> {
+        let mut tally = Tally::default();
+        let mut counts = [0; Class::COUNT];
+        let mut listings = 0;
+        for (id, lane) in lanes {
+            let entry = Entry::of(lane);
+            tally.replace(&Tally::default(), &entry.tally);
+            if let Some((class, _)) = entry.slot {
+                counts[usize::from(class.number())] += 1;
+            }
+            let found = [
+                entry.slot.map(|(class, order)| self.filed.contains(&(class, order, id))),
+                entry.place.map(|place| self.places.contains(&(place, id))),
+                entry.needs_piece.then(|| self.needing_pieces.contains(&id)),
+                entry.needs_lookup.then(|| self.needing_lookups.contains(&id)),
+            ];
+            if found.contains(&Some(false)) {
+                return Err("an index lacks a lane");
+            }
+            listings += found.iter().flatten().count();
+        }
+        let classes: Classes = Classes::ALL.iter().filter(|class| self.count(*class) > 0).collect();
+        if listings != self.filed.len() + self.places.len() + self.needing_pieces.len() + self.needing_lookups.len() {
+            Err("an index has a stale entry")
+        } else if tally != self.tally || counts != self.counts || classes != self.classes {
+            Err("a sum differs from the lanes")
+        } else {
+            Ok(())
+        }
     }
 
     fn recount(&mut self, class: Class, change: impl FnOnce(u32) -> u32) {

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::class::{Class, RANK_GAP, Rules};
-use super::setback::{History, Setback, Trouble};
+use super::setback::{History, Setback, Trouble, Wake};
 use crate::ids::{Mark, Ordinal};
 
 /// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
@@ -43,7 +43,7 @@ pub struct Lane {
     pub sent: Option<Instant>,
     /// The id after its last message in a call.
     pub flight: Option<Ordinal>,
-    /// Redriven letters of its key go first.
+    /// Its key has both an ordinary and a redriven lane, and the other one goes first.
     pub is_lent: bool,
     /// The ids below this one have to be loaded from the record.
     pub needed_to: Ordinal,
@@ -134,13 +134,21 @@ impl Lane {
 
     /// When the rate limit allows its next message.
     pub fn paced_until(&self, rules: &Rules) -> Option<Instant> {
-        Some(self.sent? + rules.interval?).filter(|until| *until > rules.now)
+        let until = self.sent? + rules.interval?;
+        (until > rules.now).then_some(until)
+    }
+
+    /// Whether it waits for a time that the handler chose.
+    pub fn is_postponed(&self, now: Instant) -> bool {
+        self.setback.as_ref().is_some_and(|setback| setback.is_postponed() && setback.wait.is_some_and(|wait| wait.until > now))
     }
 
     /// Finishes the messages below `limit`, as far as they are loaded. Returns how many, and the point after the last of them.
     pub fn finish_below(&mut self, limit: Ordinal) -> Option<(u64, Mark)> {
         let finished = self.backlog.pop_below(limit)?;
-        self.setback.iter_mut().for_each(|setback| setback.pass());
+        if let Some(setback) = &mut self.setback {
+            setback.pass();
+        }
         self.is_changed = true;
         Some(finished)
     }
@@ -168,10 +176,40 @@ impl Lane {
         self.setback.take_if(|setback| first == Ordinal::MAX || setback.is_over(first));
         let size = if self.key().is_some() { self.backlog.count().checked_ilog2() } else { None };
         self.rank = size.and_then(|size| u8::try_from(size).ok()).map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
-        let (class, due) = Class::of(self, rules);
+        let (class, due) = self.class_under(rules);
         self.is_changed |= class != self.class && !(class.is_ranked() && self.class.is_ranked());
         self.class = class;
         self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
         self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);
+    }
+
+    /// Its class, and the time that it waits for.
+    fn class_under(&self, rules: &Rules) -> (Class, Option<Instant>) {
+        if self.generation != rules.naming.generation {
+            return (Class::FORMER, None);
+        }
+        let paced = self.paced_until(rules);
+        let ranked = Class::ranked(self.rank);
+        let Some(setback) = &self.setback else {
+            return (if paced.is_some() { Class::BACKOFF } else { ranked }, paced);
+        };
+        if self.first() < setback.dead_to {
+            return (Class::DEAD, None);
+        } else if setback.is_blocked {
+            return (Class::BLOCKED, None);
+        }
+        let wait = setback.wait.filter(|wait| wait.until > rules.now);
+        let trouble = setback.trouble.unwrap_or_default();
+        let class = match wait {
+            Some(wait) if wait.outlasts_message && wait.wake == Wake::default() => Class::OUTLASTING,
+            Some(_) if trouble.is_postponed => Class::POSTPONED,
+            Some(wait) => Class::backoff(wait.wake),
+            None if paced.is_some() => Class::BACKOFF,
+            None if trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0) => Class::RETRY,
+            None if trouble.is_isolated => Class::FAILED,
+            None if self.history() != History::Clean => Class::SUSPECT,
+            None => ranked,
+        };
+        (class, wait.map(|wait| wait.until).max(paced))
     }
 }

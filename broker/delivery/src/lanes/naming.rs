@@ -50,7 +50,7 @@ impl Naming {
         SipHasher13::new_with_keys(self.secret.0, self.secret.1 ^ u64::from(self.generation)).hash(key).as_u128()
     }
 
-    pub fn next_serial(&mut self) -> LaneId {
+    pub(super) fn next_serial(&mut self) -> LaneId {
         self.serial += 1;
         self.serial.into()
     }

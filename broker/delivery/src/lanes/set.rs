@@ -1,5 +1,8 @@
 //! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
 
+use std::time::Duration;
+
+use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
 use super::class::{Class, Classes, Rules};
@@ -15,11 +18,11 @@ const MIN_CAPACITY: usize = 3;
 pub struct Lanes {
     map: LaneMap<Box<Lane>>,
     index: Index,
-    pub rules: Rules,
+    rules: Rules,
     /// No later message is finished, has failed or waits for a time. So the record can end here without losing anything.
-    pub touched: Mark,
+    touched: Mark,
     /// Messages that have expired, and are not reported yet.
-    pub expired: u64,
+    expired: u64,
     /// Rises with every change.
     revision: u64,
 }
@@ -31,6 +34,24 @@ impl Lanes {
 
     pub const fn index(&self) -> &Index {
         &self.index
+    }
+
+    pub const fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    pub const fn touched(&self) -> Mark {
+        self.touched
+    }
+
+    /// Makes the record cover the messages up to here.
+    pub fn touch(&mut self, to: Mark) {
+        self.touched = self.touched.max(to);
+    }
+
+    /// Returns how many messages have expired since the last call.
+    pub const fn take_expired(&mut self) -> u64 {
+        std::mem::replace(&mut self.expired, 0)
     }
 
     pub const fn revision(&self) -> u64 {
@@ -75,8 +96,16 @@ impl Lanes {
         self.refile(id, Some(Entry::default()), |_| ());
     }
 
+    /// Inserts a lane that belongs to no key, and returns its new name.
+    pub fn insert_unnamed(&mut self, lane: Lane) -> LaneId {
+        let id = self.rules.naming.next_serial();
+        self.insert(id, lane);
+        id
+    }
+
     pub fn remove(&mut self, id: LaneId) -> Option<Box<Lane>> {
         let lane = self.map.remove(&id)?;
+        self.revision += 1;
         self.index.replace(id, &Entry::of(&lane), &Entry::default());
         self.shrink();
         Some(lane)
@@ -122,7 +151,9 @@ impl Lanes {
         rest.backlog.push(front.backlog.head().from(at));
         rest.flight = front.flight.filter(|to| *to > at);
         rest.setback = front.setback.clone();
-        rest.setback.iter_mut().for_each(|setback| setback.trouble = None);
+        if let Some(setback) = &mut rest.setback {
+            setback.trouble = None;
+        }
         rest.is_changed = true;
         rest.is_linked = true;
         self.update(id, |front| {
@@ -130,9 +161,28 @@ impl Lanes {
             front.flight = front.flight.map(|to| to.min(at));
             front.is_linked = true;
         });
-        let id = self.rules.naming.next_serial();
-        self.insert(id, rest);
-        Some(id)
+        Some(self.insert_unnamed(rest))
+    }
+
+    /// Sets the time between two messages of a key.
+    pub fn set_interval(&mut self, interval: Option<Duration>) {
+        if self.rules.interval != interval {
+            self.rules.interval = interval;
+            self.adjust_where(|lane| lane.sent.is_some(), |_| ());
+        }
+    }
+
+    /// Removes the messages after `end`, which are going to be read again.
+    pub fn rewind(&mut self, end: Mark) {
+        self.adjust_where(|lane| lane.backlog.end() > end.next(), |lane| lane.backlog.truncate(end.next()));
+        self.rules.expired_below = self.rules.expired_below.min(end.next());
+    }
+
+    /// Makes former lanes of all present ones. New lanes follow this ordering.
+    pub fn begin_generation(&mut self, ordering: Ordering) {
+        self.rules.ordering = ordering;
+        self.rules.naming.generation += 1;
+        self.adjust_where(|_| true, |_| ());
     }
 
     /// Moves the time forward, which makes the lanes that were waiting for it ready.
@@ -162,12 +212,28 @@ impl Lanes {
         }
     }
 
-    /// Frees the indexes of an idle subscriber.
-    pub fn release_if_empty(&mut self) {
+    /// Frees the indexes of an idle subscriber. Returns false if there are lanes.
+    pub fn release_if_empty(&mut self) -> bool {
         if self.map.is_empty() {
             self.map = LaneMap::default();
             self.index = Index::default();
         }
+        self.map.is_empty()
+    }
+
+    /// Checks the index, and that every lane lies between the checkpoint and the read position.
+    #[cfg(test)]
+    pub fn check(&self, checkpoint: Ordinal, read_to: Ordinal) -> Result<(), &'static str> {
+        for (_, lane) in self.iter() {
+            if lane.backlog.front().front().is_some_and(|run| run.first <= checkpoint) {
+                return Err("the checkpoint has passed an unfinished message");
+            } else if lane.backlog.end() > read_to.saturating_add(1) {
+                return Err("a lane has a message that was not read");
+            } else if !lane.backlog.is_consistent() || !lane.backlog.loaded().is_sorted_by(|a, b| a.end() <= b.first) {
+                return Err("a backlog is miscounted or out of order");
+            }
+        }
+        self.index.check(self.iter())
     }
 
     fn refile<T>(&mut self, id: LaneId, old: Option<Entry>, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
@@ -183,7 +249,9 @@ impl Lanes {
             self.touched = self.touched.max(end);
         }
         lane.classify(&self.rules);
-        if let Some(head) = lane.backlog.front().front().filter(|_| lane.class.is_timed() || lane.trouble().is_some()) {
+        if (lane.class.is_timed() || lane.trouble().is_some())
+            && let Some(head) = lane.backlog.front().front()
+        {
             self.touched = self.touched.max(head.from(head.first + 1).start);
         }
         self.revision += 1;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::event::Suspicion;
+use crate::call::Suspicion;
 use crate::ids::Ordinal;
 
 /// Enough for a status line and the start of a response, and small enough to store for every failing message.

@@ -4,38 +4,54 @@ use std::collections::BTreeMap;
 
 use super::head::Head;
 use super::keys::Cursor;
+use crate::ids::Ordinal;
 use crate::lanes::{Class, Classes, LaneId, Stored};
 
 pub const START: Cursor = (0, 0);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
-    pub count: u64,
+    pub(super) count: u64,
     /// Every earlier lane of the class is in memory.
-    pub cursor: Cursor,
+    pub(super) cursor: Cursor,
     /// The lanes from here on may have missed an event, and are loaded whether or not they are due.
-    pub sweep: Option<Cursor>,
+    pub(super) sweep: Option<Cursor>,
 }
 
 #[derive(Debug, Default)]
 pub struct Absent {
-    pub messages: u64,
-    pub lanes: u64,
-    pub parts: BTreeMap<Class, Part>,
+    pub(super) messages: u64,
+    pub(super) lanes: u64,
+    pub(super) parts: BTreeMap<Class, Part>,
     /// Every older lane is in memory. It is `None` exactly if no lane is absent.
-    pub oldest: Option<Cursor>,
+    pub(super) oldest: Option<Cursor>,
 }
 
 impl Absent {
     /// All lanes of a record that has just been opened.
     pub fn all_of(head: &Head) -> Option<Self> {
         let part = |(number, count): (&u8, &u64)| {
-            let class = Class::from_number(*number).filter(|_| *count > 0)?;
-            Some((class, Part { count: *count, cursor: START, sweep: head.sweeps.has(class).then_some(START) }))
+            let class = Class::from_number(*number)?;
+            let sweep = head.sweeps.has(class).then_some(START);
+            (*count > 0).then_some((class, Part { count: *count, cursor: START, sweep }))
         };
         let lanes = head.lanes.values().try_fold(0, |sum: u64, count| sum.checked_add(*count))?;
         let parts = head.lanes.iter().map(part).collect::<Option<_>>()?;
         Some(Self { messages: head.messages, lanes, parts, oldest: (lanes > 0).then_some(START) })
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.lanes == 0
+    }
+
+    /// No absent lane is older than this.
+    pub fn oldest(&self) -> Option<Ordinal> {
+        self.oldest.map(|(place, _)| place)
+    }
+
+    /// Whether an absent lane is ready, or due at this time.
+    pub fn has_due(&self, now: u64) -> bool {
+        self.parts.iter().any(|(class, part)| class.is_ready() || (class.is_timed() && part.cursor.0 <= now))
     }
 
     pub fn count(&self, class: Class) -> u64 {
@@ -51,7 +67,11 @@ impl Absent {
     }
 
     pub fn begin_sweep(&mut self, classes: Classes) {
-        self.parts.iter_mut().filter(|(class, _)| classes.has(**class)).for_each(|(_, part)| part.sweep = Some(START));
+        for (class, part) in &mut self.parts {
+            if classes.has(*class) {
+                part.sweep = Some(START);
+            }
+        }
     }
 
     pub fn add(&mut self, id: LaneId, stored: Stored) {
@@ -73,7 +93,20 @@ impl Absent {
             self.parts.remove(&stored.class);
         }
         self.lanes -= 1;
-        self.oldest = self.oldest.filter(|_| self.lanes > 0);
+        if self.lanes == 0 {
+            self.oldest = None;
+        }
         Some(())
+    }
+
+    #[cfg(test)]
+    pub fn check(&self) -> Result<(), &'static str> {
+        let lanes: u64 = self.parts.values().map(|part| part.count).sum();
+        let is_consistent = if lanes == 0 {
+            self.oldest.is_none() && self.messages == 0
+        } else {
+            self.oldest.is_some() && self.messages >= lanes
+        };
+        if lanes == self.lanes && is_consistent { Ok(()) } else { Err("the sums of the absent lanes disagree") }
     }
 }

@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::event::Suspicion;
+use crate::call::Suspicion;
 use crate::ids::{Mark, Ordinal, Run};
 use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
 
@@ -124,7 +124,9 @@ impl Writer {
     }
 
     fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
-        numbers.into_iter().for_each(|number| self.number(number));
+        for number in numbers {
+            self.number(number);
+        }
     }
 
     fn bytes(&mut self, bytes: &[u8]) {
@@ -140,7 +142,8 @@ impl Writer {
     fn runs(&mut self, mut previous: Run, runs: &[Run]) {
         self.number(runs.len() as u64);
         for run in runs {
-            self.run(std::mem::replace(&mut previous, *run), *run);
+            self.run(previous, *run);
+            previous = *run;
         }
     }
 }

@@ -8,13 +8,23 @@ use crate::lanes::{Classes, LaneId, Lanes};
 const LISTED: usize = 20;
 
 /// Shortens long backlogs, and then evicts the lanes of these classes that are needed last, until five eighths of the memory are in
-/// use. That leaves room for many messages before the next write.
-pub fn evict(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize) {
+/// use. That leaves room for many messages before the next write. `is_complete` means that a write would store nothing more.
+pub fn evict(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize, is_complete: bool) {
     let keep = runs_per_lane(lanes, allowance);
     lanes.adjust_where(
         |lane| !lane.is_in_write && lane.backlog.can_trim(keep),
         |lane| lane.backlog.trim(keep, lane.needed_to.max(lane.flight.unwrap_or(0))),
     );
+    evict_lanes(record, lanes, classes, allowance);
+    record.tidy_at = (is_complete && is_nearly_full(lanes, allowance)).then(|| lanes.revision());
+}
+
+/// Eviction begins while an eighth of the memory is free, so that reading can go on during the write.
+pub const fn is_nearly_full(lanes: &Lanes, allowance: usize) -> bool {
+    lanes.index().tally().bytes > allowance / 8 * 7
+}
+
+fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize) {
     let target = allowance / 8 * 5;
     if lanes.index().tally().bytes <= target {
         return;

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use hqueue_metadata::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ordinal;
-use crate::lanes::{Cause, Classes, Naming};
+use crate::lanes::{Cause, Classes, Naming, Rules, Timeline};
+
+pub(super) const NANOS_PER_MS: u64 = 1_000_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Head {
@@ -48,6 +51,23 @@ impl Head {
 
     pub fn decode(value: &[u8]) -> Option<Self> {
         serde_json::from_slice(value).ok().filter(|head: &Self| head.format == Self::FORMAT)
+    }
+
+    /// The rules under which the record's lanes were formed. Their clock has gone on by the wall clock since the last write.
+    pub fn rules(&self, current: Rules, wall_ms: i64) -> Option<Rules> {
+        let ordering =
+            [Ordering::Partition, Ordering::Key, Ordering::None].into_iter().find(|one| name_of(*one) == self.ordering)?;
+        let downtime = u64::try_from(wall_ms.saturating_sub(self.wall_ms)).unwrap_or(0).saturating_mul(NANOS_PER_MS);
+        let timeline = Timeline { instant: current.now, time: self.time.saturating_add(downtime) };
+        Some(Rules { ordering, naming: self.naming, timeline, ..current })
+    }
+}
+
+pub(super) const fn name_of(ordering: Ordering) -> &'static str {
+    match ordering {
+        Ordering::Partition => "partition",
+        Ordering::Key => "key",
+        Ordering::None => "none",
     }
 }
 

@@ -43,7 +43,9 @@ impl Bits {
     fn insert(&mut self, id: LaneId) {
         self.keys += usize::from(!self.has(id));
         let (index, mask) = self.locate(id);
-        self.words.get_mut(index).into_iter().for_each(|word| *word |= mask);
+        if let Some(word) = self.words.get_mut(index) {
+            *word |= mask;
+        }
     }
 }
 
@@ -58,7 +60,12 @@ impl KeyFilter {
     }
 
     pub fn insert(&mut self, id: LaneId) {
-        self.current.iter_mut().chain(self.next.iter_mut().map(|(bits, _)| bits)).for_each(|bits| bits.insert(id));
+        if let Some(bits) = &mut self.current {
+            bits.insert(id);
+        }
+        if let Some((bits, _)) = &mut self.next {
+            bits.insert(id);
+        }
     }
 
     pub fn bytes(&self) -> usize {
@@ -84,7 +91,9 @@ impl KeyFilter {
     /// Adds lanes to the new filter. It is complete unless more follow at `next`.
     pub fn build(&mut self, ids: impl Iterator<Item = LaneId>, next: Option<LaneId>) {
         let Some((mut bits, _)) = self.next.take() else { return };
-        ids.for_each(|id| bits.insert(id));
+        for id in ids {
+            bits.insert(id);
+        }
         match next {
             Some(next) => self.next = Some((bits, next)),
             None => self.current = Some(bits),

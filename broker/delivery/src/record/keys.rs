@@ -30,7 +30,9 @@ pub enum Index {
 fn join(token: Token, parts: &[&[u8]]) -> Bytes {
     let mut key = Vec::with_capacity(size_of::<Token>() + parts.iter().map(|part| part.len()).sum::<usize>());
     key.extend(token.to_be_bytes());
-    parts.iter().for_each(|part| key.extend_from_slice(part));
+    for part in parts {
+        key.extend_from_slice(part);
+    }
     key.into()
 }
 

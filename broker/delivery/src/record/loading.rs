@@ -99,15 +99,17 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     });
     // A small record is loaded whole, so that `status` can name every key.
     let needs_oldest = !record.knows_oldest(lanes) || index.tally().bytes < allowance / 4;
-    let oldest = absent.oldest.filter(|_| needs_oldest && has_room).into_iter();
-    let oldest = oldest.map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
-    let classes = absent.parts.iter().filter(move |_| has_room).filter_map(move |(class, part)| {
+    let oldest = if needs_oldest && has_room { absent.oldest } else { None };
+    let oldest = oldest.into_iter().map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
+    let classes = absent.parts.iter().filter_map(move |(class, part)| {
         let index = Index::Class(*class);
-        let (from, purpose) = match part.sweep {
-            _ if is_running_low(*class, part, lanes, sizes) => (part.cursor, Purpose::Next(index)),
-            sweep => (sweep?, Purpose::Sweep(*class, sweep?)),
-        };
-        Some(Query::scan(*token, index, from, sizes.page, purpose))
+        if !has_room {
+            None
+        } else if is_running_low(*class, part, lanes, sizes) {
+            Some(Query::scan(*token, index, part.cursor, sizes.page, Purpose::Next(index)))
+        } else {
+            part.sweep.map(|from| Query::scan(*token, index, from, sizes.page, Purpose::Sweep(*class, from)))
+        }
     });
     let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
     lookups.chain(pieces).chain(oldest).chain(classes).chain(keys)
@@ -117,7 +119,7 @@ fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> boo
     let index = lanes.index();
     if !class.is_timed() {
         index.filed(class, 0).nth(sizes.low - 1).is_none_or(|last| last > part.cursor)
-    } else if part.cursor.0 <= lanes.rules.timeline.time_of(lanes.rules.now) {
+    } else if part.cursor.0 <= lanes.rules().timeline.time_of(lanes.rules().now) {
         index.count(Class::RETRY) < sizes.page
     } else {
         index.count(class) == 0
@@ -180,12 +182,11 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             Purpose::Next(_) => absent.oldest.as_mut(),
             Purpose::Sweep(class, from) => {
                 // Another event may have restarted the sweep.
-                absent
-                    .parts
-                    .get_mut(&class)
-                    .filter(|part| part.sweep == Some(from))
-                    .into_iter()
-                    .for_each(|part| part.sweep = next);
+                if let Some(part) = absent.parts.get_mut(&class)
+                    && part.sweep == Some(from)
+                {
+                    part.sweep = next;
+                }
                 None
             }
             Purpose::Lookup(id) => {
@@ -207,14 +208,16 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         if self.lanes.get(id).is_some_and(|lane| lane.is_resolved) {
             return Ok(());
         }
-        let (mut lane, epoch) = decode_lane(value, self.lanes.rules.timeline).ok_or(Damaged("a lane cannot be decoded"))?;
+        let (mut lane, epoch) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
         lane.stored.and_then(|stored| self.record.absent.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
         for (cause, _) in Cause::ALL.into_iter().zip(self.record.causes).filter(|(_, last)| *last > epoch) {
             (self.catch_up)(&mut lane, cause);
             lane.is_changed = true;
         }
         if let Some(later) = self.lanes.remove(id) {
-            later.backlog.loaded().for_each(|run| lane.backlog.push(run));
+            for run in later.backlog.loaded() {
+                lane.backlog.push(run);
+            }
             lane.is_lent = later.is_lent;
             lane.is_linked = later.is_linked;
             lane.is_changed |= later.is_linked;

@@ -8,7 +8,7 @@
 //! 3. The head of an unused record is deleted before its other rows.
 //!
 //! A subscriber with nothing waiting has no record. One begins when a message fails or stays unfinished for a whole interval, and
-//! ends when the stored checkpoint has passed it.
+//! ends when the stored checkpoint has passed it. Memory is a cache of it: a lane that is only in the record is *absent*.
 
 mod absent;
 mod codec;
@@ -20,11 +20,15 @@ mod keys;
 mod loading;
 mod snapshot;
 mod state;
+mod writing;
 
-pub use eviction::evict;
+pub use eviction::{evict, is_nearly_full};
 pub use head::{Head, subscriber_of};
 pub use inspect::finished_ids;
 pub use keys::{Token, head_key, rows_of, token_of};
 pub use loading::{Loader, Query, queries, queries_for, queries_for_first};
-pub use snapshot::snapshot;
-pub use state::{Damaged, Record, RecordWrite};
+pub use state::{Damaged, Record, RecordWrite, has_former, passed, unfinished};
+pub use writing::{
+    Extent, HeadContext, Occasion, WriteRule, begin_write, confirm, forget, has_changes, holds_up_delivery, is_expendable,
+    refresh,
+};

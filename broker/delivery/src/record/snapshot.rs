@@ -50,7 +50,7 @@ impl Due {
 pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<Snapshot> {
     let (due, end) = plan(record.end, lanes, target)?;
     record.end = end;
-    let mut writer = Writer { token: record.token, epoch: record.epoch(), timeline: lanes.rules.timeline, changes: Vec::new() };
+    let mut writer = Writer { token: record.token, epoch: record.epoch(), timeline: lanes.rules().timeline, changes: Vec::new() };
     for id in due {
         lanes.adjust(id, |lane| writer.store(id, lane, end.next()));
     }
@@ -66,7 +66,7 @@ pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<
         messages += stored.count;
         if lane.is_changed && stored.class != Class::FORMER {
             sweeps = sweeps.with(stored.class);
-            is_finding_former |= lane.generation != lanes.rules.naming.generation;
+            is_finding_former |= lane.generation != lanes.rules().naming.generation;
         }
     }
     Some(Snapshot { changes: writer.changes, messages, lanes: totals, sweeps, is_finding_former })
@@ -85,7 +85,8 @@ fn plan(old: Mark, lanes: &Lanes, target: Mark) -> Option<(Vec<LaneId>, Mark)> {
         } else if !lane.is_resolved {
             end = end.min(added.unwrap_or(end));
         } else if is_outdated || added.is_some() {
-            due.push((Due { from: added.filter(|_| !is_outdated), is_independent: !lane.is_linked, id }, lane));
+            let from = if is_outdated { None } else { added };
+            due.push((Due { from, is_independent: !lane.is_linked, id }, lane));
         }
     }
     due.retain(|(due, _)| due.is_before(end));
@@ -159,11 +160,13 @@ impl Writer {
             [
                 stored.map(|stored| (Index::Class(stored.class), stored.order)),
                 stored.map(|stored| (Index::Age, stored.place)),
-                stored.filter(|_| lane.kind != Kind::Loose).map(|_| (Index::Key, 0)),
+                (stored.is_some() && lane.kind != Kind::Loose).then_some((Index::Key, 0)),
             ]
         };
         for (old, new) in keys(lane.stored).into_iter().zip(keys(new)) {
-            if let Some((index, order)) = old.filter(|_| old != new) {
+            if old != new
+                && let Some((index, order)) = old
+            {
                 let bytes = lane.stored.map_or(0, |stored| stored.bytes as usize);
                 self.changes.push(Change::delete(index.key(self.token, (order, id)), bytes));
             }

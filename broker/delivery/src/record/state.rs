@@ -1,13 +1,14 @@
 //! What memory holds of a record that is in use.
 
 use hqueue_storage::delayed::Change;
+use tokio::time::Instant;
 
 use super::absent::Absent;
 use super::head::Head;
 use super::key_filter::KeyFilter;
 use super::keys::Token;
 use crate::ids::{Mark, Ordinal};
-use crate::lanes::{Cause, Class, Classes, LaneId, Lanes};
+use crate::lanes::{Cause, Class, Classes, LaneId, Lanes, Rules};
 
 /// The rows contradict each other, or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,21 +24,21 @@ pub struct RecordWrite {
 
 #[derive(Debug)]
 pub struct Record {
-    pub token: Token,
+    pub(super) token: Token,
     /// How far it is complete, once the write in progress is confirmed.
-    pub end: Mark,
-    pub absent: Absent,
+    pub(super) end: Mark,
+    pub(super) absent: Absent,
     pub(super) keys: KeyFilter,
-    pub causes: [u64; Cause::ALL.len()],
-    pub writes: u64,
+    pub(super) causes: [u64; Cause::ALL.len()],
+    pub(super) writes: u64,
     /// The record's time and the wall clock's at the last write.
-    pub written_at: (u64, i64),
-    pub is_head_outdated: bool,
+    pub(super) written_at: (u64, i64),
+    pub(super) is_head_outdated: bool,
     /// The sweeps may find lanes of an earlier generation.
-    pub is_finding_former: bool,
-    pub unconfirmed: Option<RecordWrite>,
+    pub(super) is_finding_former: bool,
+    pub(super) unconfirmed: Option<RecordWrite>,
     /// The revision of the lanes at which nothing more could be stored or evicted.
-    pub tidy_at: Option<u64>,
+    pub(super) tidy_at: Option<u64>,
 }
 
 impl Record {
@@ -69,6 +70,27 @@ impl Record {
         })
     }
 
+    pub const fn token(&self) -> Token {
+        self.token
+    }
+
+    pub const fn end(&self) -> Mark {
+        self.end
+    }
+
+    pub const fn absent(&self) -> &Absent {
+        &self.absent
+    }
+
+    pub const fn outdate_head(&mut self) {
+        self.is_head_outdated = true;
+    }
+
+    /// Whether nothing is left to store or evict.
+    pub fn is_tidy(&self, lanes: &Lanes) -> bool {
+        self.tidy_at == Some(lanes.revision())
+    }
+
     pub fn bytes(&self) -> usize {
         self.keys.bytes()
     }
@@ -96,7 +118,9 @@ impl Record {
         let classes = Classes::woken_by(cause);
         if self.absent.lanes > 0 && (cause == Cause::Resume || !self.absent.classes().and(classes).is_empty()) {
             let epoch = self.epoch() + 1;
-            self.causes.get_mut(cause as usize).into_iter().for_each(|last| *last = epoch);
+            if let Some(last) = self.causes.get_mut(cause as usize) {
+                *last = epoch;
+            }
             self.sweep(classes);
         }
     }
@@ -120,18 +144,35 @@ impl Record {
     }
 
     /// The time at which the next absent lane may be due.
-    pub fn next_due(&self, now: u64) -> Option<u64> {
+    pub fn next_due(&self, rules: &Rules) -> Option<Instant> {
+        let now = rules.timeline.time_of(rules.now);
         let timed = self.absent.parts.iter().filter(|(class, _)| class.is_timed());
-        timed.map(|(_, part)| part.cursor.0).filter(|due| *due > now).min()
+        timed.map(|(_, part)| part.cursor.0).filter(|due| *due > now).min().map(|due| rules.timeline.instant_of(due))
     }
 
     /// Keeps the filter of keys useful as lanes come and go.
     pub(super) fn review_keys(&mut self, lanes: &Lanes, allowance: usize) {
         if self.absent.lanes == 0 {
             self.keys = KeyFilter::empty();
-        } else if lanes.rules.ordering != hqueue_metadata::Ordering::None {
+        } else if lanes.rules().ordering != hqueue_metadata::Ordering::None {
             // Two filters exist while one is built, and together they get at most a quarter of the memory.
             self.keys.review(usize::try_from(self.absent.lanes).unwrap_or(usize::MAX / 8) + lanes.len(), allowance / 8);
         }
     }
+}
+
+/// The number of messages that have been read and are not finished, in memory or not.
+#[inline]
+pub fn unfinished(lanes: &Lanes, record: Option<&Record>) -> u64 {
+    lanes.index().tally().messages + record.map_or(0, |record| record.absent.messages)
+}
+
+/// Whether there are former lanes, in memory or not.
+pub fn has_former(lanes: &Lanes, record: Option<&Record>) -> bool {
+    lanes.index().classes().has(Class::FORMER) || record.is_some_and(|record| record.former_from() < Ordinal::MAX)
+}
+
+/// No later message is in the record, is finished, has failed or waits for a time.
+pub fn passed(lanes: &Lanes, record: Option<&Record>) -> Mark {
+    lanes.touched().max(record.map(Record::end).unwrap_or_default())
 }

@@ -16,12 +16,13 @@ pub(super) struct Disk {
     pub(super) is_failing: bool,
     pub(super) writes: usize,
     pub(super) changes: usize,
+    pub(super) lookups: usize,
 }
 
 impl Disk {
     pub(super) fn new(now: Instant) -> Self {
         let node = Checkpoint::at(id(0)).to_payload();
-        Self { node, version: 0, rows: BTreeMap::new(), began: now, is_failing: false, writes: 0, changes: 0 }
+        Self { node, version: 0, rows: BTreeMap::new(), began: now, is_failing: false, writes: 0, changes: 0, lookups: 0 }
     }
 
     fn wall_ms(&self, now: Instant) -> i64 {
@@ -29,23 +30,30 @@ impl Disk {
     }
 
     /// Starts a state machine as a new owner would, and deletes the rows that it does not use.
-    pub(super) fn start(&mut self, options: &SubscriptionOptions, filter: u64, now: Instant) -> Delivery {
+    pub(super) fn start(&mut self, options: &SubscriptionOptions, filter: u64, now: Instant) -> Checked {
         let checkpoint = Checkpoint::from_payload(&self.node, self.version).unwrap();
         let progress = Progress::from_node(&self.node, checkpoint);
         self.rows.retain(|key, _| token_of(key) == progress.record);
-        Delivery::new(options, Start { checkpoint, progress, filter, can_dead_letter: true, seed: fastrand::u64(..) }, now)
+        Checked::new(
+            options,
+            Start { checkpoint, progress, filter, last_resume: 0, can_dead_letter: true, seed: fastrand::u64(..) },
+            now,
+        )
     }
 
-    pub(super) fn store_node(&mut self, delivery: &mut Delivery) {
-        let checkpoint = Checkpoint { version: self.version, ..delivery.view().checkpoint() };
-        self.node = delivery.view().progress().to_payload(checkpoint, 60_000).0;
+    pub(super) fn store_node(&mut self, delivery: &mut Checked, now: Instant) {
+        let checkpoint = Checkpoint { version: self.version, ..delivery.report().checkpoint };
+        let mut progress = delivery.details().progress();
+        progress.record = delivery.report().token;
+        self.node = progress.to_payload(checkpoint, 60_000).0;
         self.version += 1;
-        delivery.upkeep().on_checkpoint_stored(checkpoint.id);
+        delivery.handle(Event::CheckpointStored(checkpoint.id), now);
     }
 
     /// Returns whether anything was due.
-    pub(super) fn store_record(&mut self, delivery: &mut Delivery, occasion: Occasion, now: Instant) -> bool {
-        let Some(write) = delivery.upkeep().begin_write(occasion, "s", self.wall_ms(now)) else { return false };
+    pub(super) fn store_record(&mut self, delivery: &mut Checked, occasion: Occasion, now: Instant) -> bool {
+        let demand = Demand::Write { occasion, subscriber: "s", wall_ms: self.wall_ms(now) };
+        let Some(Action::Write(write)) = delivery.poll(demand, now) else { return false };
         let mut keys: Vec<_> = write.changes.iter().map(|change| &change.key).collect();
         keys.sort_unstable();
         assert!(keys.is_sorted_by(|a, b| a < b) && keys.iter().all(|key| key.len() <= 64));
@@ -60,46 +68,45 @@ impl Disk {
                 };
             }
         }
-        if self.is_failing {
-            delivery.upkeep().on_write_failed();
-        } else {
-            delivery.upkeep().confirm(write.token);
-        }
+        delivery.handle(Event::Written { token: write.token, occasion, is_stored: !self.is_failing }, now);
         true
     }
 
     /// Writes everything, as a clean shutdown does.
-    pub(super) fn flush(&mut self, delivery: &mut Delivery, now: Instant) {
+    pub(super) fn flush(&mut self, delivery: &mut Checked, now: Instant) {
         self.keep(delivery, now);
         while !self.is_failing && self.store_record(delivery, Occasion::Final, now) {}
-        self.store_node(delivery);
+        self.store_node(delivery, now);
     }
 
-    pub(super) fn scan(&self, delivery: &mut Delivery, queries: Vec<Query>, now: Instant) {
-        let scan =
-            |query: &Query| self.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
-        let results: Vec<Vec<Row>> = queries.iter().map(scan).collect();
-        for (query, rows) in queries.iter().zip(results) {
-            delivery.upkeep().load(query, &rows, self.wall_ms(now)).unwrap();
+    pub(super) fn scan(&mut self, delivery: &mut Checked, queries: Vec<Query>, now: Instant) -> Result<(), Damaged> {
+        for query in queries {
+            self.lookups += usize::from(query.is_lookup());
+            let rows: Vec<Row> =
+                self.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
+            let result = (query, rows, self.wall_ms(now));
+            let losses =
+                delivery.handle_with(result, |(query, rows, wall_ms)| Event::Scanned { query, rows, wall_ms: *wall_ms }, now);
+            losses.damage.map_or(Ok(()), Err)?;
         }
+        Ok(())
     }
 
     /// Does the loads and evictions that are needed.
-    pub(super) fn keep(&mut self, delivery: &mut Delivery, now: Instant) {
+    pub(super) fn keep(&mut self, delivery: &mut Checked, now: Instant) {
         let mut has_failed = false;
+        delivery.tick(now);
         for _ in 0..100_000 {
-            delivery.advance(now);
-            let queries: Vec<Query> = delivery.upkeep().queries().collect();
-            if delivery.upkeep().needs_eviction() && !has_failed && !queries.iter().any(Query::is_lookup) {
-                let has_written = self.store_record(delivery, Occasion::Memory, now);
-                delivery.upkeep().evict(!has_written);
+            if delivery.needs(Need::Eviction) && !has_failed && !delivery.needs(Need::Lookup) {
+                self.store_record(delivery, Occasion::Memory, now);
                 has_failed = self.is_failing;
-            } else if queries.is_empty() {
-                return;
+            } else if delivery.needs(Need::Scan) {
+                let queries = delivery.queries(Rows::Needed, now);
+                self.scan(delivery, queries, now).unwrap();
             } else {
-                self.scan(delivery, queries, now);
+                return;
             }
         }
-        panic!("the upkeep does not end: {:?}", delivery.upkeep().queries().collect::<Vec<_>>());
+        panic!("the upkeep does not end: {:?}", delivery.queries(Rows::Needed, now));
     }
 }

@@ -29,7 +29,8 @@ fn floods_do_not_delay_quiet_keys_and_are_read_only_a_few_times() {
     let mut missed = Vec::new();
     for ((name, shape), connections) in SHAPES.into_iter().flat_map(|shape| [(shape, 1), (shape, 16)]) {
         fastrand::seed(1);
-        let (mut model, rounds) = (Model::new(connections), 20 * scale());
+        let mut model = Model::new(connections);
+        let rounds = 20 * scale();
         for round in 0..rounds {
             model.put((round * 1000..).take(1000).map(shape));
             model.put((round > 5).then_some(QUIET.start() + round));
@@ -37,7 +38,9 @@ fn floods_do_not_delay_quiet_keys_and_are_read_only_a_few_times() {
             model.run(333 / connections);
         }
         model.drain();
-        let (quiet, burst, messages) = (model.longest_wait(QUIET), model.longest_wait(BURST..=BURST), model.log.len());
+        let quiet = model.longest_wait(QUIET);
+        let burst = model.longest_wait(BURST..=BURST);
+        let messages = model.log.len();
         let reads = model.reads * 100 / messages;
         let memory = model.most_memory;
         let all = model.longest_wait(0..=BURST);
@@ -64,15 +67,15 @@ fn a_restart_reaches_new_messages_without_reading_the_backlogs() {
     model.put((0..40_000).map(|n| if n % 100 == 0 { 1000 + n } else { n % 200 }));
     model.run(500);
     model.end_calls();
-    let finished = model.delivery.view().finished();
+    let finished = model.delivery.report().finished;
     model.restart();
-    assert_eq!(model.delivery.view().finished(), finished);
+    assert_eq!(model.delivery.report().finished, finished);
     model.reads = 0;
     model.put([*QUIET.start()]);
     model.run(50);
     assert!(model.reads < 10_000 && model.longest_wait(QUIET) < 50, "{} reads", model.reads);
     model.drain();
-    assert!(model.lost == 0 && model.log.iter().all(|message| message.consumed.len() == 1));
+    assert!(model.delivery.lost == 0 && model.log.iter().all(|message| message.consumed.len() == 1));
 }
 
 #[test]
@@ -115,7 +118,8 @@ fn retries_that_could_fill_every_connection_leave_calls_for_backlogs_of_any_size
 
 #[test]
 fn a_rate_spaces_each_key_evenly() {
-    let (mut model, interval) = (Model::new(4), Duration::from_secs(2));
+    let mut model = Model::new(4);
+    let interval = Duration::from_secs(2);
     model.interval = Some(interval);
     model.put((0..12_000).map(|n| if n < 6000 { n / 1000 } else { 6 + n % 30 }).chain(QUIET.take(20)));
     model.run(19_000);
@@ -146,8 +150,15 @@ fn a_deferred_batch_is_split_without_delaying_its_other_keys() {
         (true, 1) => DEFERRED,
         (true, _) => Reply::Deferred(Duration::ZERO),
     });
-    let obstacles: Vec<_> = fixture.delivery.waiting().obstacles(fixture.now).map(|one| (one.id, one.attempts)).collect();
-    assert_eq!((fixture.delivery.view().unfinished(), obstacles), (1, vec![(id(17), 0)]));
+    let obstacles: Vec<_> = fixture
+        .delivery
+        .details()
+        .obstacles(|_| Duration::MAX, fixture.now)
+        .oldest
+        .into_iter()
+        .map(|one| (one.id, one.attempts))
+        .collect();
+    assert_eq!((fixture.delivery.report().unfinished, obstacles), (1, vec![(id(17), 0)]));
 }
 
 #[test]
@@ -159,10 +170,10 @@ fn expired_messages_of_a_key_that_never_catches_up_are_counted() {
         model.run(1000);
         model.expire(if round < 3 { 0 } else { 3000 });
     }
-    assert!(model.lost > 10_000, "{}", model.lost);
+    assert!(model.delivery.lost > 10_000, "{}", model.delivery.lost);
     model.interval = None;
     model.drain();
-    assert_eq!(model.lost, model.log.iter().filter(|message| message.consumed.is_empty()).count() as u64);
+    assert_eq!(model.delivery.lost, model.log.iter().filter(|message| message.consumed.is_empty()).count() as u64);
 }
 
 #[test]
@@ -186,7 +197,7 @@ fn a_wide_flood_is_recognised_after_many_other_keys_were_deferred() {
     let mut model = Model::new(8);
     model.declines = Box::new(|key| (10_000..23_000).contains(&key).then_some(Reply::Deferred(Duration::from_secs(3600))));
     model.put(10_000..23_000);
-    while model.delivery.view().unfinished() < 13_000 || model.delivery.has_work(false, model.now) {
+    while model.delivery.report().unfinished < 13_000 || model.delivery.needs(Need::Call { can_read: false }) {
         model.run(1000);
     }
     model.put((0..12_000).map(|n| n % 3000));

@@ -1,6 +1,8 @@
+mod checked;
 mod disk;
 mod fairness;
 mod model;
+mod random;
 mod record;
 mod redrives;
 
@@ -12,10 +14,13 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use tokio::time::Instant;
 
+use self::checked::Checked;
 use self::disk::Disk;
 use self::model::Model;
 use super::*;
 
+/// A prime, so that the checks of a large workload follow every kind of input.
+const SPARSE_CHECKS: usize = 997;
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
 const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false, is_crash: false });
 
@@ -26,12 +31,11 @@ fn id(n: i64) -> MessageId {
 /// A state machine and its partition, in which message `n` has the id `n:0` and the key `n % keys`.
 struct Fixture {
     options: SubscriptionOptions,
-    delivery: Delivery,
+    delivery: Checked,
     disk: Disk,
     stored: RangeInclusive<i64>,
     keys: i64,
     now: Instant,
-    lost: u64,
 }
 
 impl Fixture {
@@ -42,13 +46,13 @@ impl Fixture {
     fn with(options: SubscriptionOptions, messages: i64, keys: i64) -> Self {
         let now = Instant::now();
         let mut disk = Disk::new(now);
-        Self { delivery: disk.start(&options, 0, now), disk, options, stored: 1..=messages, keys, now, lost: 0 }
+        Self { delivery: disk.start(&options, 0, now), disk, options, stored: 1..=messages, keys, now }
     }
 
     /// Continues from what a clean shutdown stores. Returns the size of the checkpoint node.
     fn restart(&mut self) -> usize {
         self.disk.flush(&mut self.delivery, self.now);
-        self.delivery = self.disk.start(&self.options, 0, self.now);
+        self.delivery.replace(self.disk.start(&self.options, 0, self.now));
         self.disk.keep(&mut self.delivery, self.now);
         self.disk.node.len()
     }
@@ -58,13 +62,15 @@ impl Fixture {
     }
 
     fn checkpoint(&self) -> MessageId {
-        self.delivery.view().checkpoint().id
+        self.delivery.report().checkpoint.id
     }
 
     fn chunk(&self, from: MessageId, last: i64) -> Chunk {
         let mut numbers = (from.predecessor().timestamp + 1).max(*self.stored.start())..=last.min(*self.stored.end());
         let mut batch = PutBatch::default();
-        numbers.clone().for_each(|n| batch.push(b"t", b"v", &[("hq-key", (n % self.keys).to_string().as_bytes())]));
+        for n in numbers.clone() {
+            batch.push(b"t", b"v", &[("hq-key", (n % self.keys).to_string().as_bytes())]);
+        }
         let slices = batch.seal(0, || id(numbers.next().unwrap())).into_iter().collect();
         Chunk {
             slices,
@@ -78,21 +84,12 @@ impl Fixture {
     fn next_call(&mut self) -> Option<(CallId, Vec<MessageId>)> {
         loop {
             self.disk.keep(&mut self.delivery, self.now);
-            let at = self.delivery.view().read_position().id;
+            let at = self.delivery.report().read_position.id;
             let can_read = at.timestamp < *self.stored.end();
-            let has_work = self.delivery.has_work(can_read, self.now);
-            let action = self.delivery.poll(
-                Capacity {
-                    messages: 1000,
-                    brief_messages: 1000,
-                    bytes: 1 << 20,
-                    connections: 4,
-                    prefers_newest: false,
-                    parts: 1,
-                },
-                can_read,
-                self.now,
-            );
+            let has_work = self.delivery.needs(Need::Call { can_read });
+            let capacity =
+                Capacity { messages: 1000, brief_messages: 1000, bytes: 1 << 20, connections: 4, ..Capacity::SMALLEST };
+            let action = self.delivery.poll(Demand::Call { capacity, can_read }, self.now);
             assert_eq!(action.is_some(), has_work);
             match action? {
                 Action::Read(count) => {
@@ -103,7 +100,7 @@ impl Fixture {
                 Action::Reload(ids, _) => {
                     let from = *ids.start();
                     let chunk = self.chunk(from, ids.end().timestamp.min(from.timestamp + 70));
-                    self.lost += self.delivery.restore_bodies(from, chunk, self.now);
+                    self.delivery.handle(Event::Reloaded { from, chunk }, self.now);
                 }
                 Action::Send(request) => {
                     return Some((
@@ -111,6 +108,7 @@ impl Fixture {
                         request.slices.iter().flat_map(StoredSlice::messages).map(|m| m.unwrap().id).collect(),
                     ));
                 }
+                other => panic!("{other:?}"),
             }
         }
     }
@@ -120,7 +118,7 @@ impl Fixture {
         let mut letters = Vec::new();
         while let Some((call, ids)) = self.next_call() {
             self.complete(call, consumer(&ids));
-            while let Some(Letter { id, attempts, .. }) = self.delivery.letters(1).pop() {
+            while let Some(Letter { id, attempts, .. }) = self.delivery.letters(1, self.now).pop() {
                 letters.push((id, attempts));
                 self.delivery.handle(Event::DeadLettered(id), self.now);
             }
@@ -135,7 +133,8 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
     for ordering in ORDERINGS {
         for poison in [1, 2, 3, 63, 100, 127, 200] {
             let mut fixture = Fixture::new(ordering, 200, 10);
-            let (mut handled, mut letters) = (0, Vec::new());
+            let mut handled = 0;
+            let mut letters = Vec::new();
             while fixture.checkpoint() < id(200) {
                 letters.extend(fixture.drain(|ids| {
                     handled += ids.iter().filter(|other| **other < id(poison)).count();
@@ -175,8 +174,12 @@ fn a_message_that_crashes_its_consumer_is_alone_after_two_crashes() {
 fn a_failing_key_blocks_only_itself_up_to_the_span() {
     let mut fixture = Fixture::new(Ordering::Key, 3000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
-    assert!((1..=3000).all(|n| fixture.delivery.view().is_finished(id(n), None, false) == (n <= 2000 && n % 10 != 1)));
-    let obstacle = fixture.delivery.waiting().obstacle_for(id(11), None, fixture.now).unwrap();
+    assert!(
+        (1..=3000).all(
+            |n| fixture.delivery.details().message(id(n), None, false, fixture.now).is_finished == (n <= 2000 && n % 10 != 1)
+        )
+    );
+    let obstacle = fixture.delivery.details().message(id(11), None, false, fixture.now).obstacle.unwrap();
     assert_eq!((obstacle.id, obstacle.key.as_deref(), fixture.checkpoint()), (id(1), Some(&b"1"[..]), id(0)));
 }
 
@@ -191,13 +194,14 @@ fn messages_that_expire_between_attempts_are_counted_and_not_retried() {
     for ordering in ORDERINGS {
         let mut fixture = Fixture::new(ordering, 500, 100);
         fixture.drain(|_| FAILED);
-        (fixture.stored, fixture.now) = (491..=510, fixture.now + Duration::from_secs(100));
+        fixture.stored = 491..=510;
+        fixture.now = fixture.now + Duration::from_secs(100);
         let mut delivered = 0;
         fixture.drain(|ids| {
             delivered += ids.len();
             Reply::All
         });
-        assert_eq!((fixture.lost, delivered, fixture.checkpoint()), (490, 20, id(510)), "{ordering:?}");
+        assert_eq!((fixture.delivery.lost, delivered, fixture.checkpoint()), (490, 20, id(510)), "{ordering:?}");
     }
 }
 
@@ -234,9 +238,9 @@ fn many_messages_pass_a_failing_one_and_a_restart_repeats_none() {
                 Reply::All
             });
             let finished = if fails { last - waiting(last) } else { 0 };
-            assert!(fixture.delivery.view().unfinished() == (last - i64::try_from(consumed.len()).unwrap()).unsigned_abs());
+            assert!(fixture.delivery.report().unfinished == (last - i64::try_from(consumed.len()).unwrap()).unsigned_abs());
             assert!(fixture.restart() < 1000, "{keys} keys");
-            assert_eq!(fixture.delivery.view().finished(), finished.unsigned_abs(), "{ordering:?}, {keys} keys");
+            assert_eq!(fixture.delivery.report().finished, finished.unsigned_abs(), "{ordering:?}, {keys} keys");
             fixture.now += Duration::from_secs(100);
         }
         consumed.sort_by_key(|n| if ordering == Ordering::Key { n % keys } else { *n });
@@ -251,10 +255,10 @@ fn the_messages_that_wait_for_a_key_take_no_space_in_the_checkpoint() {
     let mut fixture = Fixture::new(Ordering::Key, 2000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert!(fixture.restart() < 300);
-    assert!(
-        (1..=2000)
-            .all(|n| fixture.delivery.view().is_finished(id(n), Some((n % 10).to_string().as_bytes()), false) == (n % 10 != 1))
-    );
+    assert!((1..=2000).all(|n| {
+        fixture.delivery.details().message(id(n), Some((n % 10).to_string().as_bytes()), false, fixture.now).is_finished
+            == (n % 10 != 1)
+    }));
 }
 
 #[test]
@@ -265,7 +269,7 @@ fn a_message_that_is_always_deferred_does_not_hold_its_batch() {
             fixture.drain(|ids| if ids.contains(&id(40)) { Reply::Busy { has_evidence: false } } else { Reply::All });
             fixture.now += Duration::from_secs(3);
         }
-        assert_eq!(fixture.delivery.view().unfinished(), 1, "{ordering:?}");
+        assert_eq!(fixture.delivery.report().unfinished, 1, "{ordering:?}");
     }
 }
 
@@ -275,7 +279,8 @@ fn long_backlogs_stay_in_order_whatever_fails() {
         let mut random = fastrand::Rng::with_seed(seed);
         let options =
             SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, max_attempts: 1000, ..Default::default() };
-        let (keys, mut consumed) = (random.i64(1..8), Vec::new());
+        let keys = random.i64(1..8);
+        let mut consumed = Vec::new();
         let mut fixture = Fixture::with(options, 0, keys);
         for round in 0..12 {
             fixture.stored = 1..=fixture.stored.end() + random.i64(0..2500);
@@ -295,8 +300,10 @@ fn long_backlogs_stay_in_order_whatever_fails() {
             }
         }
         let mut expected: Vec<i64> = fixture.stored.clone().collect();
-        [&mut consumed, &mut expected].into_iter().for_each(|list| list.sort_by_key(|n| n % keys));
-        assert!(consumed == expected && fixture.lost == 0, "seed {seed}: {} of {}", consumed.len(), expected.len());
+        for list in [&mut consumed, &mut expected] {
+            list.sort_by_key(|n| n % keys);
+        }
+        assert!(consumed == expected && fixture.delivery.lost == 0, "seed {seed}: {} of {}", consumed.len(), expected.len());
     }
 }
 
@@ -311,7 +318,7 @@ fn an_overtaken_dead_letter_is_not_sent_again_after_a_restart() {
     fixture.complete(call, Reply::All);
     assert_eq!((ids.len(), fixture.checkpoint()), (4, id(0)));
     fixture.restart();
-    assert_eq!((fixture.next_call(), fixture.delivery.letters(1)[0].id), (None, id(1)));
+    assert_eq!((fixture.next_call(), fixture.delivery.letters(1, fixture.now)[0].id), (None, id(1)));
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
     assert_eq!(fixture.checkpoint(), id(5));
 }
@@ -322,21 +329,23 @@ fn expiry_finishes_cached_and_waiting_messages_at_once() {
     let (call, _) = fixture.next_call().unwrap();
     fixture.complete(call, FAILED);
     fixture.delivery.handle(Event::Expired(id(491)), fixture.now);
-    assert_eq!(fixture.delivery.take_expired(), 490);
+    assert_eq!(fixture.delivery.lost, 490);
     assert_eq!(fixture.checkpoint(), id(490));
 }
 
 #[test]
 fn a_limit_bounds_the_memory_and_stops_nothing() {
     for (ordering, seed) in ORDERINGS.into_iter().flat_map(|ordering| (0..5).map(move |seed| (ordering, seed))) {
-        let (mut fixture, mut random) = (Fixture::new(ordering, 1500, 30), fastrand::Rng::with_seed(seed));
-        let (mut delivered, mut highest) = (Vec::new(), 0);
+        let mut fixture = Fixture::new(ordering, 1500, 30);
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut delivered = Vec::new();
+        let mut highest = 0;
         loop {
             let limit = random.usize(20..50) * LANE_BYTES;
             highest = highest.max(limit);
-            fixture.delivery.limit_memory(limit);
+            fixture.delivery.memory = limit;
             let Some((call, ids)) = fixture.next_call() else { break };
-            assert!(fixture.delivery.view().memory() <= highest + 10 * LANE_BYTES, "{ordering:?}, seed {seed}");
+            assert!(fixture.delivery.report().memory <= highest + 10 * LANE_BYTES, "{ordering:?}, seed {seed}");
             fixture.complete(call, Reply::All);
             delivered.extend(ids);
         }
@@ -351,47 +360,51 @@ fn a_limit_bounds_the_memory_and_stops_nothing() {
 fn a_failing_key_does_not_fill_a_small_lookahead() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
-    fixture.delivery.limit_memory(20 * LANE_BYTES);
+    fixture.delivery.memory = 20 * LANE_BYTES;
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
-    assert_eq!(fixture.delivery.view().finished(), 200);
+    assert_eq!(fixture.delivery.report().finished, 200);
     while fixture.checkpoint() < id(300) {
-        fixture.now = fixture.delivery.view().next_deadline().unwrap();
+        fixture.now = fixture.delivery.next_deadline().unwrap();
         fixture.drain(|_| Reply::All);
     }
-    assert_eq!(fixture.lost, 0);
+    assert_eq!(fixture.delivery.lost, 0);
 }
 
 #[test]
 fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
     for (ordering, waiting) in ORDERINGS.into_iter().zip([10, 5, 1]) {
-        let (mut fixture, wait) = (Fixture::new(ordering, 10, 2), Duration::from_secs(600));
+        let mut fixture = Fixture::new(ordering, 10, 2);
+        let wait = Duration::from_secs(600);
         fixture.drain(|ids| if ids[0] == id(1) { Reply::Deferred(wait) } else { Reply::All });
-        for event in [Event::Recovered, Event::Rerouted, Event::EndpointsChanged, Event::Reconfigured(&fixture.options)] {
+        for event in [Event::Recovered, Event::Rerouted, Event::EndpointsChanged] {
             fixture.delivery.handle(event, fixture.now);
         }
-        let view = fixture.delivery.view();
-        let obstacle = fixture.delivery.waiting().obstacles(fixture.now).next().unwrap();
-        assert_eq!((view.unfinished(), obstacle.wait, obstacle.attempts), (waiting, Some(wait), 0), "{ordering:?}");
+        fixture.delivery.handle_with(fixture.options.clone(), |options| Event::Reconfigured(options), fixture.now);
+        let obstacle = fixture.delivery.details().obstacles(|_| Duration::MAX, fixture.now).oldest.into_iter().next().unwrap();
+        assert_eq!(
+            (fixture.delivery.report().unfinished, obstacle.wait, obstacle.attempts),
+            (waiting, Some(wait), 0),
+            "{ordering:?}"
+        );
     }
 }
 
 impl Fixture {
     fn adopt(&mut self, numbers: &[i64]) -> Result<CallId, Unadopted> {
-        let ids: Vec<_> = numbers.iter().copied().map(id).collect();
-        let queries = self.delivery.upkeep().queries_for(&ids, None);
-        self.disk.scan(&mut self.delivery, queries, self.now);
+        let ids: &[MessageId] = numbers.iter().copied().map(id).collect::<Vec<_>>().leak();
+        let queries = self.delivery.queries(Rows::Of { ids, key: None }, self.now);
+        self.disk.scan(&mut self.delivery, queries, self.now).unwrap();
         loop {
-            let at = self.delivery.view().read_position().id;
-            match self.delivery.adopt(&ids, at.timestamp < *self.stored.end())? {
-                Adoption::Read(count) => {
+            let at = self.delivery.report().read_position.id;
+            match self.delivery.poll(Demand::Adoption { ids, can_read: at.timestamp < *self.stored.end() }, self.now).unwrap() {
+                Action::Read(count) => {
                     let chunk = self.chunk(at.successor(), at.timestamp + i64::from(count));
                     self.delivery.handle(Event::Read(chunk), self.now);
                 }
-                Adoption::Load => {
-                    let queries = self.delivery.upkeep().queries().collect();
-                    self.disk.scan(&mut self.delivery, queries, self.now);
-                }
-                Adoption::Done(request) => return Ok(request.call),
+                Action::Scan(queries) => self.disk.scan(&mut self.delivery, queries, self.now).unwrap(),
+                Action::Send(request) => return Ok(request.call),
+                Action::Refuse(why) => return Err(why),
+                other => panic!("{other:?}"),
             }
         }
     }
@@ -433,6 +446,6 @@ fn the_job_of_a_key_with_a_stored_backlog_is_adopted_after_a_restart() {
     let mut fixture = Fixture::with(options, 30_000, 3);
     while fixture.next_call().is_some() {}
     fixture.restart();
-    assert_eq!(fixture.delivery.view().read_position().id, id(30_000));
+    assert_eq!(fixture.delivery.report().read_position.id, id(30_000));
     assert_eq!([&[2, 5][..], &[3], &[4], &[9000]].map(|job| fixture.adopt(job).is_ok()), [true, true, false, false]);
 }

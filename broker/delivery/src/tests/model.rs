@@ -23,7 +23,7 @@ pub(super) struct Stored {
 }
 
 pub(super) struct Model {
-    pub(super) delivery: Delivery,
+    pub(super) delivery: Checked,
     pub(super) disk: Disk,
     options: SubscriptionOptions,
     is_narrow: bool,
@@ -45,9 +45,11 @@ pub(super) struct Model {
     pub(super) declines: Box<dyn Fn(u32) -> Option<Reply>>,
     /// One in this many messages is optional.
     pub(super) optional_every: usize,
+    /// Regrouping stops after this many steps, so that other things can happen in the middle of it.
+    pub(super) regroup_steps: usize,
     calls: Vec<(Instant, CallId, Vec<usize>)>,
+    redeliveries: BTreeSet<CallId>,
     pub(super) reads: usize,
-    pub(super) lost: u64,
     pub(super) most_memory: usize,
 }
 
@@ -72,8 +74,10 @@ impl Model {
         let mut disk = Disk::new(now);
         let unused =
             Stored { key: u32::MAX, is_optional: false, put: now, consumed: vec![now], may_repeat: false, declined: None };
+        let mut delivery = disk.start(&options, 0, now);
+        delivery.check_every = SPARSE_CHECKS;
         Self {
-            delivery: disk.start(&options, 0, now),
+            delivery,
             disk,
             options,
             is_narrow: false,
@@ -89,9 +93,10 @@ impl Model {
             interval: None,
             declines: Box::new(|_| None),
             optional_every: usize::MAX,
+            regroup_steps: usize::MAX,
             calls: Vec::new(),
+            redeliveries: BTreeSet::new(),
             reads: 0,
-            lost: 0,
             most_memory: 0,
         }
     }
@@ -114,7 +119,7 @@ impl Model {
     /// Loses the calls in flight, and whatever is not stored. Either of the two writes may have just happened.
     pub(super) fn crash(&mut self) {
         match fastrand::u8(..3) {
-            0 => self.disk.store_node(&mut self.delivery),
+            0 => self.disk.store_node(&mut self.delivery, self.now),
             1 => _ = self.disk.store_record(&mut self.delivery, Occasion::Interval, self.now),
             _ => {}
         }
@@ -129,16 +134,17 @@ impl Model {
 
     fn start(&mut self) {
         self.calls.clear();
-        self.delivery = self.disk.start(&self.options, self.is_narrow.into(), self.now);
-        self.delivery.limit_memory(self.memory);
+        self.redeliveries.clear();
+        self.delivery.replace(self.disk.start(&self.options, self.is_narrow.into(), self.now));
+        self.delivery.memory = self.memory;
         self.disk.keep(&mut self.delivery, self.now);
     }
 
     /// Seeks back to just after this message.
     pub(super) fn replay(&mut self, after: usize) {
-        let after = after.min(number(self.delivery.view().checkpoint().id));
+        let after = after.min(number(self.delivery.report().checkpoint.id));
         self.handle(Event::Seek(Checkpoint::at(id_of(after))));
-        self.disk.store_node(&mut self.delivery);
+        self.disk.store_node(&mut self.delivery, self.now);
         self.end_calls();
         for (number, message) in self.log.iter_mut().enumerate().skip(after + 1) {
             message.consumed.clear();
@@ -147,10 +153,17 @@ impl Model {
         }
     }
 
+    /// Offers some messages for another delivery, as a command that is then interrupted would.
+    pub(super) fn offer(&mut self, first: usize, messages: usize) {
+        for slice in self.chunk(first, self.log.len() - 1, messages).slices {
+            self.handle(Event::Offered { slice, are_letters: true, refusal: None });
+        }
+    }
+
     pub(super) fn expire(&mut self, messages: usize) {
         self.live = self.log.len().min(self.live + messages);
         self.unfinished.retain(|(_, number)| *number >= self.live);
-        let read_to = self.delivery.view().read_position().id;
+        let read_to = self.delivery.report().read_position.id;
         self.handle(Event::Expired(id_of(self.live).min(read_to.successor())));
     }
 
@@ -170,37 +183,39 @@ impl Model {
     pub(super) fn set_ordering(&mut self, ordering: Ordering) {
         self.end_calls();
         self.options.ordering = ordering;
-        self.handle(Event::Reconfigured(&self.options.clone()));
+        self.delivery.handle_with(self.options.clone(), |options| Event::Reconfigured(options), self.now);
         // Only the first message of a lane has a wait, and new options may shorten a backoff.
-        self.log.iter_mut().for_each(|message| message.declined = None);
+        for message in self.log.iter_mut() {
+            message.declined = None;
+        }
     }
 
     pub(super) fn resume(&mut self) {
         self.end_calls();
-        self.handle(Event::Resume);
+        self.handle(Event::Resume(0));
         self.disk.flush(&mut self.delivery, self.now);
-        self.log.iter_mut().for_each(|message| message.declined = None);
+        for message in self.log.iter_mut() {
+            message.declined = None;
+        }
     }
 
-    pub(super) fn handle(&mut self, event: Event<'_>) {
+    pub(super) fn handle(&mut self, event: Event<'static>) {
         self.delivery.handle(event, self.now);
         self.observe();
     }
 
     fn observe(&mut self) {
-        self.lost += self.delivery.take_expired();
-        self.most_memory = self.most_memory.max(self.delivery.view().memory());
+        self.most_memory = self.most_memory.max(self.delivery.report().memory);
     }
 
     /// Each message takes a millisecond.
     pub(super) fn run(&mut self, millis: u32) {
         let end = self.now + MILLISECOND * millis;
         while self.now < end {
-            self.delivery.limit_keys(self.interval);
-            while self.calls.len() < self.connections as usize && self.start_call() {}
-            self.read_ahead();
+            self.handle(Event::KeyInterval(self.interval));
+            while (self.calls.len() < self.connections as usize && self.start_call()) || self.read_ahead() {}
             let ends = self.calls.iter().map(|(at, ..)| *at);
-            self.now = ends.chain(self.delivery.view().next_deadline()).fold(end.min(self.next_write), Instant::min);
+            self.now = ends.chain(self.delivery.next_deadline()).fold(end.min(self.next_write), Instant::min);
             while let Some(index) = self.calls.iter().position(|(at, ..)| *at <= self.now) {
                 self.complete(index);
             }
@@ -208,7 +223,7 @@ impl Model {
                 self.next_write = self.now + SECOND;
                 self.keep();
                 self.disk.store_record(&mut self.delivery, Occasion::Interval, self.now);
-                self.disk.store_node(&mut self.delivery);
+                self.disk.store_node(&mut self.delivery, self.now);
             }
         }
     }
@@ -216,18 +231,18 @@ impl Model {
     /// Runs until the checkpoint is at the end, where it must leave no record.
     pub(super) fn drain(&mut self) {
         let deadline = self.now + SECOND * 20_000;
-        while number(self.delivery.view().checkpoint().id) < self.log.len() - 1 {
+        while number(self.delivery.report().checkpoint.id) < self.log.len() - 1 {
             assert!(
                 self.now < deadline,
                 "{} are left, from {:?}",
-                self.delivery.view().unfinished(),
-                self.delivery.view().oldest()
+                self.delivery.report().unfinished,
+                self.delivery.report().oldest
             );
             self.run(1000);
         }
         self.run(1000);
-        assert_eq!((self.unfinished.first(), self.delivery.view().unfinished()), (None, 0));
-        assert_eq!((self.delivery.view().token(), self.delivery.view().memory() < 1 << 20), (None, true));
+        assert_eq!((self.unfinished.first(), self.delivery.report().unfinished), (None, 0));
+        assert_eq!((self.delivery.report().token, self.delivery.report().memory < 1 << 20), (None, true));
     }
 
     /// The longest time from a put to the end of its call, in milliseconds.
@@ -243,32 +258,38 @@ impl Model {
     }
 
     fn keep(&mut self) {
-        self.delivery.limit_memory(self.memory);
+        self.delivery.memory = self.memory;
         self.disk.keep(&mut self.delivery, self.now);
-        while self.delivery.upkeep().can_regroup() {
-            let ids = self.delivery.upkeep().regrouping().unwrap();
-            let chunk = self.chunk_of(&ids, self.call_bytes);
-            self.delivery.upkeep().regroup(*ids.start(), chunk);
-            self.disk.keep(&mut self.delivery, self.now);
-        }
     }
 
     fn has_unread(&self) -> bool {
-        number(self.delivery.view().read_position().id) + 1 < self.log.len()
+        number(self.delivery.report().read_position.id) + 1 < self.log.len()
     }
 
     fn read(&mut self, messages: u32) {
-        let next = number(self.delivery.view().read_position().id) + 1;
+        let next = number(self.delivery.report().read_position.id) + 1;
         let chunk = self.chunk(next, self.log.len() - 1, (messages as usize).min(self.call_bytes / Self::size()));
         self.handle(Event::Read(chunk));
     }
 
-    fn read_ahead(&mut self) {
+    /// Returns whether there was anything to read.
+    fn read_ahead(&mut self) -> bool {
         self.keep();
-        while self.has_unread() && self.delivery.view().wanted_ahead() > 0 {
-            self.read(self.delivery.view().wanted_ahead());
-            self.keep();
+        let can_read = self.has_unread();
+        if !self.delivery.needs(Need::ReadAhead { can_read }) {
+            return false;
         }
+        match self.delivery.poll(Demand::ReadAhead { can_read }, self.now) {
+            Some(Action::Read(messages)) => self.read(messages),
+            Some(Action::Regroup(_)) if self.regroup_steps == 0 => return false,
+            Some(Action::Regroup(ids)) => {
+                self.regroup_steps -= 1;
+                let chunk = self.chunk_of(&ids, self.call_bytes);
+                self.handle(Event::Regrouped { from: *ids.start(), chunk });
+            }
+            other => panic!("{other:?}"),
+        }
+        true
     }
 
     fn start_call(&mut self) -> bool {
@@ -283,21 +304,22 @@ impl Model {
         };
         for _ in 0..1_000_000 {
             self.keep();
-            let has_work = self.delivery.has_work(self.has_unread(), self.now);
-            let action = self.delivery.poll(capacity, self.has_unread(), self.now);
+            let has_work = self.delivery.needs(Need::Call { can_read: self.has_unread() });
+            let action = self.delivery.poll(Demand::Call { capacity, can_read: self.has_unread() }, self.now);
             assert_eq!(action.is_some(), has_work);
             match action {
                 None => return false,
                 Some(Action::Read(count)) => self.read(count),
                 Some(Action::Reload(ids, bytes)) => {
                     let chunk = self.chunk_of(&ids, bytes);
-                    self.lost += self.delivery.restore_bodies(*ids.start(), chunk, self.now);
+                    self.delivery.handle(Event::Reloaded { from: *ids.start(), chunk }, self.now);
                     self.observe();
                 }
                 Some(Action::Send(request)) => {
                     self.send(&request);
                     return true;
                 }
+                other => panic!("{other:?}"),
             }
         }
         panic!("reading does not end");
@@ -321,7 +343,9 @@ impl Model {
         self.reads += last + 1 - first;
         let mut wanted = (first..=last).filter(|number| !(self.is_narrow && self.log[*number].is_optional));
         let mut batch = PutBatch::default();
-        wanted.clone().for_each(|number| batch.push(b"t", b"v", &[("hq-key", &self.log[number].key.to_be_bytes())]));
+        for number in wanted.clone() {
+            batch.push(b"t", b"v", &[("hq-key", &self.log[number].key.to_be_bytes())]);
+        }
         let slices = batch.seal(0, || id_of(wanted.next().unwrap())).into_iter().collect();
         let end = Position { id: id_of(last), number: None };
         Chunk { slices, end, is_filtered: self.is_narrow, expired_to: None, at_end: last == limit }
@@ -331,13 +355,24 @@ impl Model {
         let ids = request.slices.iter().flat_map(StoredSlice::messages).map(|message| message.unwrap().id);
         let numbers: Vec<usize> = ids.map(number).collect();
         assert!(numbers.is_sorted());
+        if self.options.ordering != Ordering::None {
+            let busy: BTreeSet<u32> =
+                self.calls.iter().flat_map(|(.., others)| others).map(|other| self.log[*other].key).collect();
+            assert!(numbers.iter().all(|number| !busy.contains(&self.log[*number].key)), "a key is in two calls");
+        }
+        if request.is_redelivery {
+            self.redeliveries.insert(request.call);
+            self.calls.push((self.now + MILLISECOND, request.call, numbers));
+            return;
+        }
         let mut earlier_in_call = BTreeMap::new();
         for &number in &numbers {
             let message = &self.log[number];
             assert!(message.consumed.is_empty() || message.may_repeat, "{number} was finished");
             assert!(!(self.is_narrow && message.is_optional), "{number} is filtered out");
             assert!(message.declined.is_none_or(|(_, due, _)| self.now + MILLISECOND >= due), "{number} comes early");
-            assert!(self.calls.iter().all(|(.., others)| others.binary_search(&number).is_err()), "{number} is in two calls");
+            let mut ordinary = self.calls.iter().filter(|(_, call, _)| !self.redeliveries.contains(call));
+            assert!(ordinary.all(|(.., others)| others.binary_search(&number).is_err()), "{number} is in two calls");
             let from = earlier_in_call.insert(message.key, number).map_or(0, |earlier| earlier + 1);
             let overtaken = self.unfinished.range((message.key, from)..(message.key, number)).next();
             assert!(self.options.ordering == Ordering::None || overtaken.is_none(), "{number} overtakes {overtaken:?}");
@@ -350,7 +385,8 @@ impl Model {
     fn complete(&mut self, index: usize) {
         let (_, call, numbers) = self.calls.remove(index);
         let declined = numbers.iter().zip(0..).find_map(|(number, count)| Some((count, (self.declines)(self.log[*number].key)?)));
-        let (consumed, rest) = numbers.split_at(declined.map_or(numbers.len(), |(count, _)| count as usize));
+        let tracked = if self.redeliveries.remove(&call) { &[] } else { &numbers[..] };
+        let (consumed, rest) = tracked.split_at(declined.map_or(usize::MAX, |(count, _)| count as usize).min(tracked.len()));
         for &number in consumed {
             let message = &mut self.log[number];
             message.consumed.push(self.now);

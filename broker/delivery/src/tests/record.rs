@@ -1,10 +1,10 @@
 //! Waiting costs disk and not progress, and a restart forgets nothing.
 
-use super::fairness::{DEFERRED, QUIET, SHAPES, scale};
+use super::fairness::QUIET;
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
-const SMALL: usize = 100_000;
+pub(super) const SMALL: usize = 100_000;
 
 /// A model in which every message of `keys` keys, with `each` messages, is deferred for an hour.
 fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
@@ -14,17 +14,17 @@ fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
     model.declines = Box::new(move |key| (key < keys).then_some(Reply::Deferred(HOUR)));
     model.put((0..keys * each).map(|n| n % keys));
     model.run(60_000);
-    assert_eq!(model.delivery.view().unfinished(), u64::from(keys * each));
+    assert_eq!(model.delivery.report().unfinished, u64::from(keys * each));
     model
 }
 
 #[test]
 fn a_split_never_has_too_few_messages_before_it() {
     let mut fixture = Fixture::new(Ordering::Key, 600, 600);
-    fixture.delivery.limit_memory(50_000);
+    fixture.delivery.memory = 50_000;
     fixture.drain(|_| Reply::Deferred(Duration::from_secs(3600)));
     for position in [1, 200, 400, 590] {
-        let split = fixture.delivery.view().split_at(id(position));
+        let split = fixture.delivery.details().split_at(id(position));
         assert!(!split.is_exact && split.before >= position.unsigned_abs() && split.before + split.after == 600, "{split:?}");
     }
 }
@@ -78,23 +78,21 @@ fn expiry_counts_the_messages_that_are_only_in_the_record() {
         model.expire(usize::MAX / 2);
         model.run(10);
         model.drain();
-        assert_eq!(model.lost + model.delivery.take_expired(), u64::from(300 * each), "{ordering:?}");
+        assert_eq!(model.delivery.lost, u64::from(300 * each), "{ordering:?}");
     }
 }
 
 #[test]
-fn a_skipped_backlog_is_dead_lettered_in_order_across_a_restart() {
+fn a_skipped_backlog_is_dead_lettered_in_one_ordered_batch_across_a_restart() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
     fixture.drain(|_| Reply::Deferred(HOUR));
-    fixture.delivery.skip_key(b"0");
+    fixture.delivery.handle(Event::SkipKey(b"0"), fixture.now);
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
     fixture.restart();
-    let mut letters = Vec::new();
-    while let Some(letter) = fixture.delivery.letters(64).pop() {
-        fixture.delivery.handle(Event::DeadLettered(letter.id), fixture.now);
-        fixture.disk.keep(&mut fixture.delivery, fixture.now);
-        letters.push(letter.id);
+    let letters: Vec<MessageId> = fixture.delivery.letters(64, fixture.now).iter().map(|letter| letter.id).collect();
+    for letter in &letters {
+        fixture.delivery.handle(Event::DeadLettered(*letter), fixture.now);
     }
     assert_eq!((letters, fixture.checkpoint()), ((2..=50).map(id).collect(), id(50)));
 }
@@ -112,6 +110,7 @@ fn a_record_that_is_drained_deletes_its_rows() {
 fn changes_that_do_not_fit_in_one_write_are_stored_in_several() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::None, max_span: 1_000_000, ..Default::default() }, 0, 1);
+    fixture.delivery.check_every = SPARSE_CHECKS;
     for last in 1..=20_000 {
         fixture.stored = 1..=last;
         let (call, _) = fixture.next_call().unwrap();
@@ -119,7 +118,7 @@ fn changes_that_do_not_fit_in_one_write_are_stored_in_several() {
     }
     fixture.restart();
     assert!(fixture.disk.writes > 1);
-    assert_eq!((fixture.delivery.view().unfinished(), fixture.next_call()), (20_000, None));
+    assert_eq!((fixture.delivery.report().unfinished, fixture.next_call()), (20_000, None));
 }
 
 #[test]
@@ -129,12 +128,11 @@ fn a_record_that_has_lost_a_row_is_found_damaged() {
     let last_by_age = model.disk.rows.keys().next_back().unwrap().clone();
     model.disk.rows.remove(&last_by_age);
     model.memory = usize::MAX;
-    model.delivery.limit_memory(usize::MAX);
+    model.delivery.memory = usize::MAX;
+    model.delivery.tick(model.now);
     let error = std::iter::from_fn(|| {
-        let query = model.delivery.upkeep().queries().next()?;
-        let rows: Vec<_> =
-            model.disk.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
-        Some(model.delivery.upkeep().load(&query, &rows, 0))
+        let query = model.delivery.queries(Rows::Needed, model.now).into_iter().next()?;
+        Some(model.disk.scan(&mut model.delivery, vec![query], model.now))
     })
     .find_map(Result::err);
     assert_eq!(error, Some(Damaged("some of its lanes are missing")));
@@ -146,9 +144,9 @@ fn the_progress_of_an_earlier_release_is_skipped_and_kept_until_it_is_passed() {
         let mut fixture = Fixture::new(ordering, 10, 10);
         let finished = r#""finished":{"after":"0:0","topics":"0","count":6,"ranges":"2:0-4:0 7:0-9:0","dead":"5:0"}"#;
         fixture.disk.node = format!(r#"{{"timestamp":0,"sequence":0,"attempts":3,{finished}}}"#).into_bytes();
-        fixture.delivery = fixture.disk.start(&fixture.options, 0, fixture.now);
+        fixture.delivery.replace(fixture.disk.start(&fixture.options, 0, fixture.now));
         fixture.restart();
-        assert_eq!(fixture.delivery.view().finished(), 6);
+        assert_eq!(fixture.delivery.report().finished, 6);
         let mut sent = Vec::new();
         let letters = fixture.drain(|ids| {
             sent.extend_from_slice(ids);
@@ -157,46 +155,5 @@ fn the_progress_of_an_earlier_release_is_skipped_and_kept_until_it_is_passed() {
         sent.sort_unstable();
         assert_eq!((sent, letters.len()), (vec![id(1), id(6), id(10)], 2), "{ordering:?}");
         assert!(letters.contains(&(id(1), 4)) && fixture.checkpoint() == id(10), "{ordering:?}: {letters:?}");
-    }
-}
-
-/// The model fails if a message is skipped, overtakes its key, comes early, loses attempts, or is repeated long after it was finished.
-#[test]
-fn nothing_is_forgotten_through_crashes_seeks_expiry_and_new_options() {
-    let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse().unwrap());
-    for seed in one.map_or(0..6 * scale(), |seed| seed..seed + 1) {
-        println!("HQUEUE_SEED={seed}");
-        fastrand::seed(seed.into());
-        let mut model = Model::with(ORDERINGS[1 + seed as usize % 2], fastrand::u32(1..8));
-        model.optional_every = fastrand::usize(2..20);
-        model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][seed as usize % 3];
-        for _ in 0..50 {
-            match fastrand::u8(..18) {
-                0 | 1 => model.crash(),
-                2 => model.restart(),
-                3 => model.replay(fastrand::usize(..model.log.len())),
-                4 => model.expire(fastrand::usize(..500)),
-                5 => model.handle(Event::Evict),
-                6 => model.set_narrow(fastrand::bool()),
-                7 => model.set_ordering(ORDERINGS[fastrand::usize(..3)]),
-                8 => model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][fastrand::usize(..3)],
-                9 => model.interval = fastrand::bool().then(|| Duration::from_millis(fastrand::u64(1..300))),
-                10 | 11 => {
-                    let failing = fastrand::u32(2..50);
-                    let deferred = fastrand::u32(1..10);
-                    let declines =
-                        move |key| (key % failing == 1).then_some(FAILED).or((key % deferred == 0).then_some(DEFERRED));
-                    model.declines = Box::new(declines);
-                }
-                12 => model.resume(),
-                13 => model.run_unwritable(fastrand::u32(..3000)),
-                14 => model.put((0..50).map(|_| fastrand::u32(QUIET))),
-                _ => model.put((0..fastrand::u32(..600)).map(fastrand::choice(SHAPES).unwrap().1)),
-            }
-            model.run(fastrand::u32(..[100, 3000][fastrand::usize(..2)]));
-        }
-        model.interval = None;
-        model.declines = Box::new(|_| None);
-        model.drain();
     }
 }

@@ -1,7 +1,6 @@
 //! Redriven messages follow the same rules as others, and are tried once.
 
 use super::*;
-use crate::event::Unaccepted;
 
 /// A subscriber that has finished 8 messages, which are offered again.
 fn redriving(ordering: Ordering, keys: i64) -> Fixture {
@@ -14,7 +13,7 @@ fn redriving(ordering: Ordering, keys: i64) -> Fixture {
 impl Fixture {
     fn offer(&mut self) {
         let slice = self.chunk(id(1), 8).slices.remove(0);
-        self.delivery.redrive(slice, None, self.now);
+        self.delivery.handle(Event::Offered { slice, are_letters: true, refusal: None }, self.now);
     }
 
     fn calls(&mut self) -> Vec<(CallId, Vec<i64>)> {
@@ -22,7 +21,7 @@ impl Fixture {
     }
 
     fn results(&self) -> Vec<Option<bool>> {
-        (1..=8).map(|n| self.delivery.view().redriven_result(id(n)).map(|result| result.is_ok())).collect()
+        (1..=8).map(|n| self.delivery.details().redriven(id(n)).map(|result| result.is_ok())).collect()
     }
 }
 
@@ -37,7 +36,7 @@ fn they_use_every_connection_that_the_ordering_allows() {
 #[test]
 fn they_wait_for_the_rate_and_for_deferrals_and_hold_back_only_their_key() {
     let mut fixture = redriving(Ordering::Key, 2);
-    fixture.delivery.limit_keys(Some(Duration::from_secs(1)));
+    fixture.delivery.handle(Event::KeyInterval(Some(Duration::from_secs(1))), fixture.now);
     fixture.stored = 1..=9;
     let mut sent = Vec::new();
     for second in 0..8 {
@@ -63,7 +62,7 @@ fn they_wait_for_a_deferral_of_their_key_but_not_for_its_backoff() {
         fixture.offer();
         fixture.drain(|_| Reply::All);
         assert_eq!(fixture.results(), (1..=8).map(|n| (!waits || n % 2 == 0).then_some(true)).collect::<Vec<_>>());
-        assert_eq!(fixture.delivery.view().is_redrive_moving(), waits);
+        assert_eq!(fixture.delivery.details().is_redrive_moving(), waits);
         fixture.now += Duration::from_secs(5);
         assert_eq!(fixture.calls().pop().unwrap().1, if waits { vec![1, 3, 5, 7] } else { vec![9] });
     }
@@ -79,7 +78,7 @@ fn a_failure_is_the_result_of_its_message_alone() {
             if ids.contains(&id(3)) { FAILED } else { Reply::All }
         });
         assert_eq!(fixture.results(), (1..=8).map(|n| Some(n != 3)).collect::<Vec<_>>(), "{ordering:?}");
-        assert_eq!((alone, fixture.checkpoint(), fixture.delivery.view().token()), (1, id(8), None));
+        assert_eq!((alone, fixture.checkpoint(), fixture.delivery.report().token), (1, id(8), None));
     }
 }
 
@@ -88,14 +87,46 @@ fn the_messages_of_an_interrupted_command_are_withdrawn() {
     let mut fixture = redriving(Ordering::Partition, 1);
     fixture.stored = 1..=9;
     fixture.drain(|_| Reply::Deferred(Duration::from_secs(3600)));
-    fixture.now = fixture.delivery.view().next_deadline().unwrap();
+    fixture.now = fixture.delivery.next_deadline().unwrap();
     assert_eq!(fixture.calls().pop().unwrap().1, [9]);
 }
 
 #[test]
 fn a_subscriber_that_cannot_be_called_leaves_them_untried() {
     let mut fixture = redriving(Ordering::None, 1);
-    fixture.delivery.give_up_redriven("paused");
-    assert_eq!(fixture.delivery.take_redriven(id(1)), Some(Err(Unaccepted::Untried("paused".to_owned()))));
+    fixture.delivery.handle(Event::OffersRefused("paused"), fixture.now);
+    assert_eq!(fixture.delivery.details().redriven(id(1)), Some(Err(Unaccepted::Untried("paused".to_owned()))));
     assert_eq!(fixture.next_call(), None);
+}
+
+#[test]
+fn a_letter_that_is_accepted_long_after_its_command_has_gone_is_removed() {
+    let mut fixture = redriving(Ordering::Key, 2);
+    let calls = fixture.calls();
+    fixture.now += Duration::from_secs(3600);
+    fixture.complete(calls[0].0, Reply::First(2));
+    fixture.complete(calls[1].0, Reply::Rejected);
+    assert_eq!(fixture.next_call(), None);
+    let Some(Action::RemoveLetters(ids)) = fixture.delivery.poll(Demand::Removals, fixture.now) else { panic!() };
+    assert_eq!(ids, [id(1), id(3)]);
+    fixture.delivery.handle_with(ids, |ids| Event::LettersRemoved(ids), fixture.now);
+    fixture.delivery.tick(fixture.now + Duration::from_secs(10));
+    assert!(fixture.delivery.details().is_only_checkpoint(fixture.now));
+}
+
+#[test]
+fn an_older_letter_that_is_offered_late_is_not_overtaken_by_further_ones() {
+    let mut fixture = Fixture::new(Ordering::Key, 8, 1);
+    fixture.drain(|_| Reply::All);
+    let slice = fixture.chunk(id(4), 5).slices.remove(0);
+    fixture.delivery.handle(Event::Offered { slice, are_letters: true, refusal: None }, fixture.now);
+    let mut sent = Vec::new();
+    for _ in 0..2 {
+        fixture.offer();
+        fixture.drain(|ids| {
+            sent.extend(ids.iter().map(|id| id.timestamp));
+            Reply::All
+        });
+    }
+    assert_eq!(sent, [4, 5, 1, 2, 3, 6, 7, 8]);
 }

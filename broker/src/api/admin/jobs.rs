@@ -16,7 +16,7 @@ use crate::partition::{Found, look_up};
 use crate::peer::calls::ReadJobs;
 use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
-use crate::subscription::{Job, Jobs, Stage};
+use crate::subscription::{Job, Jobs, Stage, list_jobs};
 use crate::wire::{to_i32, to_i64, wire_id};
 
 const MAX_LIMIT: usize = 1000;
@@ -67,7 +67,7 @@ impl JobLists {
         let limit = question.limit.min(MAX_LIMIT);
         let _permit = self.lists.acquire().await;
         for worker in subscription.workers() {
-            jobs.merge(worker.jobs().list(limit).await, limit);
+            jobs.merge(list_jobs(&worker, limit).await, limit);
         }
         let waiting = jobs.waiting.iter().map(|job| (job.partition, job.id.into())).collect();
         let mut errors = subscription.reporter().calls.last_errors(&waiting);

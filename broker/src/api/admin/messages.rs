@@ -18,9 +18,9 @@ use crate::explain::Explainer;
 use crate::memory::{Budget, Tenant, cost};
 use crate::partition::{Found, look_up};
 use crate::peer::Access;
-use crate::peer::calls::{FindFormerLetters, FormerLetter};
+use crate::peer::calls::{FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::refusal::Refusal;
-use crate::subscription::{Unaccepted, Unskippable};
+use crate::subscription::{Commands, Unaccepted, Unskippable};
 use crate::wire::{read_id, wire_id};
 
 /// For a forwarded command that may wait for a call to the subscriber.
@@ -75,7 +75,7 @@ impl MessageAdmin {
             return Err(Refusal::offline(format!("{place} is not being delivered: see the status")));
         };
         // No message has the highest id, so expecting it only reveals the blocking one.
-        let id = match worker.commands().skip(if args.dry_run { Some(MessageId::MAX) } else { expected }).await {
+        let id = match Commands(&worker).skip(if args.dry_run { Some(MessageId::MAX) } else { expected }).await {
             Ok(id) => id,
             Err(Unskippable::Other(id)) if args.dry_run && expected.is_none_or(|expected| expected == id) => {
                 return Ok(wire_id(id));
@@ -117,7 +117,7 @@ impl MessageAdmin {
         let message = slice.messages().flatten().next();
         if !message.as_ref().is_some_and(|message| worker.filter().wants(message)) {
             return not_sent("the subscriber's filter excludes it");
-        } else if !worker.commands().standing(id, message.as_ref()).await.is_finished {
+        } else if !Commands(&worker).standing(id, message.as_ref()).await.is_finished {
             return not_sent("the subscriber has not finished it yet, and explain shows why");
         }
         // An offline dead-letter queue is no reason to refuse.
@@ -125,7 +125,7 @@ impl MessageAdmin {
         if letters.iter().any(|letter| letter.subscriber.as_ref() == Some(&args.subscriber)) {
             return not_sent("it is a dead letter, so redrive it");
         }
-        match worker.commands().redeliver(slice).await {
+        match Commands(&worker).redeliver(slice, false).await {
             Ok(accepted) => Ok(TResent::new(accepted > 0, accepted == 0, None)),
             Err(Unaccepted::Failed(error)) => Ok(TResent::new(false, false, error)),
             Err(Unaccepted::Untried(why)) => Err(wrong_state(format!("message {id} cannot be delivered now: {why}"))),
@@ -198,7 +198,16 @@ impl MessageAdmin {
 
     pub async fn add_dead_letter(&self, context: RequestContext, args: rpc::AddDeadLetterArgs) -> Result<(), Refusal> {
         let letters = self.broker.registry.find(&args.queue_name).await?;
-        self.dead_letters.add(context.origin, &letters, args.letter).await
+        self.dead_letters.add(context.origin, &letters, vec![args.letter]).await
+    }
+
+    pub async fn add_dead_letters(&self, context: RequestContext, args: rpc::RedeliverArgs) -> Result<(), Refusal> {
+        let letters = self.broker.registry.find(&args.queue_name).await?;
+        self.dead_letters.add(context.origin, &letters, args.messages).await
+    }
+
+    pub async fn remove_accepted(&self, context: RequestContext, accepted: RemoveAccepted) -> Result<(), Refusal> {
+        self.dead_letters.remove_accepted(context.origin, accepted).await
     }
 
     pub async fn find_dead_letters(

@@ -23,6 +23,7 @@ use crate::catalog::{Change, Queue};
 use crate::partition::count_between;
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
+use crate::subscription::{PullCursor, lag};
 use crate::time::Moment;
 use crate::wire::to_i64;
 
@@ -180,9 +181,9 @@ impl Seeks {
         }
         queue.waiters.wake_fetches(partition);
         // This commit moves nothing, and counts as stored once the seek is.
-        let barrier = worker.pull_cursor().commit(MessageId::MIN);
+        let barrier = PullCursor(&worker).commit(MessageId::MIN);
         self.broker.checkpoints.write_now(&worker).await;
-        let is_stored = worker.pull_cursor().is_stored(barrier) && !worker.is_closed();
+        let is_stored = PullCursor(&worker).is_stored(barrier) && !worker.is_closed();
         self.broker
             .checkpoints
             .disk_full("the seek applies, but is not stored yet")
@@ -215,7 +216,7 @@ impl Seeks {
         for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
             let target = queue.checkpoint_at(partition, &position)?;
             let count = |ids| count_between(&*queue.store, partition, &filter, ids, max_inspected);
-            let Some(split) = queue.worker(&name, partition).map(|worker| worker.split_at(target)) else {
+            let Some(split) = queue.worker(&name, partition).map(|worker| lag::split_at(&worker, target)) else {
                 // With a lost checkpoint, any message may have been delivered before.
                 replayed += count(target.successor()..MessageId::MAX).await?.messages;
                 exact = false;

@@ -17,7 +17,7 @@ use crate::cluster::Feature;
 use crate::peer::calls::SkipOwnedKey;
 use crate::peer::{Access, Route, ask};
 use crate::refusal::Refusal;
-use crate::subscription::{KeyUnskippable, SkippedKey};
+use crate::subscription::{Commands, KeyUnskippable, SkippedKey};
 use crate::wire::to_i64;
 
 /// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
@@ -86,7 +86,7 @@ impl KeySkips {
         let (Some(_guard), Some(worker)) = (queue.ownership.enter(partition), queue.worker(&part.subscriber, partition)) else {
             return Err(Refusal::offline(format!("{place} is not being delivered: see the status")));
         };
-        let skipped = worker.commands().skip_key(&part.key, part.is_dry_run).await;
+        let skipped = Commands(&worker).skip_key(&part.key, part.is_dry_run).await;
         let SkippedKey { messages, remaining } = skipped.map_err(|why| match why {
             KeyUnskippable::NotKeyed => not_keyed(&part.subscriber),
             KeyUnskippable::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", queue.name)),

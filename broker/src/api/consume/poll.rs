@@ -25,6 +25,7 @@ use crate::peer::ask;
 use crate::peer::calls::AwaitMessages;
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
+use crate::subscription::PullCursor;
 use crate::wire::read_id;
 
 /// How long one round waits. The next one sees partitions that were added or have moved.
@@ -206,7 +207,7 @@ impl Poller {
                 };
                 if is_pulled {
                     // The partition has a consumer, although it is not fetched from while it is empty.
-                    worker.pull_cursor().note_fetch(&[]);
+                    PullCursor(&worker).note_fetch(&[]);
                 }
                 committed.last >= Some(worker.checkpoint().id.successor().max(MessageId::new(timestamp, sequence)))
             };

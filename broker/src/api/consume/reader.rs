@@ -34,7 +34,7 @@ use crate::memory::limit;
 use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::{Subscription, SubscriptionState, SubscriptionWorker};
+use crate::subscription::{PullCursor, Subscription, SubscriptionState, SubscriptionWorker};
 use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
@@ -185,13 +185,13 @@ impl Reader {
                 if worker.checkpoint().id.successor() < committed {
                     return Ok(false);
                 }
-                worker.pull_cursor().commit(id)
+                PullCursor(&worker).commit(id)
             };
-            if !worker.pull_cursor().is_stored(commit) {
-                worker.pull_cursor().note_number(commit, queue.number_after(partition, commit.id).await?);
+            if !PullCursor(&worker).is_stored(commit) {
+                PullCursor(&worker).note_number(commit, queue.number_after(partition, commit.id).await?);
                 self.broker.checkpoints.write_now(&worker).await;
             }
-            if worker.pull_cursor().is_stored(commit) {
+            if PullCursor(&worker).is_stored(commit) {
                 return Ok(true);
             }
         }
@@ -263,9 +263,9 @@ impl Reader {
         let next = scanner.position_after(&slices);
         let damaged = scanner.damage_before(next).map(|(_, messages)| messages).sum();
         if let (Some(worker), Some(checkpoint)) = (&worker, checkpoint) {
-            worker.pull_cursor().count_unread(checkpoint, scanner.take_missing());
+            PullCursor(worker).count_unread(checkpoint, scanner.take_missing());
         }
-        worker.inspect(|worker| worker.pull_cursor().note_fetch(&slices));
+        worker.inspect(|worker| PullCursor(worker).note_fetch(&slices));
         let (next, continuity) = match check {
             Some(check) => check.finish(scanner, &slices, at_end).await?,
             None => (next, Continuity::default()),

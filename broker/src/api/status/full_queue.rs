@@ -31,7 +31,7 @@ pub async fn warning(queue: &Queue, broker: &str) -> Option<String> {
     let (id, key, subscriber, worker) = oldest?;
     let name = &queue.name;
     let partition = worker.partition();
-    let summary = worker.snapshot(true);
+    let summary = worker.summary(true);
     let (key, advice) = if summary.keys.iter().any(|standing| standing.key == key && standing.held.is_some()) {
         (warned_key(&key), "--key KEY` dead-letters the key's backlog".to_owned())
     } else {

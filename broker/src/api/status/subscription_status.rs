@@ -12,7 +12,7 @@ use hqueue_storage::store::StoreError;
 use super::keys;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
-use crate::subscription::{Status, Subscription, SubscriptionWorker};
+use crate::subscription::{Status, Subscription, SubscriptionWorker, lag};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -139,21 +139,24 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
         return Ok(Lag { messages: 0, exact: true, oldest: None });
     }
     if worker.awaits_survey() {
-        let known = worker.known_backlog();
+        let known = lag::known_backlog(worker);
         return Ok(Lag { messages: known.count.messages, exact: false, oldest: known.oldest.map(|id| Moment(id.timestamp)) });
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
-    worker.drop_missing(backlog.oldest).await;
-    if let Some(read) = worker.numbered_position()
+    lag::drop_missing(worker, backlog.oldest).await;
+    let report = worker.report();
+    let read = report.read_position;
+    if read.number.is_some()
+        && report.phase.reads()
         && let Some(first) = queue.number_after(worker.partition(), read.id).await?
     {
-        worker.count_expired(read, first);
+        lag::count_expired(worker, read, first);
     }
-    let messages = worker.lag(backlog.count.messages, backlog.oldest).await?;
+    let messages = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
     Ok(Lag {
         messages,
         exact: backlog.count.exact || backlog.count.messages == 0,
-        oldest: worker.jobs().oldest_waiting(backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
+        oldest: lag::oldest_waiting(worker, backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
     })
 }
 
@@ -178,7 +181,7 @@ pub async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64
             Some(backlog) => (backlog.count, backlog.oldest),
             None => (queue.store.count_from(partition, from, topics, 0).await?, None),
         };
-        lag += worker.lag(count.messages, oldest).await?;
+        lag += lag::count(&worker, count.messages, oldest).await?;
     }
     Ok(lag)
 }

@@ -90,7 +90,9 @@ mod tests {
     fn rounds_are_bounded_and_everything_has_its_turn() {
         let now = Instant::now();
         let mut pacing = Pacing::new(SHARED_WRITES, now);
-        (0..1000).for_each(|n| pacing.push(n, if n < 900 { Urgency::Prompt } else { Urgency::Lazy }, now));
+        for n in 0..1000 {
+            pacing.push(n, if n < 900 { Urgency::Prompt } else { Urgency::Lazy }, now);
+        }
         let mut round = |at| pacing.take_round(at).into_iter().map(|(n, _)| n).collect::<Vec<_>>();
         assert_eq!(round(now), Vec::from_iter(0..250));
         assert_eq!(round(now + LAZY_DELAY), Vec::from_iter((250..475).chain(900..925)));
@@ -103,7 +105,9 @@ mod tests {
         let now = Instant::now();
         for (max_writes, expected) in [(usize::MAX, 200), (SHARED_WRITES, 125)] {
             let mut pacing = Pacing::new(max_writes, now);
-            (0..120_000).for_each(|n| pacing.push(n, Urgency::Lazy, now));
+            for n in 0..120_000 {
+                pacing.push(n, Urgency::Lazy, now);
+            }
             assert_eq!(pacing.take_round(now + LAZY_DELAY).len(), expected);
         }
     }

@@ -108,7 +108,9 @@ impl CheckpointUpdater {
     async fn write_round(self: &Arc<Self>, is_flush: bool) {
         let mut last_flush = self.last_flush.lock().await;
         let workers = if is_flush { self.queue.lock().take_all() } else { self.queue.lock().take_round(Instant::now()) };
-        workers.iter().for_each(|(worker, urgency)| _ = worker.checkpoint_state().set_queued(*urgency, false));
+        for (worker, urgency) in &workers {
+            _ = worker.checkpoint_state().set_queued(*urgency, false);
+        }
         let writes: Vec<_> = workers.into_iter().map(|(worker, _)| self.store(worker)).collect();
         stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).count().await;
         *last_flush = Some(Instant::now());

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use hqueue_delivery::{Damaged, Query, RecordWrite, Token};
 use hqueue_storage::delayed::{Row, Value};
 use hqueue_storage::store::StoreError;
 
 use super::table::{Lease, RecordTable};
-use hqueue_delivery::{Damaged, Query, RecordWrite, Token};
 
 /// Bounds the memory of a round of scans, and the load that one partition puts on a remote store.
 const CONCURRENT_SCANS: usize = 32;

@@ -4,12 +4,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use hqueue_delivery::{Token, head_key, rows_of, subscriber_of, token_of};
 use hqueue_metadata::{Checkpoint, MetadataStore, Progress, paths};
 use hqueue_storage::delayed::Change;
 
 use super::table::{Lease, RecordTable};
 use crate::refusal::Refusal;
-use hqueue_delivery::{Token, head_key, rows_of, subscriber_of, token_of};
 
 /// Pieces have a few kilobytes, so a page of them takes a few megabytes at most.
 const PAGE_ROWS: usize = 1000;

@@ -156,7 +156,9 @@ impl RecordTable {
         guard.0.take_if(|_| result.is_ok());
         drop(guard);
         // A requester may have been cancelled.
-        requesters.into_iter().for_each(|done| _ = done.send(result.clone()));
+        for done in requesters {
+            _ = done.send(result.clone());
+        }
     }
 
     /// The number of leases so far, which tells whether the table has been cleared since.
@@ -171,7 +173,9 @@ impl RecordTable {
             return Ok(());
         }
         self.leases.fetch_add(1, Relaxed);
-        self.partitions.lock().values().for_each(|partition| *partition.lease.lock() = None);
+        for partition in self.partitions.lock().values() {
+            *partition.lease.lock() = None;
+        }
         self.table()?.clear().await
     }
 

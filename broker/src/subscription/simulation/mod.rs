@@ -43,7 +43,7 @@ use crate::explain::state_of;
 use crate::memory::DeliveryBudget;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::subscription::{
-    BrokerParts, CheckpointUpdater, Checkpointed, EndpointSpec, QueueParts, Readers, RecordTable, Subscription,
+    BrokerParts, CheckpointUpdater, Checkpointed, Commands, EndpointSpec, QueueParts, Readers, RecordTable, Subscription,
     SubscriptionState, Takes, Unread,
 };
 use crate::tasks::TaskScope;
@@ -314,9 +314,9 @@ impl Simulation {
             for worker in subscription.workers().iter().filter(|_| self.world.lock().has_proxy) {
                 let is_poison =
                     |id| matches!(self.world.lock().fates[&(worker.partition(), id)], Fate::Poison(_) | Fate::Flaky(1.., _));
-                if let Some(obstacle) = worker.summary().obstacles.iter().find(|o| o.uncounted > 2 && is_poison(o.id)) {
+                if let Some(obstacle) = worker.summary(false).obstacles.iter().find(|o| o.uncounted > 2 && is_poison(o.id)) {
                     self.world.lock().blamed.insert((worker.partition(), obstacle.id));
-                    let _ = worker.commands().skip(Some(obstacle.id)).await;
+                    let _ = Commands(&worker).skip(Some(obstacle.id)).await;
                 }
             }
         }
@@ -446,7 +446,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
                 .subscription
                 .workers()
                 .iter()
-                .map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.summary())),
+                .map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.summary(false))),
         );
     }
     if let Some(place) = poison.iter().find(|place| state.accepted.contains_key(*place)) {

@@ -1,6 +1,7 @@
 //! The rules for failures in `docs/guarantees.md`, on one broker.
 
 use super::*;
+use crate::subscription::lag;
 
 const NOT_FOUND: Fate = Fate::Poison(Misbehavior::Breaks);
 const ERROR: Fate = Fate::Poison(Misbehavior::MinusOne);
@@ -119,11 +120,11 @@ fn finished_messages_that_are_gone_do_not_lower_the_lag() {
         subscription.set_paused(true);
         let worker = subscription.worker(0).unwrap();
         simulation.put(0, &[Fate::Good; 5]);
-        assert_eq!(worker.lag(36, None).await.unwrap(), 6);
+        assert_eq!(lag::count(&worker, 36, None).await.unwrap(), 6);
         store.truncate().await.unwrap();
         simulation.put(0, &[Fate::Good; 20]);
-        assert_eq!(worker.lag(20, None).await.unwrap(), 20);
+        assert_eq!(lag::count(&worker, 20, None).await.unwrap(), 20);
         subscription.truncated();
-        assert_eq!(worker.lag(20, None).await.unwrap(), 20);
+        assert_eq!(lag::count(&worker, 20, None).await.unwrap(), 20);
     });
 }

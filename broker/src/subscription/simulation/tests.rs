@@ -1,6 +1,7 @@
 //! What has to hold in every schedule, and in a day of one trouble.
 
 use super::*;
+use crate::subscription::PullCursor;
 
 /// As many as take about 10 s.
 const QUICK_SEEDS: u64 = 5;
@@ -101,7 +102,7 @@ fn a_commit_writes_its_own_checkpoint() {
         let workers = partitions.map(|p| simulation.broker().subscription.worker(p).unwrap());
         let last = partitions.map(|p| simulation.broker().store.committed(p).unwrap().last.unwrap());
         simulation.world.lock().accept_all();
-        let commits: Vec<_> = workers.iter().zip(last).map(|(worker, last)| worker.pull_cursor().commit(last)).collect();
+        let commits: Vec<_> = workers.iter().zip(last).map(|(worker, last)| PullCursor(&worker).commit(last)).collect();
         let versions = || partitions.map(|p| simulation.node(p).version);
         let before = versions();
         let updater = Arc::clone(&simulation.broker().parts.checkpoints);
@@ -110,7 +111,7 @@ fn a_commit_writes_its_own_checkpoint() {
         assert!(began.elapsed() < Duration::from_secs(1), "it waits for nothing");
         assert_eq!(simulation.node(0).id, last[0]);
         assert_eq!(versions(), [before[0] + 1, before[1]], "one write, of its own node");
-        assert!(workers[0].pull_cursor().is_stored(commits[0]) && !workers[1].pull_cursor().is_stored(commits[1]));
+        assert!(PullCursor(&workers[0]).is_stored(commits[0]) && !PullCursor(&workers[1]).is_stored(commits[1]));
         sleep(Duration::from_secs(5)).await;
         assert_eq!(simulation.node(1).id, last[1], "the other is written in its time");
         assert_eq!(versions(), [before[0] + 1, before[1] + 1]);

@@ -330,28 +330,36 @@ impl DeadLetterBox for Incarnation {
         true
     }
 
-    fn keep(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, letters: Vec<DeadLetter>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let place = (letter.partition, letter.message.first);
+            let place_of = |letter: &DeadLetter| (letter.partition, letter.message.first);
             let fails = self.delay().await;
             let mut state = self.world.lock();
-            if letter.message.count != 1 {
-                state.note(format!("a letter of {} messages", letter.message.count));
-            }
-            if !state.blamed.contains(&place) {
-                let (fate, DeadLetter { attempts, error, .. }) = (state.fates[&place], &letter);
-                state.note(format!(
-                    "{place:?} ({fate:?}) was dead-lettered, and never failed alone: {attempts} attempts, {error}"
-                ));
+            for letter in &letters {
+                let place = place_of(letter);
+                if letter.message.count != 1 {
+                    state.note(format!("a letter of {} messages", letter.message.count));
+                }
+                if !state.blamed.contains(&place) {
+                    let fate = state.fates[&place];
+                    let DeadLetter { attempts, error, .. } = letter;
+                    state.note(format!(
+                        "{place:?} ({fate:?}) was dead-lettered, and never failed alone: {attempts} attempts, {error}"
+                    ));
+                }
             }
             state.may_overtake |= fails || state.are_letters_down;
             if state.are_letters_down || (fails && state.random.bool()) {
                 return Err("the disk is full".to_owned());
             }
-            state.letters.insert(place);
+            state.letters.extend(letters.iter().map(place_of));
             // Kept, and the answer is lost.
             if fails { Err("no answer".to_owned()) } else { Ok(()) }
         })
+    }
+
+    fn remove<'a>(&'a self, _: &'a str, _: &'a str, _: i16, _: &'a [MessageId]) -> BoxFuture<'a, Result<(), String>> {
+        unreachable!("nothing is redriven")
     }
 }
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::{Action, Demand, Event, Need};
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep};
 
+use super::host::Host;
 use super::reader::BatchReader;
-use super::state::{Turn, Update, WorkerState};
-use super::subscription_worker::SubscriptionWorker;
+use super::state::{Turn, WorkerState};
 
 /// How often a command that reads to the end checks whether an eviction has made room.
 const ROOM_CHECK: Duration = Duration::from_millis(10);
@@ -21,51 +22,56 @@ pub(super) enum Unread {
 }
 
 /// Keeps the state machine in the mode for reading to the end.
-struct ReadingToEnd<'a>(&'a Arc<SubscriptionWorker>);
+struct ReadingToEnd<'a, W: Host>(&'a Arc<W>);
 
-impl Drop for ReadingToEnd<'_> {
+impl<W: Host> Drop for ReadingToEnd<'_, W> {
     fn drop(&mut self) {
-        self.0.update(|state| state.delivery.read_to_end(false));
+        self.0.update(|state| state.handle(Event::ReadToEnd(false)));
     }
 }
 
 /// Starts the task if the state calls for it. `is_served_soon`: the worker has just asked for a sender, which may be free.
-pub(super) fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, is_served_soon: bool, now: Instant) {
+pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState, is_served_soon: bool, now: Instant) {
     let may_read = !is_served_soon || state.reading.is_behind;
     if !state.reading.is_ahead_running && has_step(worker, state, may_read, now) {
         state.reading.is_ahead_running = true;
-        worker.context.scope.spawn(run(Arc::clone(worker)));
+        worker.context().scope.spawn(run(Arc::clone(worker)));
     }
 }
 
-fn has_step(worker: &SubscriptionWorker, state: &mut WorkerState, may_read: bool, now: Instant) -> bool {
-    ((may_read && wanted(worker, state, now) > 0) || state.delivery.upkeep().can_regroup())
+fn has_step(worker: &Arc<impl Host>, state: &WorkerState, may_read: bool, now: Instant) -> bool {
+    // The first question is the cheap one, and usually the only one.
+    state.delivery.needs(Need::ReadAhead { can_read: may_read })
+        && state.delivery.needs(Need::ReadAhead { can_read: may_read && can_read(worker, state, now) })
         && !state.is_closed
         && state.timers.suspended_until.is_none_or(|until| until <= now)
-        && !worker.context.scope.stop.is_cancelled()
+        && !worker.context().scope.stop.is_cancelled()
 }
 
-fn wanted(worker: &SubscriptionWorker, state: &WorkerState, now: Instant) -> u32 {
-    let wanted = if state.can_read(now) && state.turn != Turn::Running { state.delivery.view().wanted_ahead() } else { 0 };
-    if wanted > 0 && !state.hold.is_active(now) && worker.context.gate.is_open(worker.partition()) { wanted } else { 0 }
+fn can_read(worker: &Arc<impl Host>, state: &WorkerState, now: Instant) -> bool {
+    state.can_read(now)
+        && state.turn != Turn::Running
+        && !state.hold.is_active(now)
+        && worker.context().gate.is_open(worker.partition())
 }
 
-async fn run(worker: Arc<SubscriptionWorker>) {
+async fn run(worker: Arc<impl Host>) {
     let reader = BatchReader::without_sender(&worker);
     loop {
         let step = async {
             let _memory = reader.reserve().await;
-            let (regroups, messages, epoch) = {
-                let mut state = worker.state.lock();
-                (state.delivery.upkeep().can_regroup(), wanted(&worker, &state, Instant::now()), state.reading.epoch)
+            let (action, epoch) = {
+                let mut state = worker.lock();
+                let can_read = can_read(&worker, &state, Instant::now());
+                (state.poll(Demand::ReadAhead { can_read }), state.reading.epoch)
             };
-            match (regroups, messages) {
-                (true, _) => reader.regroup().await,
-                (false, 0) => Ok(()),
-                (false, _) => reader.read(messages, epoch).await,
+            match action {
+                Some(Action::Read(messages)) => reader.read(messages, epoch).await,
+                Some(Action::Regroup(ids)) => reader.regroup(ids, epoch).await,
+                _ => Ok(()),
             }
         };
-        if let Some(Err(error)) = worker.context.scope.stop.run_until_cancelled(Box::pin(step)).await {
+        if let Some(Err(error)) = worker.context().scope.stop.run_until_cancelled(Box::pin(step)).await {
             reader.on_error(&error);
         }
         tokio::task::yield_now().await;
@@ -80,28 +86,32 @@ async fn run(worker: Arc<SubscriptionWorker>) {
 }
 
 /// Reads every message up to `last`, whether or not the subscriber is being called.
-pub(super) async fn read_to(worker: &Arc<SubscriptionWorker>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
+pub(super) async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
     let reader = BatchReader::without_sender(worker);
     let _mode = ReadingToEnd(worker);
     while Instant::now() < deadline {
         let memory = reader.reserve().await;
         let (messages, epoch) = worker.update(|state| {
-            state.delivery.read_to_end(true);
-            let view = state.delivery.view();
-            if view.read_position().id >= last && !view.is_changing() {
+            state.handle(Event::ReadToEnd(true));
+            let report = state.delivery.report();
+            if report.read_position.id >= last && report.phase.reads() {
                 return Ok((None, 0));
-            } else if view.is_span_full() {
+            } else if report.is_span_full {
                 return Err(Unread::SpanIsFull);
             }
-            let is_free = !state.reading.is_reading && state.hold.adoptions == 0;
-            Ok((Some(if is_free { view.room_left() } else { 0 }), state.reading.epoch))
+            let is_free = report.phase.reads() && !state.reading.is_reading && state.hold.adoptions == 0;
+            Ok((Some(if is_free { state.delivery.details().room_left() } else { 0 }), state.reading.epoch))
         })?;
         let Some(messages) = messages else { return Ok(()) };
-        let has_read = messages > 0 && reader.read(messages, epoch).await.inspect_err(|error| reader.on_error(error)).is_ok();
+        let mut has_read = messages > 0;
+        if has_read && let Err(error) = reader.read(messages, epoch).await {
+            reader.on_error(&error);
+            has_read = false;
+        }
         drop(memory);
         // The newest messages may have expired, so that reading ends before `last`.
         let is_at_end = || {
-            let state = worker.state.lock();
+            let state = worker.lock();
             state.reading.epoch == epoch && !state.reading.is_behind && !state.reading.is_reading && !state.reading.has_unread
         };
         if !has_read {

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use hqueue_delivery::{Chunk, Position};
 use hqueue_storage::store::StoreError;
 
 use crate::partition::{Fill, Hole, MessageScanner, MissingCounts};
-use hqueue_delivery::{Chunk, Position};
 
 /// Chunks that the scanner may be ahead of the sender. Each is at most one full batch.
 const CAPACITY: usize = 1;
@@ -32,8 +32,12 @@ impl Scan {
         }
         let slices = scanner.take(messages, bytes)?;
         let is_drained = scanner.is_hand_empty();
-        let id = slices.last().filter(|_| !is_drained).map_or(scanner.scanned_to().predecessor(), |slice| slice.last);
-        let (end, missing) = (Position { id, number: scanner.number() }, scanner.take_missing());
+        let id = match slices.last() {
+            Some(slice) if !is_drained => slice.last,
+            _ => scanner.scanned_to().predecessor(),
+        };
+        let end = Position { id, number: scanner.number() };
+        let missing = scanner.take_missing();
         let at_end = is_drained && fill == Fill::End;
         let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), expired_to: missing.expired_to, at_end };
         Ok(Self { chunk, missing, holes: scanner.take_holes(), was_cold })
@@ -46,8 +50,9 @@ impl Scan {
 
 /// A scanner and the channel that it fills.
 ///
-/// The scanner has no permanent task. A sender that finds the buffer empty runs it inline, which is cheapest for messages in the tail
-/// cache. For a backlog on disk, a short-lived task runs it while a call is in flight.
+/// Every chunk of a backlog passes through the channel. The scanner has no permanent task: if the backlog is on disk, a short-lived task
+/// runs it while a call is in flight, and otherwise the sender does. Only a scan that reaches the end of the partition while the sender
+/// waits for it is handed over directly.
 #[derive(Debug)]
 pub struct ScanBuffer {
     scanner: tokio::sync::Mutex<MessageScanner>,
@@ -72,19 +77,32 @@ impl ScanBuffer {
             return false;
         }
         let scan = self.scan(&mut scanner, messages, bytes).await;
-        self.bytes.fetch_add(scan.as_ref().map_or(0, Scan::bytes), Relaxed);
-        self.input.send(scan).await.is_ok()
+        self.push(scan)
     }
 
     /// Takes the chunk in the buffer, or else scans the next one. Only one reader may call this at a time.
     pub async fn next(&self, messages: u32, bytes: usize) -> Result<Scan, StoreError> {
         let mut scanner = self.scanner.lock().await;
-        let Ok(buffered) = self.output.try_recv() else { return self.scan(&mut scanner, messages, bytes).await };
-        let mut scan = buffered?;
+        let mut scan = loop {
+            if let Ok(buffered) = self.output.try_recv() {
+                break buffered?;
+            }
+            let scan = self.scan(&mut scanner, messages, bytes).await?;
+            if scan.chunk.at_end {
+                return Ok(scan);
+            }
+            self.push(Ok(scan));
+        };
         self.bytes.fetch_sub(scan.bytes(), Relaxed);
         // More may have been committed since it was scanned.
         scan.chunk.at_end = false;
         Ok(scan)
+    }
+
+    /// Requires the scanner's lock, and room in the channel.
+    fn push(&self, scan: Result<Scan, StoreError>) -> bool {
+        self.bytes.fetch_add(scan.as_ref().map_or(0, Scan::bytes), Relaxed);
+        self.input.try_send(scan).is_ok()
     }
 
     async fn scan(&self, scanner: &mut MessageScanner, messages: u32, bytes: usize) -> Result<Scan, StoreError> {

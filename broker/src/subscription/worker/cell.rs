@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::{Delivery, Event, Start};
 use hqueue_metadata::{Checkpoint, Progress};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -17,7 +18,6 @@ use super::state::WorkerState;
 use crate::memory::{Charge, Size};
 use crate::subscription::checkpoint::CheckpointState;
 use crate::subscription::flow::Lookahead;
-use hqueue_delivery::{Delivery, Start};
 
 /// A worker that is woken twice within this time is busy, and keeps its state with what it has learned about its consumer.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,9 +63,15 @@ pub(super) struct StateGuard<'a> {
 }
 
 impl StateCell {
-    pub(super) fn new(context: Arc<WorkerContext>, checkpoint: Checkpoint, progress: Progress, hold: Hold) -> Self {
-        let awake = Some(awaken(&context, checkpoint, progress, hold));
-        let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume: 0 };
+    pub(super) fn new(
+        context: Arc<WorkerContext>,
+        checkpoint: Checkpoint,
+        progress: Progress,
+        hold: Hold,
+        last_resume: i64,
+    ) -> Self {
+        let awake = Some(awaken(&context, checkpoint, progress, hold, last_resume));
+        let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume };
         Self { context, slot: Mutex::new(Slot { awake, resting, woken: None }) }
     }
 
@@ -73,11 +79,11 @@ impl StateCell {
         let mut slot = self.slot.lock();
         let awake = slot.awake.take().unwrap_or_else(|| {
             let resting = &mut slot.resting;
-            let mut awake = awaken(&self.context, resting.checkpoint.current(), Progress::default(), Hold::default());
+            let mut awake =
+                awaken(&self.context, resting.checkpoint.current(), Progress::default(), Hold::default(), resting.last_resume);
             std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
             awake.state.is_closed = resting.is_closed;
             awake.state.reading.epoch = resting.epoch;
-            awake.state.delivery.note_resume(resting.last_resume);
             awake
         });
         StateGuard { slot, awake: Some(awake) }
@@ -96,12 +102,15 @@ impl StateCell {
     }
 }
 
-fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold) -> Box<Awake> {
+fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold, last_resume: i64) -> Box<Awake> {
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();
-    let start = Start { checkpoint, progress, filter: filter.fingerprint(), can_dead_letter, seed: fastrand::u64(..) };
+    let start =
+        Start { checkpoint, progress, filter: filter.fingerprint(), last_resume, can_dead_letter, seed: fastrand::u64(..) };
     let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
-    delivery.limit_keys(context.options().key_interval());
+    if let interval @ Some(_) = context.options().key_interval() {
+        delivery.handle(Event::KeyInterval(interval), Instant::now());
+    }
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
@@ -130,7 +139,7 @@ impl Drop for StateGuard<'_> {
         std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
         resting.is_closed = awake.state.is_closed;
         resting.epoch = awake.state.reading.epoch + 1;
-        resting.last_resume = awake.state.delivery.view().last_resume();
+        resting.last_resume = awake.state.delivery.report().last_resume;
     }
 }
 

@@ -4,19 +4,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::{Event, Rows, key_of};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ahead::{self, Unread};
+use super::host::Host;
 use super::keeper::Keeper;
-use super::state::Update;
 use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::health::State;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
 use crate::subscription::report::Standing;
-use hqueue_delivery::key_of;
 
 /// How long redelivered messages wait for an endpoint that does not answer. It is well below a client's timeout of 30 s.
 pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);
@@ -68,14 +68,14 @@ pub struct Offered {
 }
 
 #[derive(Debug)]
-pub struct Commands<'a>(pub(super) &'a Arc<SubscriptionWorker>);
+pub struct Commands<'a>(pub &'a Arc<SubscriptionWorker>);
 
 impl Commands<'_> {
     /// The delivery status of a message, for which its lane is loaded.
     pub async fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
         let mut keeper = Keeper::new(self.0).await;
         let key = message.map(key_of);
-        let is_loaded = Box::pin(keeper.load(&[id], key)).await.is_some();
+        let is_loaded = Box::pin(keeper.load(Rows::Of { ids: &[id], key })).await.is_some();
         self.0.state.lock().standing(id, key, is_loaded, Instant::now())
     }
 
@@ -84,16 +84,17 @@ impl Commands<'_> {
         let worker = self.0;
         let (requester, reply) = oneshot::channel();
         let mut keeper = Keeper::new(worker).await;
-        keeper.load(expected.as_slice(), None).await;
+        keeper.load(Rows::Of { ids: expected.as_slice(), key: None }).await;
         let id = worker.update(|state| {
-            let id =
-                state.delivery.waiting().skippable(expected).filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
-            if !worker.context.can_dead_letter() {
+            let id = state.delivery.details().skippable(expected).ok_or(Unskippable::NothingBlocks)?;
+            if state.is_closed {
+                return Err(Unskippable::NothingBlocks);
+            } else if !worker.context.can_dead_letter() {
                 return Err(Unskippable::NoDeadLetterQueue);
             } else if expected.is_some_and(|expected| expected != id) {
                 return Err(Unskippable::Other(id));
             }
-            state.delivery.skip(id);
+            state.handle(Event::Skip(id));
             state.letters.skip = Some(Box::new((id, requester)));
             Ok(id)
         })?;
@@ -102,7 +103,7 @@ impl Commands<'_> {
             Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
             Ok(Err(_)) if self.standing(id, None).await.is_finished => return Err(Unskippable::NothingBlocks),
             Ok(Err(_)) => "another command or a handover came in between",
-            Err(_) if worker.summary().in_flight > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
+            Err(_) if !worker.lock().calls.is_empty() => "it is in a call, and is dead-lettered unless that call consumes it",
             Err(_) => "the dead-letter queue is slow; the broker keeps trying",
         };
         Err(Unskippable::NotStored(reason.to_owned()))
@@ -123,12 +124,14 @@ impl Commands<'_> {
             Unread::TimedOut => KeyUnskippable::NotYet,
         })?;
         let mut keeper = Keeper::new(worker).await;
-        keeper.load(&[], Some(key)).await.ok_or(KeyUnskippable::NotYet)?;
+        keeper.load(Rows::Of { ids: &[], key: Some(key) }).await.ok_or(KeyUnskippable::NotYet)?;
         let messages = worker.update(|state| {
-            let view = state.delivery.view();
-            let (messages, _) = Some(view.backlog_of(key)).filter(|_| !state.is_closed && !view.is_changing())?;
+            if state.is_closed || !state.delivery.report().phase.reads() {
+                return None;
+            }
+            let messages = state.delivery.details().key(key).messages;
             if !is_dry_run {
-                state.delivery.skip_key(key);
+                state.handle(Event::SkipKey(key));
             }
             Some(messages)
         });
@@ -137,7 +140,7 @@ impl Commands<'_> {
         if is_dry_run {
             return Ok(SkippedKey { messages, remaining: messages });
         }
-        let remaining = || worker.state.lock().delivery.view().backlog_of(key).1;
+        let remaining = || worker.state.lock().delivery.details().key(key).dead;
         self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
         Ok(SkippedKey { messages, remaining: remaining() })
     }
@@ -146,21 +149,19 @@ impl Commands<'_> {
     pub fn passed(&self) -> MessageId {
         let state = self.0.state.lock();
         let calls = state.calls.iter().filter(|(_, call)| !call.is_redelivery);
-        calls.map(|(_, call)| call.last).fold(state.delivery.view().passed(), MessageId::max)
+        calls.map(|(_, call)| call.last).fold(state.delivery.details().passed(), MessageId::max)
     }
 
-    /// Has these messages sent once more, and waits up to `wait` for all results. Those without one have to be offered again within a
+    /// Has these dead letters sent once more, and waits up to `wait` for all results. Those without one have to be offered again within a
     /// few seconds. `withdraws` gives up those that are not in a call.
     pub async fn offer(&self, slice: StoredSlice, wait: Duration, withdraws: bool) -> Offered {
         let ids = ids_of(&slice);
-        self.submit(slice, withdraws);
+        self.submit(slice, true, withdraws);
         // The last one usually ends last, so most checks stop at once.
         self.wait_until(Instant::now() + wait, || ids.iter().rev().all(|id| self.has_result(*id))).await;
         let results = self.0.update(|state| {
-            let results: Vec<_> = ids.iter().filter_map(|id| Some((*id, state.delivery.take_redriven(*id)?))).collect();
-            if results.iter().any(|(_, result)| matches!(result, Err(Unaccepted::Untried(_)))) {
-                state.delivery.forget_untried();
-            }
+            let results: Vec<_> = ids.iter().filter_map(|id| Some((*id, state.delivery.details().redriven(*id)?))).collect();
+            state.handle(Event::ResultsTaken(&ids));
             results
         });
         Offered { is_moving: results.len() < ids.len() && self.is_moving(), results }
@@ -169,58 +170,53 @@ impl Commands<'_> {
     /// Sends these messages once more. Returns how many were accepted, counted from the first, or why the first was not.
     ///
     /// Returns 0 while the first is running or waiting. The caller then has to repeat the request within a few seconds.
-    pub async fn redeliver(&self, slice: StoredSlice) -> Redelivered {
+    pub async fn redeliver(&self, slice: StoredSlice, are_letters: bool) -> Redelivered {
         let ids = ids_of(&slice);
         let deadline = Instant::now() + REDELIVERY_PATIENCE;
         loop {
-            self.submit(slice.clone(), Instant::now() >= deadline);
+            self.submit(slice.clone(), are_letters, Instant::now() >= deadline);
             self.wait_until(Instant::now() + REDELIVERY_POLL, || self.has_result(slice.first)).await;
             if self.has_result(slice.first) || self.is_moving() {
                 break;
             }
         }
         self.0.update(|state| {
-            let mut accepted = 0;
-            for id in &ids {
-                match state.delivery.view().redriven_result(*id) {
-                    Some(Ok(())) => accepted += 1,
-                    // After a failed batch, the caller asks about each message alone.
-                    Some(Err(why @ Unaccepted::Failed(_))) if accepted == 0 && ids.len() > 1 => return Err(why),
-                    Some(Err(_)) if accepted == 0 => {
-                        let result = state.delivery.take_redriven(*id);
-                        state.delivery.forget_untried();
-                        return result.map_or(Ok(0), |result| result.map(|()| 1));
-                    }
-                    _ => break,
+            let details = state.delivery.details();
+            if let Some(Err(why)) = details.redriven(slice.first) {
+                // After a failed batch, the caller asks about each message alone.
+                if ids.len() == 1 || !matches!(why, Unaccepted::Failed(_)) {
+                    state.handle(Event::ResultsTaken(&[slice.first]));
                 }
-                state.delivery.take_redriven(*id);
+                return Err(why);
             }
-            Ok(accepted)
+            let accepted: Vec<MessageId> = ids.into_iter().take_while(|id| details.redriven(*id) == Some(Ok(()))).collect();
+            state.handle(Event::ResultsTaken(&accepted));
+            Ok(accepted.len().try_into().unwrap_or(u32::MAX))
         })
     }
 
-    fn submit(&self, slice: StoredSlice, withdraws: bool) {
-        let obstacle = self.0.context.why_no_calls(self.0.partition());
+    fn submit(&self, slice: StoredSlice, are_letters: bool, withdraws: bool) {
+        let refusal = self.0.context.why_no_calls(self.0.partition());
         self.0.update(|state| {
-            let obstacle = obstacle.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
-            let obstacle = obstacle.or(withdraws.then_some(NO_ANSWER));
-            state.delivery.redrive(slice, obstacle, Instant::now());
+            let refusal = refusal.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
+            let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
+            state.handle(Event::Offered { slice, are_letters, refusal });
         });
     }
 
     fn has_result(&self, id: MessageId) -> bool {
-        self.0.state.lock().delivery.view().redriven_result(id).is_some()
+        self.0.state.lock().delivery.details().redriven(id).is_some()
     }
 
     fn is_moving(&self) -> bool {
         let endpoint = self.0.context.group().route(self.0.partition());
         endpoint.is_some_and(|endpoint| endpoint.state() == State::Healthy && !endpoint.is_unreachable())
-            || self.0.state.lock().delivery.view().is_redrive_moving()
+            || self.0.state.lock().delivery.details().is_redrive_moving()
     }
 
     async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
         loop {
-            let mut progress = pin!(self.0.has_results.notified());
+            let mut progress = pin!(self.0.waits().has_results.notified());
             progress.as_mut().enable();
             if is_done() || timeout_at(deadline, progress).await.is_err() {
                 return;

@@ -87,6 +87,10 @@ impl WorkerContext {
         self.reporter.calls.note(Some(partition), what);
     }
 
+    pub(super) fn report_blocked(&self, partition: i16, id: MessageId, cause: &str) {
+        self.reporter.note_error(&format!("partition {partition} is blocked by message {id}: {cause}"));
+    }
+
     /// Whether the partition is ours and has a consumer, which shows that workers can reach this broker.
     pub(super) fn is_reachable(&self, partition: i16) -> bool {
         !self.gate.is_leaving(partition) && self.group().route(partition).is_some()

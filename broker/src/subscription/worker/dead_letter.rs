@@ -1,135 +1,159 @@
-//! The task that stores a partition's dead letters. Later messages wait for a letter only while that works promptly.
+//! The task that stores a partition's dead letters, in batches. Later messages wait for a letter only while that works promptly.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use hqueue_protocol::id::MessageId;
+use bytes::Bytes;
+use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need};
 use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::context::WorkerContext;
+use super::host::Host;
 use super::letter_gate::{LetterPass, WRITE_BYTES};
-use super::state::{Update, WorkerState};
-use super::subscription_worker::SubscriptionWorker;
+use super::state::WorkerState;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::letter::DeadLetter;
 use crate::subscription::report::{Reporter, What};
 use crate::webhook::without_excerpt;
-use hqueue_delivery::{Event, Letter};
 
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// A write that takes longer returns its share of the budget, which other subscriptions may be waiting for.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
 /// After this long, later messages stop waiting for the write.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The most letters of one partition that are written together.
-const MAX_GROUP: usize = 64;
+/// A batch of this size still shares its sync with those of other partitions. A larger letter is written alone.
+const BATCH_BYTES: usize = 240 << 10;
+/// The memory of a letter apart from its message and its error, which is mostly its headers.
+const LETTER_BYTES: usize = 1 << 10;
+/// The letters of one key are often close together, but they may each need a read.
+const READ_BYTES: usize = 64 << 10;
+/// Keeps the reads of a batch from a remote store well within `MAX_WAIT`.
+const MAX_READS: usize = 64;
 
-pub(super) async fn store_all(context: Arc<WorkerContext>, partition: i16, worker: Arc<SubscriptionWorker>) {
-    let next = |state: &mut WorkerState| {
-        let limit = if context.letter_gate.is_open() { MAX_GROUP } else { 1 };
-        let letters = if is_running(&context, state) { state.delivery.letters(limit) } else { Vec::new() };
-        // During shutdown the flag stays set, so that no other task starts.
-        state.letters.is_storing = !letters.is_empty() || context.scope.stop.is_cancelled();
-        Some(letters).filter(|letters| !letters.is_empty())
-    };
-    let store = |letter: Letter| async {
-        let turn = context.letter_gate.enter().await;
-        if !worker.update(|state| is_running(&context, state) && is_pending(state, &letter)) {
-            return None;
+/// The first letters of an action, with their messages.
+#[derive(Default)]
+struct LetterBatch {
+    letters: Vec<DeadLetter>,
+    /// For each letter that the batch covers, whether its message still exists.
+    exists: Vec<bool>,
+    bytes: usize,
+}
+
+/// Starts the task if the state calls for it.
+pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState) {
+    if !state.letters.is_storing && has_letters(worker.context(), state) {
+        state.letters.is_storing = true;
+        worker.context().scope.spawn(run(Arc::clone(worker)));
+    }
+}
+
+fn has_letters(context: &WorkerContext, state: &WorkerState) -> bool {
+    state.delivery.needs(Need::Letters) && !state.is_closed && !context.scope.stop.is_cancelled()
+}
+
+/// Stores one batch. The last update starts the task again if more letters are waiting.
+async fn run(worker: Arc<impl Host>) {
+    let context = worker.context();
+    // Without ordering, no message waits for a letter.
+    if context.options().ordering == hqueue_metadata::Ordering::None && context.letter_gate.is_open() {
+        context.letter_gate.gather().await;
+    }
+    let mut storing = pin!(store(&worker));
+    let result = loop {
+        match timeout(MAX_WAIT, &mut storing).await {
+            Ok(result) => break result,
+            Err(_) if context.scope.abort.is_cancelled() => return,
+            Err(_) => worker.update(WorkerState::delay_letters),
         }
-        Some((write(&context, partition, &letter, turn).await, letter))
     };
-    loop {
-        // Without ordering, no message waits for a letter.
-        if context.options().ordering == hqueue_metadata::Ordering::None && context.letter_gate.is_open() {
-            context.letter_gate.gather().await;
-        }
-        let Some(letters) = worker.update(next) else { return };
-        let (mut writes, mut failure) = (letters.into_iter().map(store).collect::<FuturesUnordered<_>>(), None);
-        loop {
-            match timeout(MAX_WAIT, writes.next()).await {
-                Ok(Some(Some((result, letter)))) => {
-                    worker.update(|state| apply(&context, partition, state, &letter, &result));
-                    worker.has_results.notify_waiters();
-                    failure = failure.or(result.err());
-                }
-                Ok(Some(None)) => {}
-                Ok(None) => break,
-                Err(_) if context.scope.abort.is_cancelled() => return,
-                Err(_) => worker.update(WorkerState::delay_letters),
+    if let Err(reason) = result {
+        worker.update(|state| {
+            if let Some(skip) = state.letters.skip.take() {
+                // The requester may have timed out.
+                let _ = skip.1.send(Err(format!("{reason}; the broker keeps trying")));
             }
-        }
-        if let Some(reason) = failure {
-            context.reporter.note_error(&format!("cannot store a dead letter, so the checkpoint waits: {reason}"));
-            context.scope.stop.run_until_cancelled(sleep(context.options().retry_min.clamp(BACKOFF.0, BACKOFF.1))).await;
-        }
+            state.delay_letters();
+        });
+        context.reporter.note_error(&format!("cannot store a dead letter, so the checkpoint waits: {reason}"));
+        context.scope.stop.run_until_cancelled(sleep(context.options().retry_min.clamp(BACKOFF.0, BACKOFF.1))).await;
     }
+    worker.update(|state| state.letters.is_storing = false);
 }
 
-fn is_running(context: &WorkerContext, state: &WorkerState) -> bool {
-    !state.is_closed && !context.scope.stop.is_cancelled()
+async fn store(worker: &Arc<impl Host>) -> Result<(), String> {
+    let context = worker.context();
+    let turn = context.letter_gate.enter().await;
+    let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
+    let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
+    let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
+    let exists = write(context, worker.partition(), &letters, turn).await?;
+    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(exists)));
+    worker.waits().has_results.notify_waiters();
+    Ok(())
 }
 
-fn is_pending(state: &WorkerState, letter: &Letter) -> bool {
-    state.delivery.view().is_letter(letter.id)
-}
-
-fn apply(context: &WorkerContext, partition: i16, state: &mut WorkerState, letter: &Letter, result: &Result<bool, String>) {
-    let (Reporter { queue, name: subscriber, counters, .. }, Letter { id, attempts, error }) = (&*context.reporter, letter);
-    // After a seek, or once another worker has taken over, it is no longer ours to finish.
-    if state.is_closed || !is_pending(state, letter) {
-        return;
-    }
-    if let Some(skip) = state.letters.skip.take_if(|skip| (skip.0 == *id && *result == Ok(true)) || result.is_err()) {
-        // The requester may have timed out.
-        let _ = skip.1.send(result.clone().map(drop).map_err(|reason| format!("{reason}; the broker keeps trying")));
-    }
-    match result {
-        Ok(true) => {
-            counters.dead_lettered.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(
-                queue, subscriber, partition, %id, attempts, event = "dead_lettered",
-                "dead-lettered: {}", without_excerpt(error)
-            );
-            context.note(partition, What::Buried { id: *id });
+/// Finishes, counts and logs the letters of a batch. Each comes with whether it was stored, or had expired.
+fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, batch: impl Iterator<Item = (&'a Letter, bool)>) {
+    let mut stored = Vec::new();
+    for (letter, is_stored) in batch {
+        let id = letter.id;
+        // After a seek, or once another worker has taken over, it is no longer ours to finish.
+        if state.is_closed || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
+            continue;
         }
-        Ok(false) => {
+        if is_stored {
+            if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
+                // The requester may have timed out.
+                let _ = skip.1.send(Ok(()));
+            }
+            context.note(partition, What::Buried { id });
+            stored.push(letter);
+        } else {
             state.count_missing(context, partition, id.predecessor(), 1, 0);
-            context.note(partition, What::Missed { from: *id, to: id.successor() });
+            context.note(partition, What::Missed { from: id, to: id.successor() });
         }
-        Err(_) => return state.delay_letters(),
+        state.letters.are_delayed = false;
+        state.handle(Event::DeadLettered(id));
     }
-    state.letters.are_delayed = false;
-    state.handle(Event::DeadLettered(*id));
+    let Reporter { queue, name: subscriber, counters, .. } = &*context.reporter;
+    counters.dead_lettered.fetch_add(stored.len() as u64, Ordering::Relaxed);
+    // A message that has failed gets a line of its own. Those that were never tried share one.
+    for group in stored.chunk_by(|one, next| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
+        let Some(Letter { id, attempts, error }) = group.first() else { continue };
+        tracing::warn!(
+            queue, subscriber, partition, %id, attempts, count = group.len(), event = "dead_lettered",
+            "dead-lettered: {}", without_excerpt(error)
+        );
+    }
 }
 
-/// Returns false if the message has expired in the meantime.
-async fn write(context: &WorkerContext, partition: i16, letter: &Letter, turn: LetterPass<'_>) -> Result<bool, String> {
-    let Letter { id, attempts, error } = letter.clone();
-    let (pool, tenant) = (&context.budget.letters, Tenant::anonymous(None, context.reporter.queue.as_bytes()));
+/// Stores the first of these letters, and returns for each of them whether its message still existed.
+async fn write(context: &WorkerContext, partition: i16, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<bool>, String> {
+    let pool = &context.budget.letters;
+    let tenant = Tenant::anonymous(None, context.reporter.queue.as_bytes());
     let mut grant = None;
-    let (message, mut memory) = loop {
-        let memory = context.budget.reserve(0).await;
-        let Some(message) = read(context, partition, id).await? else { return Ok(false) };
-        let needed = message.bytes.len() + WRITE_BYTES;
+    let (batch, mut memory) = loop {
+        let memory = context.budget.reserve(if letters.len() > 1 { BATCH_BYTES + READ_BYTES } else { 0 }).await;
+        let batch = read(context, partition, letters).await.map_err(|error| error.to_string())?;
+        if batch.letters.is_empty() {
+            return Ok(batch.exists);
+        }
+        let needed = batch.bytes + WRITE_BYTES;
         grant = grant.or_else(|| pool.try_reserve(tenant, needed));
         if grant.is_some() {
-            break (message, memory);
+            break (batch, memory);
         }
-        // A waiting letter holds no memory, so it cannot delay deliveries. It is read again afterwards.
-        drop((message, memory));
+        // Waiting letters hold no memory, so they cannot delay deliveries. They are read again afterwards.
+        drop((batch, memory));
         grant = Some(pool.reserve(tenant, needed).await);
     };
-    let bytes = message.bytes.len();
-    memory.shrink_to(bytes);
-    let (queue, subscriber) = (context.reporter.queue.clone(), context.reporter.name.clone());
-    let mut keep =
-        pin!(turn.write(bytes, context.letters.keep(DeadLetter { queue, subscriber, partition, message, attempts, error })));
+    memory.shrink_to(batch.bytes);
+    let mut keep = pin!(turn.write(batch.bytes, context.letters.keep(batch.letters)));
     let quick = timeout(SLOW_WRITE, &mut keep).await;
     drop(memory);
     match quick {
@@ -137,11 +161,56 @@ async fn write(context: &WorkerContext, partition: i16, letter: &Letter, turn: L
         Err(_) => keep.await?,
     }
     drop(grant);
-    Ok(true)
+    Ok(batch.exists)
 }
 
-async fn read(context: &WorkerContext, partition: i16, id: MessageId) -> Result<Option<StoredSlice>, String> {
-    let mut scanner = MessageScanner::new(Arc::clone(&context.store), partition, TopicFilter::default(), id, id.successor());
-    let found = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX));
-    Ok(found.map_err(|error| error.to_string())?.pop())
+/// Reads the messages of as many letters as fit in a batch. The letters are sorted by id.
+async fn read(context: &WorkerContext, partition: i16, letters: &[Letter]) -> Result<LetterBatch, StoreError> {
+    let mut batch = LetterBatch::default();
+    let Some((first, last)) = letters.first().zip(letters.last()) else { return Ok(batch) };
+    let mut scanner =
+        MessageScanner::new(Arc::clone(&context.store), partition, TopicFilter::default(), first.id, last.id.successor());
+    let mut reads = 0;
+    let mut next: Option<StoredSlice> = None;
+    for letter in letters {
+        while next.as_ref().is_none_or(|message| message.first < letter.id) {
+            if scanner.is_hand_empty() {
+                if reads == MAX_READS {
+                    return Ok(batch);
+                }
+                reads += 1;
+                scanner.reset(letter.id, None);
+                scanner.fill_cold(1, if letter.id == last.id { 1 } else { READ_BYTES }).await?;
+            }
+            next = scanner.take(1, usize::MAX)?.pop();
+            if next.is_none() {
+                break;
+            }
+        }
+        let Some(mut message) = next.take_if(|message| message.first == letter.id) else {
+            batch.exists.push(false);
+            continue;
+        };
+        let bytes = message.bytes.len() + letter.error.len() + LETTER_BYTES;
+        if batch.bytes + bytes <= BATCH_BYTES {
+            // A copy does not keep the rest of its block in memory.
+            message.bytes = Bytes::copy_from_slice(&message.bytes);
+        } else if !batch.letters.is_empty() {
+            break;
+        }
+        batch.bytes += bytes;
+        batch.exists.push(true);
+        batch.letters.push(DeadLetter {
+            queue: context.reporter.queue.clone(),
+            subscriber: context.reporter.name.clone(),
+            partition,
+            message,
+            attempts: letter.attempts,
+            error: letter.error.to_string(),
+        });
+        if batch.bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    Ok(batch)
 }

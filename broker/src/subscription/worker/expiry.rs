@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Event;
 use tokio::time::Instant;
 
 use super::context::WorkerContext;
-use super::state::{Update, WorkerState};
+use super::host::Host;
+use super::state::WorkerState;
 use crate::partition::MessageScanner;
 use crate::subscription::report::What;
-use hqueue_delivery::Event;
 
 /// The shortest time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -18,12 +19,16 @@ const TIMER_HORIZON: Duration = Duration::from_secs(60);
 
 /// When a worker that is making no calls has to check.
 pub(super) fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> Option<Instant> {
-    let oldest = state.delivery.view().oldest().filter(|_| state.calls.is_empty() && !state.reading.filter.hides_messages())?;
-    Some(context.retention.time_left(oldest)).filter(|left| *left < TIMER_HORIZON).map(|left| now + left.max(INTERVAL))
+    let oldest = state.delivery.report().oldest?;
+    if !state.calls.is_empty() || state.reading.filter.hides_messages() {
+        return None;
+    }
+    let left = context.retention.time_left(oldest);
+    (left < TIMER_HORIZON).then(|| now + left.max(INTERVAL))
 }
 
 pub(super) fn is_check_due(state: &mut WorkerState) -> bool {
-    let is_due = state.delivery.view().oldest().is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
+    let is_due = state.delivery.report().oldest.is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
     if is_due {
         state.timers.expiry_checked = Instant::now();
     }
@@ -31,13 +36,17 @@ pub(super) fn is_check_due(state: &mut WorkerState) -> bool {
 }
 
 /// `is_suspected`: the store seems to lack the oldest message, as it does after a size limit has dropped it.
-pub(super) async fn drop_expired(context: &WorkerContext, partition: i16, worker: &impl Update, is_suspected: bool) {
-    let (oldest, end, filter, is_changing) = worker.update(|state| {
-        let view = state.delivery.view();
-        (view.oldest(), view.read_position().id, state.reading.filter.clone(), view.is_changing())
-    });
+pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
+    let context = worker.context();
+    let partition = worker.partition();
+    let (report, filter) = worker.update(|state| (state.delivery.report(), state.reading.filter.clone()));
+    let Some(from) = report.oldest else { return };
     // Removed dead letters also disappear, but have not expired.
-    let Some(from) = oldest.filter(|_| !filter.hides_messages()) else { return };
+    if filter.hides_messages() {
+        return;
+    }
+    let end = report.read_position.id;
+    let is_changing = !report.phase.reads();
     let has_expired = context.retention.time_left(from).is_zero();
     if !has_expired && (!is_suspected || is_changing) {
         return;
@@ -55,11 +64,11 @@ pub(super) async fn drop_expired(context: &WorkerContext, partition: i16, worker
         return worker.update(|state| state.rescan(context.filter(), true));
     }
     worker.update(|state| {
-        let unfinished = state.delivery.view().unfinished();
+        let unfinished = state.delivery.report().unfinished;
         // If some of these messages were finished out of order, only the first is known to be lost.
-        let lost_to = if state.delivery.view().finished() == 0 { to } else { from.successor() };
+        let lost_to = if state.delivery.report().finished == 0 { to } else { from.successor() };
         state.handle(Event::Expired(to));
-        if state.delivery.view().unfinished() < unfinished {
+        if state.delivery.report().unfinished < unfinished {
             state.handle(Event::Evict);
             context.note(partition, What::Missed { from, to: lost_to });
         }

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use hqueue_delivery::CallId;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use crate::subscription::outcome::JOB_GRACE;
-use hqueue_delivery::CallId;
 
 /// With a worker for each, this many jobs take 42 KB of the checkpoint's 60. Beyond that, only their workers are listed.
 const MAX_LISTED_JOBS: usize = 1000;
@@ -163,7 +163,9 @@ mod tests {
         hold.end_call(1, true);
         assert_eq!(hold.jobs(), [(7, vec![id(1)]), (8, Vec::new())].into());
         assert_eq!(Hold::new(true, &hold.jobs(), true).jobs(), hold.jobs());
-        (4..2000).for_each(|call| hold.note_job(call, 9, Some(id(call.cast_signed()))));
+        for call in 4..2000 {
+            hold.note_job(call, 9, Some(id(call.cast_signed())));
+        }
         assert_eq!(hold.jobs(), [7, 8, 9].map(|worker| (worker, Vec::new())).into());
     }
 }

@@ -2,68 +2,35 @@
 
 use std::sync::Arc;
 
-use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::StoreError;
+use hqueue_delivery::{MessageState, Obstacle, Rows};
 use tokio::time::Instant;
 
 use super::keeper::Keeper;
 use super::subscription_worker::SubscriptionWorker;
-use crate::partition::MessageScanner;
 use crate::subscription::report::{InFlightCall, Job, Jobs, Stage};
 use crate::time::Moment;
-use hqueue_delivery::{MessageState, Obstacle};
 
-#[derive(Debug)]
-pub struct PartitionJobs<'a>(pub(super) &'a Arc<SubscriptionWorker>);
-
-impl PartitionJobs<'_> {
-    /// Every call, and at least the `limit` messages that are due next for another attempt. The jobs are not sorted.
-    pub async fn list(&self, limit: usize) -> Jobs {
-        let worker = self.0;
-        if worker.is_resting() {
-            return Jobs::default();
-        }
-        // One more tells whether the list is complete.
-        let count = limit + 1;
-        let mut keeper = Keeper::new(worker).await;
-        // `status` reports a record that cannot be read.
-        Box::pin(keeper.load_due(count)).await;
-        let state = worker.state.lock();
-        let waiting = state.delivery.waiting();
-        let now = Moment::now();
-        let obstacles = waiting.due_next(count, Instant::now());
-        Jobs {
-            running: state.calls.iter().map(|(_, call)| running_job(worker.partition(), call, now)).collect(),
-            waiting: obstacles.map(|(obstacle, messages)| waiting_job(worker.partition(), obstacle, messages, now)).collect(),
-            has_more_running: false,
-            has_more_waiting: waiting.has_absent_obstacles(),
-        }
+/// Every call, and at least the `limit` messages that are due next for another attempt. The jobs are not sorted.
+pub async fn list_jobs(worker: &Arc<SubscriptionWorker>, limit: usize) -> Jobs {
+    if worker.is_resting() {
+        return Jobs::default();
     }
-
-    /// The message whose age is the lag in seconds, given the oldest unfinished one and the number of all unfinished ones.
-    ///
-    /// A worker may take hours for a job without being behind, so a job in its first attempt does not count.
-    pub async fn oldest_waiting(&self, oldest: Option<MessageId>, lag: u64) -> Result<Option<MessageId>, StoreError> {
-        let worker = self.0;
-        if oldest.is_none() || worker.is_resting() {
-            return Ok(oldest);
-        }
-        let unread_from = {
-            let state = worker.state.lock();
-            if !state.hold.has_running_jobs() {
-                return Ok(oldest);
-            }
-            let view = state.delivery.view();
-            match state.delivery.waiting().oldest_not_running() {
-                Some(id) => return Ok(oldest.max(Some(id))),
-                None if lag <= view.unfinished() => return Ok(None),
-                None => view.read_position().id.successor(),
-            }
-        };
-        let store = Arc::clone(&worker.context.store);
-        let mut scanner = MessageScanner::new(store, worker.partition(), worker.filter(), unread_from, MessageId::MAX);
-        scanner.fill_cold(1, 1).await?;
-        Ok(scanner.take(1, usize::MAX)?.first().map(|slice| slice.first))
+    // One more tells whether the list is complete.
+    let count = limit + 1;
+    let mut keeper = Keeper::new(worker).await;
+    // `status` reports a record that cannot be read.
+    Box::pin(keeper.load(Rows::Due(count))).await;
+    let state = worker.state.lock();
+    let now = Moment::now();
+    let (obstacles, has_more_waiting) = state.delivery.details().due_next(count, Instant::now());
+    Jobs {
+        running: state.calls.iter().map(|(_, call)| running_job(worker.partition(), call, now)).collect(),
+        waiting: obstacles
+            .into_iter()
+            .map(|(obstacle, messages)| waiting_job(worker.partition(), obstacle, messages, now))
+            .collect(),
+        has_more_running: false,
+        has_more_waiting,
     }
 }
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::StoreError;
+use hqueue_delivery::{Action, Demand, Event, Need, Occasion, Phase, Query, Rows};
+use hqueue_storage::store::{Committed, StoreError};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::state::{Update, WorkerState};
-use super::subscription_worker::SubscriptionWorker;
+use super::host::Host;
+use super::keeping::{Keeping, RecordFault};
+use super::state::WorkerState;
 use crate::subscription::records::{RecordError, RecordHandle};
 use crate::subscription::report::Reporter;
-use hqueue_delivery::{Occasion, Query};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A record that cannot be written for this long is given up if it keeps delivery from going on. That repeats messages, so a failure
@@ -25,24 +25,6 @@ const OPENING_ROUNDS: usize = 4;
 /// A write with this many changes may have been cut short, so a flush continues with another.
 const LARGE_WRITE: usize = 1000;
 
-/// The part of a worker's state that concerns this task.
-#[derive(Debug, Default)]
-pub(super) struct Keeping {
-    is_running: bool,
-    is_sleeping: bool,
-    /// When the changes so far are written.
-    write_at: Option<Instant>,
-    scan_failure: Option<Box<RecordFault>>,
-    write_failure: Option<Box<RecordFault>>,
-}
-
-#[derive(Debug)]
-struct RecordFault {
-    since: Instant,
-    retry_at: Instant,
-    reason: String,
-}
-
 /// What the task does next.
 enum Step {
     Work { scans: bool, write: Option<Occasion> },
@@ -52,55 +34,47 @@ enum Step {
 
 /// Exclusive access to the record. No lane is evicted while it exists.
 #[derive(Debug)]
-pub struct Keeper<'a> {
-    worker: &'a Arc<SubscriptionWorker>,
+pub(super) struct Keeper<'a, W: Host> {
+    worker: &'a Arc<W>,
     handle: MutexGuard<'a, Option<Box<RecordHandle>>>,
 }
 
-impl Keeping {
-    pub(super) const fn is_idle(&self) -> bool {
-        !self.is_running
-    }
-
-    /// Why the record cannot be read or written.
-    pub(super) fn failure(&self) -> Option<&str> {
-        self.scan_failure.as_ref().or(self.write_failure.as_ref()).map(|failure| failure.reason.as_str())
-    }
-}
-
 /// Starts or wakes the task if the state calls for it.
-pub(super) fn schedule(worker: &Arc<SubscriptionWorker>, state: &mut WorkerState, now: Instant) {
+pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState, now: Instant) {
     if state.keeping.is_running && !state.keeping.is_sleeping {
         return;
     }
     match next_step(worker, state, now) {
         Step::End => {}
-        _ if worker.context.scope.stop.is_cancelled() => {}
-        _ if !std::mem::replace(&mut state.keeping.is_running, true) => worker.context.scope.spawn(run(Arc::clone(worker))),
+        _ if worker.context().scope.stop.is_cancelled() => {}
+        _ if !std::mem::replace(&mut state.keeping.is_running, true) => worker.context().scope.spawn(run(Arc::clone(worker))),
         Step::Sleep(_) => {}
         Step::Work { .. } => {
             state.keeping.is_sleeping = false;
-            worker.has_upkeep.notify_one();
+            worker.waits().has_upkeep.notify_one();
         }
     }
 }
 
-fn next_step(worker: &SubscriptionWorker, state: &mut WorkerState, now: Instant) -> Step {
-    let upkeep = state.delivery.upkeep();
+fn next_step(worker: &Arc<impl Host>, state: &mut WorkerState, now: Instant) -> Step {
     let keeping = &mut state.keeping;
-    let query = upkeep.next_query();
-    let needs_eviction = upkeep.needs_eviction();
-    let has_changes = upkeep.has_changes();
-    keeping.scan_failure.take_if(|_| query.is_none());
-    keeping.write_failure.take_if(|_| !needs_eviction && !has_changes);
-    if state.is_closed || (query.is_none() && !needs_eviction && !has_changes) {
+    let needs_scan = state.delivery.needs(Need::Scan);
+    let needs_eviction = state.delivery.needs(Need::Eviction);
+    let has_changes = state.delivery.needs(Need::Write);
+    if !needs_scan {
+        keeping.scan_failure = None;
+    }
+    if !needs_eviction && !has_changes {
+        keeping.write_failure = None;
+    }
+    if state.is_closed || !(needs_scan || needs_eviction || has_changes) {
         return Step::End;
     }
     let retry_at = |failure: &Option<Box<RecordFault>>| failure.as_ref().map_or(now, |failure| failure.retry_at);
-    let scan_at = query.as_ref().map(|_| retry_at(&keeping.scan_failure));
+    let scan_at = needs_scan.then(|| retry_at(&keeping.scan_failure));
     // Lookups come first, because the record cannot pass a message that waits for one.
-    let evicts = needs_eviction && !query.as_ref().is_some_and(Query::is_lookup);
-    let interval = has_changes.then(|| *keeping.write_at.get_or_insert_with(|| worker.context.records.next_write(now)));
+    let evicts = needs_eviction && !state.delivery.needs(Need::Lookup);
+    let interval = has_changes.then(|| *keeping.write_at.get_or_insert_with(|| worker.context().records.next_write(now)));
     let write_at = if evicts { Some(now) } else { interval }.map(|at| at.max(retry_at(&keeping.write_failure)));
     let occasion = if evicts { Occasion::Memory } else { Occasion::Interval };
     let scans = scan_at.is_some_and(|at| at <= now);
@@ -111,31 +85,33 @@ fn next_step(worker: &SubscriptionWorker, state: &mut WorkerState, now: Instant)
     scan_at.into_iter().chain(write_at).min().map_or(Step::End, Step::Sleep)
 }
 
-async fn run(worker: Arc<SubscriptionWorker>) {
-    let stop = &worker.context.scope.stop;
+async fn run(worker: Arc<impl Host>) {
+    let stop = &worker.context().scope.stop;
     while !stop.is_cancelled() {
         let step = {
-            let mut state = worker.state.lock();
+            let mut state = worker.lock();
             let step = next_step(&worker, &mut state, Instant::now());
             state.keeping.is_running = !matches!(step, Step::End);
             state.keeping.is_sleeping = matches!(step, Step::Sleep(_));
-            state.keeping.write_at.take_if(|_| matches!(step, Step::End));
+            if !state.keeping.is_running {
+                state.keeping.write_at = None;
+            }
             step
         };
         match step {
             Step::End => return,
-            Step::Sleep(until) => _ = stop.run_until_cancelled(timeout_at(until, worker.has_upkeep.notified())).await,
+            Step::Sleep(until) => _ = stop.run_until_cancelled(timeout_at(until, worker.waits().has_upkeep.notified())).await,
             Step::Work { scans, write } => {
                 let work = async {
                     let mut keeper = Keeper::new(&worker).await;
                     if scans {
-                        keeper.load_needed().await;
+                        keeper.load(Rows::Needed).await;
                     }
                     if let Some(occasion) = write {
                         keeper.write(occasion).await;
                     }
                 };
-                worker.context.scope.abort.run_until_cancelled(Box::pin(work)).await;
+                worker.context().scope.abort.run_until_cancelled(Box::pin(work)).await;
                 tokio::task::yield_now().await;
             }
         }
@@ -143,14 +119,11 @@ async fn run(worker: Arc<SubscriptionWorker>) {
 }
 
 /// Reads the head of the record that the checkpoint names, and its first lanes.
-pub(super) async fn open(worker: &Arc<SubscriptionWorker>) {
-    if worker.token().is_none() {
-        return;
-    }
+pub(super) async fn open(worker: &Arc<impl Host>) {
     let load = async {
         let mut keeper = Keeper::new(worker).await;
         for _ in 0..OPENING_ROUNDS {
-            keeper.load_needed().await?;
+            keeper.load(Rows::Needed).await?;
         }
         Some(())
     };
@@ -159,13 +132,13 @@ pub(super) async fn open(worker: &Arc<SubscriptionWorker>) {
 }
 
 /// Writes whatever a restart would lose.
-pub(super) async fn flush(worker: &Arc<SubscriptionWorker>) {
+pub(super) async fn flush(worker: &Arc<impl Host>) {
     let has_changes = || {
-        let mut state = worker.state.lock();
-        !state.checkpoint.is_detached() && state.delivery.upkeep().has_changes()
+        let state = worker.lock();
+        !state.checkpoint.is_detached() && state.delivery.needs(Need::Write)
     };
-    worker.refresh_record();
-    if worker.is_resting() || !has_changes() {
+    worker.lock().handle(Event::Review { wall_ms: worker.context().store.now().latest_ms });
+    if !has_changes() {
         return;
     }
     let write = async {
@@ -173,7 +146,9 @@ pub(super) async fn flush(worker: &Arc<SubscriptionWorker>) {
         // The first write may only repeat one that has failed.
         let mut is_first = true;
         while has_changes() {
-            keeper.resolve().await?;
+            while worker.lock().delivery.needs(Need::Lookup) {
+                keeper.load(Rows::Needed).await?;
+            }
             if keeper.write(Occasion::Final).await? < LARGE_WRITE && !std::mem::take(&mut is_first) {
                 break;
             }
@@ -185,61 +160,41 @@ pub(super) async fn flush(worker: &Arc<SubscriptionWorker>) {
 }
 
 /// The methods return `None` after a failure, which they have dealt with.
-impl<'a> Keeper<'a> {
-    pub(super) async fn new(worker: &'a Arc<SubscriptionWorker>) -> Self {
-        Self { worker, handle: worker.record.lock().await }
+impl<'a, W: Host> Keeper<'a, W> {
+    pub(super) async fn new(worker: &'a Arc<W>) -> Self {
+        Self { worker, handle: worker.waits().record.lock().await }
     }
 
-    /// Loads the lanes of these messages and of this key.
-    pub(super) async fn load(&mut self, ids: &[MessageId], key: Option<&[u8]>) -> Option<()> {
-        if self.worker.state.lock().delivery.upkeep().is_opening() {
-            self.load_needed().await?;
+    /// Runs one round of scans for these rows, after opening the record if that has not happened yet.
+    pub(super) async fn load(&mut self, rows: Rows<'_>) -> Option<()> {
+        let is_opening = matches!(self.worker.lock().delivery.report().phase, Phase::Opening { .. });
+        for _ in 0..=u8::from(is_opening) {
+            let action = self.worker.lock().poll(Demand::Scan(rows));
+            let Some(Action::Scan(queries)) = action else { break };
+            // New messages may be waiting for the lookups, which must not wait for larger scans.
+            let (lookups, others) = queries.split_at(queries.partition_point(Query::is_lookup));
+            self.scan(lookups).await?;
+            self.scan(others).await?;
         }
-        let queries = self.worker.state.lock().delivery.upkeep().queries_for(ids, key);
-        self.scan(&queries).await
+        Some(())
     }
 
-    /// Loads the lanes that are due next for another attempt.
-    pub(super) async fn load_due(&mut self, count: usize) -> Option<()> {
-        let queries = self.worker.state.lock().delivery.upkeep().queries_for_due(count);
-        self.scan(&queries).await
-    }
-
-    /// Runs one round of the scans that the state machine asks for.
-    pub(super) async fn load_needed(&mut self) -> Option<()> {
-        let queries: Vec<Query> = self.worker.state.lock().delivery.upkeep().queries().collect();
-        // New messages may be waiting for the lookups, which must not wait for larger scans.
-        let (lookups, others) = queries.split_at(queries.partition_point(Query::is_lookup));
-        self.scan(lookups).await?;
-        self.scan(others).await
-    }
-
-    async fn resolve(&mut self) -> Option<()> {
-        loop {
-            let lookups: Vec<Query> = self.worker.state.lock().delivery.upkeep().queries().take_while(Query::is_lookup).collect();
-            if lookups.is_empty() {
-                return Some(());
-            }
-            self.scan(&lookups).await?;
-        }
-    }
-
-    async fn scan(&mut self, queries: &[Query]) -> Option<()> {
+    pub(super) async fn scan(&mut self, queries: &[Query]) -> Option<()> {
         if queries.is_empty() {
             return Some(());
         }
         let worker = self.worker;
-        let context = &self.worker.context;
+        let context = worker.context();
         let apply = |query: &Query, rows: &[_]| {
-            let mut state = worker.state.lock();
-            if !query.is_head() {
-                return state.delivery.upkeep().load(query, rows, 0);
+            // Only the head needs the time.
+            let wall_ms = if query.is_head() { context.store.now().earliest_ms } else { 0 };
+            let mut state = worker.lock();
+            let losses = state.handle(Event::Scanned { query, rows, wall_ms });
+            if query.is_head() {
+                state.reading.restart();
+                reconcile_with_log(worker, &mut state);
             }
-            state.delivery.advance(Instant::now());
-            state.delivery.upkeep().load(query, rows, context.store.now().earliest_ms)?;
-            state.reading.restart();
-            worker.reconcile_with_log(&mut state);
-            Ok(())
+            losses.damage.map_or(Ok(()), Err)
         };
         let result = self.handle.get_or_insert_default().scan(&context.records, worker.partition(), queries, apply).await;
         self.conclude(result, "read", |keeping| &mut keeping.scan_failure)
@@ -248,35 +203,27 @@ impl<'a> Keeper<'a> {
     /// Returns the number of changes.
     async fn write(&mut self, occasion: Occasion) -> Option<usize> {
         let worker = self.worker;
-        let context = &self.worker.context;
-        let write = {
-            let mut state = worker.state.lock();
+        let context = worker.context();
+        let action = {
+            let mut state = worker.lock();
             state.keeping.write_at = None;
-            state.delivery.advance(Instant::now());
-            state.delivery.upkeep().begin_write(occasion, &context.reporter.name, context.store.now().latest_ms)
+            state.poll(Demand::Write { occasion, subscriber: &context.reporter.name, wall_ms: context.store.now().latest_ms })
         };
         let mut result = Ok(());
-        if let Some(write) = &write {
-            result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), write).await;
-        }
-        {
-            let state = &mut *worker.state.lock();
-            let is_hopeless = state.keeping.write_failure.as_ref().is_some_and(|failure| failure.since.elapsed() >= PATIENCE);
-            let mut upkeep = state.delivery.upkeep();
-            write.iter().filter(|_| result.is_ok()).for_each(|write| upkeep.confirm(write.token));
-            if occasion == Occasion::Memory {
-                upkeep.evict(write.is_none());
-            }
-            if result.is_err() {
-                upkeep.on_write_failed();
-            }
-            if is_hopeless && upkeep.is_stuck() {
+        let mut changes = 0;
+        if let Some(Action::Write(write)) = action {
+            changes = write.changes.len();
+            result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
+            let mut state = worker.lock();
+            let losses = state.handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
+            if losses.is_stuck && state.keeping.write_failure.as_ref().is_some_and(|failure| failure.since.elapsed() >= PATIENCE)
+            {
                 result =
                     result.map_err(|error| RecordError::Lost(format!("delivery cannot go on while it is not writable: {error}")));
             }
         }
         self.conclude(result, "written", |keeping| &mut keeping.write_failure)?;
-        Some(write.map_or(0, |write| write.changes.len()))
+        Some(changes)
     }
 
     fn conclude(
@@ -285,7 +232,7 @@ impl<'a> Keeper<'a> {
         verb: &str,
         slot: fn(&mut Keeping) -> &mut Option<Box<RecordFault>>,
     ) -> Option<()> {
-        let Reporter { queue, name: subscriber, .. } = &*self.worker.context.reporter;
+        let Reporter { queue, name: subscriber, .. } = &*self.worker.context().reporter;
         let partition = self.worker.partition();
         self.worker.update(|state| {
             let earlier = slot(&mut state.keeping).take();
@@ -309,10 +256,23 @@ impl<'a> Keeper<'a> {
                         "the record of waiting messages is unusable, so delivery repeats everything after the checkpoint: {reason}"
                     );
                     state.reading.restart();
-                    state.delivery.upkeep().abandon();
+                    state.handle(Event::RecordLost);
                 }
             }
             None
         })
     }
+}
+
+/// The log can be older than the record, after a restore or a power failure with `--durability async`.
+fn reconcile_with_log(worker: &Arc<impl Host>, state: &mut WorkerState) {
+    let store = &worker.context().store;
+    let end = state.delivery.report().read_position;
+    // Errors mean that the partition is no longer ours.
+    let is_older = |log: Committed| log.last < Some(end.id) || end.number.is_some_and(|number| number > log.next_number);
+    if state.delivery.report().token.is_some() && store.committed(worker.partition()).is_ok_and(is_older) {
+        state.handle(Event::Renumbered(None));
+        state.rescan(worker.context().filter(), true);
+    }
+    let _ = store.raise_ids(worker.partition(), end.id);
 }

@@ -1,4 +1,4 @@
-//! Lets the dead letters of a subscription be written together, within a bound on their memory.
+//! Lets the dead letters of a subscription's partitions be written together, within a bound on their memory.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct LetterGate {
     gather_until: parking_lot::Mutex<Instant>,
 }
 
-/// The right to read the next letter.
+/// The right to read the next batch.
 #[derive(Debug)]
 pub(super) struct LetterPass<'a>(&'a LetterGate, MutexGuard<'a, ()>);
 
@@ -46,7 +46,8 @@ impl LetterGate {
     /// Waits briefly for further letters. All partitions that are waiting continue together.
     pub(super) async fn gather(&self) {
         let deadline = {
-            let (mut until, now) = (self.gather_until.lock(), Instant::now());
+            let mut until = self.gather_until.lock();
+            let now = Instant::now();
             if *until <= now {
                 *until = now + GATHER;
             }
@@ -61,7 +62,7 @@ impl LetterGate {
 }
 
 impl<'a> LetterPass<'a> {
-    /// Runs the write of a letter of this size. The turn passes on before the write if there is room, and otherwise after it.
+    /// Runs the write of a batch of this size. The turn passes on before the write if there is room, and otherwise after it.
     pub(super) async fn write(self, bytes: usize, write: impl Future<Output = Result<(), String>>) -> Result<(), String> {
         let gate = self.0;
         let _held = self.share(bytes).await;

@@ -11,6 +11,8 @@ pub(super) struct Letters {
     pub(super) skip: Option<Box<Skip>>,
     /// A task is writing them.
     pub(super) is_storing: bool,
+    /// A task is removing those that were redriven and accepted.
+    pub(super) is_removing: bool,
     /// The last write failed or is overdue.
     pub(super) are_delayed: bool,
 }

@@ -1,32 +1,45 @@
 //! Connects each partition's `Delivery` state machine to the store, the endpoints, timers and the checkpoint updater.
+//!
+//! | Action | Carried out by |
+//! |---|---|
+//! | `Read`, `Reload`, `Regroup` | `reader`, in a sender's turn or in the task of `ahead` |
+//! | `Send` | The endpoint's sender, which reports back through `source` |
+//! | `Scan`, `Write` | `keeper` |
+//! | `StoreLetters` | `dead_letter` |
+//! | `RemoveLetters` | `removal` |
 
 mod adoption;
 mod ahead;
 mod buffer;
 mod cell;
+mod checkpointed;
 mod commands;
+mod commits;
 mod context;
 mod dead_letter;
 mod expiry;
 mod hold;
+mod host;
 mod jobs;
 mod keeper;
-mod lag;
+mod keeping;
+pub mod lag;
 mod letter_gate;
 mod letters;
-mod missing;
 mod pull_cursor;
 mod pulls;
 mod reader;
 mod reading;
-mod skipping;
+mod removal;
 mod source;
 mod state;
 mod subscription_worker;
 mod timers;
 
-pub use commands::{KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
+pub use commands::{Commands, KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
 pub use context::{Retention, WorkerContext};
+pub use jobs::list_jobs;
 pub use letter_gate::LetterGate;
+pub use pull_cursor::PullCursor;
 pub use state::Summary;
 pub use subscription_worker::SubscriptionWorker;

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use hqueue_delivery::Event;
 use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-use super::state::Update;
+use super::host::Host;
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::MissingCounts;
 use crate::subscription::checkpoint::{Checkpointed, Commit};
 use crate::subscription::report::Mover;
-use hqueue_delivery::Event;
 
 #[derive(Debug)]
-pub struct PullCursor<'a>(pub(super) &'a Arc<SubscriptionWorker>);
+pub struct PullCursor<'a>(pub &'a Arc<SubscriptionWorker>);
 
 impl PullCursor<'_> {
     /// Advances the checkpoint. It never moves back.
@@ -63,7 +63,7 @@ impl PullCursor<'_> {
         let worker = self.0;
         worker.update(|state| {
             let current = state.checkpoint.current();
-            let is_at_checkpoint = state.delivery.view().read_position().id == current.id;
+            let is_at_checkpoint = state.delivery.report().read_position.id == current.id;
             if number.is_some() && is_at_checkpoint && (current.id, current.number) == (expected.id, expected.number) {
                 state.handle(Event::Renumbered(number));
                 state.count_missing(&worker.context, worker.partition(), expected.id, expired, 0);

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use hqueue_delivery::{Action, Capacity, Demand, Event};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
 use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
-use super::state::{Turn, Update, WorkerState};
-use super::subscription_worker::SubscriptionWorker;
+use super::host::Host;
+use super::state::{Turn, WorkerState};
 use crate::partition::{Hole, MessageScanner};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
-use hqueue_delivery::{Action, Capacity, Event};
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
@@ -26,55 +26,47 @@ const OWN_READ_BYTES: usize = 256 << 10;
 
 /// Access to a worker's messages.
 #[derive(Debug)]
-pub struct BatchReader<'a> {
-    worker: &'a Arc<SubscriptionWorker>,
+pub(super) struct BatchReader<'a, W: Host> {
+    worker: &'a Arc<W>,
     capacity: Capacity,
 }
 
-impl<'a> BatchReader<'a> {
-    pub const fn new(worker: &'a Arc<SubscriptionWorker>, capacity: Capacity) -> Self {
+impl<'a, W: Host> BatchReader<'a, W> {
+    pub const fn new(worker: &'a Arc<W>, capacity: Capacity) -> Self {
         Self { worker, capacity }
     }
 
-    pub(super) const fn without_sender(worker: &'a Arc<SubscriptionWorker>) -> Self {
-        Self::new(
-            worker,
-            Capacity {
-                messages: u32::MAX,
-                brief_messages: u32::MAX,
-                bytes: OWN_READ_BYTES,
-                connections: 1,
-                prefers_newest: false,
-                parts: 1,
-            },
-        )
+    pub(super) const fn without_sender(worker: &'a Arc<W>) -> Self {
+        Self::new(worker, Capacity { bytes: OWN_READ_BYTES, ..Capacity::SMALLEST })
     }
 
     /// Waits for the memory of one read.
     pub(super) async fn reserve(&self) -> TransitPermit {
-        self.worker.context.budget.reserve(self.capacity.bytes).await
+        self.worker.context().budget.reserve(self.capacity.bytes).await
     }
 
     /// Requires the worker's turn, which has at most one read and one reload.
     pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
-        let (context, partition) = (&self.worker.context, self.worker.partition());
-        if expiry::is_check_due(&mut self.worker.state.lock()) {
-            Box::pin(self.worker.drop_expired()).await;
+        let context = self.worker.context();
+        let partition = self.worker.partition();
+        if expiry::is_check_due(&mut self.worker.lock()) {
+            Box::pin(expiry::drop_expired(self.worker, false)).await;
         }
         let mut has_read = false;
         let mut has_reloaded = false;
         loop {
             let (action, epoch) = {
-                let (mut state, now) = (self.worker.state.lock(), Instant::now());
+                let mut state = self.worker.lock();
+                let now = Instant::now();
                 state.turn = Turn::Running;
                 state.timers.suspended_until = None;
                 state.hold.begin_if(|| context.is_reachable(partition));
                 if state.is_closed || state.hold.is_active(now) || !context.gate.is_open(partition) {
                     return None;
                 }
-                state.account_lanes();
+                state.tick(now);
                 let can_read = !has_read && state.can_read(now);
-                match state.delivery.poll(self.capacity, can_read, now)? {
+                match state.delivery.poll(Demand::Call { capacity: self.capacity, can_read }, now)? {
                     Action::Send(request) => return state.start_call(request, endpoint, memory),
                     Action::Reload(..) if has_reloaded => return None,
                     action => (action, state.reading.epoch),
@@ -85,7 +77,7 @@ impl<'a> BatchReader<'a> {
             let result = match action {
                 Action::Read(messages) => self.read(messages, epoch).await,
                 Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
-                Action::Send(_) => return None,
+                _ => return None,
             };
             if let Err(error) = result {
                 self.on_error(&error);
@@ -97,18 +89,22 @@ impl<'a> BatchReader<'a> {
     pub(super) fn on_error(&self, error: &StoreError) {
         // `NotHeld` is a normal part of a handover.
         if !matches!(error, StoreError::NotHeld { .. }) {
-            self.worker.context.reporter.note_error(&format!("partition {} cannot be read: {error}", self.worker.partition()));
+            self.worker.context().reporter.note_error(&format!("partition {} cannot be read: {error}", self.worker.partition()));
         }
-        let mut state = self.worker.state.lock();
+        let mut state = self.worker.lock();
         state.reading.restart();
         state.timers.suspended_until = Some(Instant::now() + STORE_ERROR_BACKOFF);
     }
 
     /// Fills the buffer in the background if the worker is reading a backlog.
     pub fn prefetch(&self) {
-        let (context, bytes) = (&self.worker.context, self.capacity.bytes);
-        let state = self.worker.state.lock();
-        let messages = self.capacity.messages.min(state.delivery.view().room_left());
+        let context = self.worker.context();
+        let bytes = self.capacity.bytes;
+        let state = self.worker.lock();
+        if !state.reading.is_behind || !state.delivery.report().phase.reads() {
+            return;
+        }
+        let messages = self.capacity.messages.min(state.delivery.details().room_left());
         let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && context.cache.has_room(2 * bytes);
         let Some(buffer) = state.reading.buffer.as_ref().filter(is_useful).cloned() else { return };
         drop(state);
@@ -124,12 +120,12 @@ impl<'a> BatchReader<'a> {
     pub(super) async fn read(&self, messages: u32, epoch: u64) -> Result<(), StoreError> {
         let Some(buffer) = self.begin_read(epoch) else { return Ok(()) };
         let scan = buffer.next(messages, self.capacity.bytes).await?;
-        self.worker.context.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
+        self.worker.context().budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
         let is_lazy = scan.chunk.is_filtered
             && scan.chunk.slices.is_empty()
             && scan.holes.is_empty()
-            && !self.worker.context.unread.is_tracked();
+            && !self.worker.context().unread.is_tracked();
         self.if_current(epoch, |state| {
             if is_lazy {
                 state.urgency = Urgency::Lazy;
@@ -153,14 +149,14 @@ impl<'a> BatchReader<'a> {
 
     /// Returns `None` if the worker was repositioned, or another read is in progress. This only takes work, so nothing is scheduled.
     fn begin_read(&self, epoch: u64) -> Option<Arc<ScanBuffer>> {
-        let state = &mut *self.worker.state.lock();
+        let state = &mut *self.worker.lock();
         if state.reading.epoch != epoch || std::mem::replace(&mut state.reading.is_reading, true) {
             return None;
         }
         // Cleared first, so that a commit during the read sets it again.
         state.reading.has_unread = false;
         let buffer = state.reading.buffer.take().unwrap_or_else(|| {
-            let start = state.delivery.view().read_position();
+            let start = state.delivery.report().read_position;
             let mut scanner = self.scanner(state, start.id.successor(), MessageId::MAX);
             scanner.reset(start.id.successor(), start.number);
             Arc::new(ScanBuffer::new(scanner))
@@ -172,7 +168,7 @@ impl<'a> BatchReader<'a> {
         let from = *ids.start();
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, bytes).await?;
         self.if_current(epoch, |state| {
-            let lost = state.delivery.restore_bodies(from, chunk, Instant::now());
+            let lost = state.handle(Event::Reloaded { from, chunk }).missing;
             if lost > 0 {
                 // Truncated messages and removed dead letters also disappear, but have not expired.
                 let damaged = lost.min(missing.damaged);
@@ -184,29 +180,28 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Takes one step after a change of the ordering or filter.
-    pub(super) async fn regroup(&self) -> Result<(), StoreError> {
+    pub(super) async fn regroup(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
         // Whatever the read lacks is taken to be unwanted, so expired messages have to be counted first.
-        self.worker.drop_expired().await;
-        let (ids, epoch) = self.worker.update(|state| (state.delivery.upkeep().regrouping(), state.reading.epoch));
-        let Some(ids) = ids else { return Ok(()) };
+        expiry::drop_expired(self.worker, false).await;
         let from = *ids.start();
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
         self.if_current(epoch, |state| {
             if missing.damaged > 0 {
                 self.report(state, holes, 0, missing.damaged);
             }
-            state.delivery.upkeep().regroup(from, chunk);
+            state.handle(Event::Regrouped { from, chunk });
         });
         Ok(())
     }
 
     async fn read_again(&self, ids: RangeInclusive<MessageId>, bytes: usize) -> Result<Scan, StoreError> {
-        let ((from, to), bytes) = (ids.into_inner(), bytes.min(self.capacity.bytes));
-        let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
+        let (from, to) = ids.into_inner();
+        let bytes = bytes.min(self.capacity.bytes);
+        let mut scanner = self.scanner(&self.worker.lock(), from, to.successor());
         // A single message needs no read-ahead.
         scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
         let mut scan = Scan::run(&mut scanner, u32::MAX, bytes).await?;
-        self.worker.context.reporter.counters.reread.fetch_add(scan.chunk.messages().into(), Relaxed);
+        self.worker.context().reporter.counters.reread.fetch_add(scan.chunk.messages().into(), Relaxed);
         scan.chunk.end.id = if scan.chunk.at_end { to } else { scan.chunk.end.id.min(to) };
         Ok(scan)
     }
@@ -218,7 +213,7 @@ impl<'a> BatchReader<'a> {
 
     fn scanner(&self, state: &WorkerState, from: MessageId, stop: MessageId) -> MessageScanner {
         MessageScanner::new(
-            Arc::clone(&self.worker.context.store),
+            Arc::clone(&self.worker.context().store),
             self.worker.partition(),
             state.reading.filter.clone(),
             from,
@@ -228,7 +223,9 @@ impl<'a> BatchReader<'a> {
     }
 
     fn report(&self, state: &mut WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
-        holes.into_iter().for_each(|(from, to)| self.worker.context.note(self.worker.partition(), What::Missed { from, to }));
-        state.count_missing(&self.worker.context, self.worker.partition(), state.checkpoint.current().id, expired, damaged);
+        for (from, to) in holes {
+            self.worker.context().note(self.worker.partition(), What::Missed { from, to });
+        }
+        state.count_missing(self.worker.context(), self.worker.partition(), state.checkpoint.current().id, expired, damaged);
     }
 }

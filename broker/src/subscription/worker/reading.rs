@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use hqueue_delivery::Event;
 use hqueue_protocol::id::MessageId;
 
 use super::buffer::ScanBuffer;
 use crate::partition::TopicFilter;
-use hqueue_delivery::Event;
 
 #[derive(Debug)]
 pub(super) struct Reading {

@@ -5,19 +5,20 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::{Capacity, Event, Failure, MessageState, Need, Reply, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::adoption::adopt;
+use super::host::Host;
 use super::reader::BatchReader;
-use super::state::{Turn, Update};
+use super::state::Turn;
 use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall, What};
 use crate::time::Moment;
-use hqueue_delivery::{Capacity, Event, Failure, Reply, Unadopted};
 
 impl Source for SubscriptionWorker {
     fn partition(&self) -> i16 {
@@ -58,37 +59,45 @@ impl Source for SubscriptionWorker {
     }
 
     fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {
-        self.update(|state| match worker.filter(|_| !batch.is_redelivery) {
-            Some(worker) => state.hold.note_job(batch.call, worker, Some(batch.first).filter(|_| batch.messages == 1)),
-            None => state.hold.end_call(batch.call, false),
+        self.update(|state| match worker {
+            Some(worker) if !batch.is_redelivery => {
+                state.hold.note_job(batch.call, worker, (batch.messages == 1).then_some(batch.first))
+            }
+            _ => state.hold.end_call(batch.call, false),
         });
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
         count_delivered(&self, batch, count);
-        let (call, exchange, ids) = (batch.call, batch.exchange.clone(), batch.free_bodies());
+        let call = batch.call;
+        let exchange = batch.exchange.clone();
+        let ids = batch.free_bodies();
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
             if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids, exchange);
                 self.context.note(self.partition(), What::Call(ended));
-                (rest.first, rest.attempts, rest.messages) = (next, 0, rest.messages - count);
+                rest.first = next;
+                rest.attempts = 0;
+                rest.messages -= count;
                 rest.began = Moment::now();
             }
             state.handle(Event::Acknowledged { call, count });
         });
         if batch.is_redelivery {
-            self.has_results.notify_waiters();
+            self.waits().has_results.notify_waiters();
         }
         batch.skip(count);
     }
 
     fn keep(self: Arc<Self>, batch: &mut Batch, count: u32) {
-        let (call, ids) = (batch.call, batch.free_bodies());
+        let call = batch.call;
+        let ids = batch.free_bodies();
         let Some(&last) = ids.get((count as usize).saturating_sub(1)) else { return };
         self.update(|state| {
             if let Some((_, kept)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
-                (kept.last, kept.messages) = (last, count);
+                kept.last = last;
+                kept.messages = count;
             }
             state.handle(Event::Kept { call, count });
         });
@@ -106,12 +115,13 @@ impl Source for SubscriptionWorker {
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
         let state = self.state.lock();
-        state.is_closed || (!batch.is_redelivery && state.delivery.view().is_obsolete(batch.call))
+        state.is_closed || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
         let Batch { first, call, is_redelivery, .. } = batch;
-        let (reporter, partition) = (&self.context.reporter, self.partition());
+        let reporter = &self.context.reporter;
+        let partition = self.partition();
         let mut exchange = std::mem::take(&mut batch.exchange);
         match outcome {
             Outcome::Consumed(count) => count_delivered(&self, &batch, *count),
@@ -120,7 +130,7 @@ impl Source for SubscriptionWorker {
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
         let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
-        if let Some(error) = outcome.error().filter(|_| !is_redelivery) {
+        if !is_redelivery && let Some(error) = outcome.error() {
             reporter.note_error(error);
         }
         let error = outcome.error().unwrap_or_default();
@@ -142,30 +152,30 @@ impl Source for SubscriptionWorker {
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             state.handle(Event::Completed { call, reply, error, time_left });
-            let view = state.delivery.view();
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
-            let is_dead = has_failed && reply != Reply::Rejected && view.is_letter(first) && !state.is_closed;
-            let is_blocked = has_failed && view.is_blocked(first);
-            if state.letters.are_delayed && state.delivery.view().has_letters() {
+            let after = if has_failed { state.delivery.details().state_of(first) } else { None };
+            let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
+            let is_blocked = after == Some(MessageState::Blocked);
+            if state.letters.are_delayed && state.delivery.needs(Need::Letters) {
                 state.delay_letters();
             }
             if is_redelivery && matches!(outcome, Outcome::Gone(_) | Outcome::Unsent(_) | Outcome::Moved) {
-                state.delivery.give_up_redriven(outcome.error().unwrap_or("the partition is moving to another broker"));
+                state.handle(Event::OffersRefused(outcome.error().unwrap_or("the partition is moving to another broker")));
             }
             (is_dead, is_blocked)
         });
         if is_redelivery {
-            self.has_results.notify_waiters();
+            self.waits().has_results.notify_waiters();
         }
         if is_blocked {
-            self.report_blocked(first, error);
+            self.context.report_blocked(partition, first, error);
         }
         is_dead
     }
 
     fn is_pending(&self, id: MessageId) -> bool {
         let state = self.state.lock();
-        state.is_closed || state.delivery.view().is_pending(id)
+        state.is_closed || state.delivery.details().state_of(id).is_some_and(|state| state != MessageState::DeadLettering)
     }
 
     fn store_checkpoint(self: Arc<Self>) {

@@ -1,14 +1,17 @@
 //! The mutable part of a worker, and the rule that schedules it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Need, Obstacle, Request};
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
+use super::context::WorkerContext;
 use super::hold::Hold;
-use super::keeper::Keeping;
+use super::keeping::Keeping;
 use super::letters::Letters;
 use super::pulls::Pulls;
 use super::reading::Reading;
@@ -19,19 +22,11 @@ use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::report::{InFlightCall, Standing};
 use crate::time::Moment;
-use hqueue_delivery::{Blockage, CallId, Delivery, Event, KeyStanding, Obstacle, Request};
 
 /// How often a worker that is stuck for lack of memory checks whether others have freed some.
 const MEMORY_CHECK: Duration = Duration::from_secs(5);
-/// `status` lists this many blocked keys.
-const MAX_OBSTACLES: usize = 100;
-/// It lists this many keys for each reason to be held back.
+/// `status` lists this many keys for each reason to be held back.
 const LISTED_KEYS: usize = 20;
-
-/// Access to a worker's state.
-pub(super) trait Update {
-    fn update<T>(&self, change: impl FnOnce(&mut WorkerState) -> T) -> T;
-}
 
 /// A snapshot of a worker, for `status`.
 #[derive(Debug, Default)]
@@ -87,12 +82,14 @@ pub(super) struct WorkerState {
     pub(super) was_stalled: bool,
     pub(super) lookahead: Lookahead,
     cached_bytes: usize,
+    /// Messages that have expired in their lanes, and are not counted yet.
+    expired: u64,
 }
 
 impl WorkerState {
     pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead, hold: Hold) -> Self {
         Self {
-            checkpoint: CheckpointState::new(checkpoint, delivery.view().token()),
+            checkpoint: CheckpointState::new(checkpoint, delivery.report().token),
             delivery,
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
@@ -107,12 +104,44 @@ impl WorkerState {
             was_stalled: false,
             lookahead,
             cached_bytes: 0,
+            expired: 0,
         }
     }
 
-    pub(super) fn handle(&mut self, event: Event<'_>) {
+    pub(super) fn handle(&mut self, event: Event<'_>) -> Losses {
         self.reading.observe(&event);
-        self.delivery.handle(event, Instant::now());
+        let losses = self.delivery.handle(event, Instant::now());
+        self.expired += losses.expired;
+        losses
+    }
+
+    pub(super) fn poll(&mut self, demand: Demand<'_>) -> Option<Action> {
+        self.delivery.poll(demand, Instant::now())
+    }
+
+    /// Counts and logs messages that the worker has found missing when it read them.
+    pub(super) fn count_missing(
+        &mut self,
+        context: &WorkerContext,
+        partition: i16,
+        after: MessageId,
+        expired: u64,
+        damaged: u64,
+    ) {
+        let counted = expired.min(self.reading.expired_ahead);
+        self.reading.expired_ahead -= counted;
+        context.reporter.counters.expired.fetch_add(expired - counted, Relaxed);
+        context.reporter.counters.damaged.fetch_add(damaged, Relaxed);
+        context.reporter.log_missing(partition, after, expired, damaged);
+    }
+
+    /// Counts and logs the messages that have expired while they were waiting.
+    pub(super) fn count_expired_waiting(&mut self, context: &WorkerContext, partition: i16) {
+        if self.expired > 0 {
+            context.reporter.counters.expired.fetch_add(self.expired, Relaxed);
+            context.reporter.log_missing(partition, self.checkpoint.current().id, self.expired, 0);
+            self.expired = 0;
+        }
     }
 
     /// Whether a new state at the same checkpoint would behave like this one.
@@ -130,9 +159,12 @@ impl WorkerState {
             && self.hold.is_empty()
             && self.keeping.is_idle()
             && !self.letters.is_storing
+            && !self.letters.is_removing
             && self.letters.skip.is_none()
-            && self.delivery.view().is_only_checkpoint(Instant::now())
-            && Checkpoint { began: stored.began, version: stored.version, ..self.delivery.view().checkpoint() } == stored
+            && self.expired == 0
+            && self.delivery.report().phase.reads()
+            && self.delivery.details().is_only_checkpoint(Instant::now())
+            && Checkpoint { began: stored.began, version: stored.version, ..self.delivery.report().checkpoint } == stored
     }
 
     pub(super) fn delay_letters(&mut self) {
@@ -151,53 +183,56 @@ impl WorkerState {
 
     /// Returns an urgency if the caller has to queue the worker for a checkpoint write.
     pub(super) fn record_progress(&mut self) -> Option<Urgency> {
-        let view = self.delivery.view();
-        self.letters.skip.take_if(|skip| !view.is_head(skip.0));
+        let report = self.delivery.report();
+        self.letters.skip.take_if(|skip| self.delivery.details().state_of(skip.0).is_none());
         if self.hold.record(!self.calls.is_empty()) {
             self.checkpoint.touch();
         }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
-        self.checkpoint.advance(view.checkpoint(), view.token(), urgency)
+        self.checkpoint.advance(report.checkpoint, report.token, urgency)
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let mut progress = self.delivery.view().progress();
+        let mut progress = self.delivery.details().progress();
+        progress.record = self.delivery.report().token;
         progress.has_workers = self.hold.is_stored();
         progress.jobs = self.hold.jobs();
         progress
     }
 
     pub(super) fn summary(&self, lists_keys: bool, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Summary {
-        let view = self.delivery.view();
+        let report = self.delivery.report();
         let has_unread = self.reading.has_unread || self.reading.is_reading;
+        let obstacles = self.delivery.details().obstacles(time_left, now);
         Summary {
-            obstacles: self.delivery.waiting().obstacles(now).take(MAX_OBSTACLES).collect(),
-            outlasting: self.delivery.waiting().outlasting(time_left, now),
+            obstacles: obstacles.oldest,
+            outlasting: obstacles.outlasting,
             is_retrying: self.timers.suspended_until.is_some()
                 || self.checkpoint.current().attempts > 0
-                || self.delivery.waiting().has_failures(now),
-            blockage: self.delivery.waiting().blockage(),
+                || obstacles.has_failures,
+            blockage: obstacles.blockage,
             in_flight: self.calls.iter().map(|(_, call)| u64::from(call.messages)).sum(),
-            is_span_full: self.reading.has_unread && view.is_span_full(),
+            is_span_full: self.reading.has_unread && report.is_span_full,
             record_failure: self.keeping.failure().map(str::to_owned),
-            is_memory_full: self.reading.has_unread && view.is_cramped(),
+            is_memory_full: self.reading.has_unread && self.delivery.details().is_cramped(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
-            keys: if lists_keys { self.delivery.waiting().keys(LISTED_KEYS, has_unread, now) } else { Vec::new() },
+            keys: if lists_keys { self.delivery.details().keys(LISTED_KEYS, has_unread, now) } else { Vec::new() },
         }
     }
 
     /// `is_loaded`: the lanes of the message and its key are in memory if they exist.
     pub(super) fn standing(&self, id: MessageId, key: Option<&[u8]>, is_loaded: bool, now: Instant) -> Standing {
-        let view = self.delivery.view();
-        let paced_until = self.timers.rate_limited_until.max(key.and_then(|key| self.delivery.waiting().paced_until(key, now)));
+        let report = self.delivery.report();
+        let message = self.delivery.details().message(id, key, is_loaded, now);
+        let paced_until = self.timers.rate_limited_until.max(message.paced_until);
         Standing {
-            is_finished: view.is_finished(id, key, is_loaded),
-            is_after_checkpoint: id > view.checkpoint().id,
+            is_finished: message.is_finished,
+            is_after_checkpoint: id > report.checkpoint.id,
             began: self.checkpoint.current().began,
-            place_in_lane: self.delivery.waiting().place_in_lane(id, key),
-            obstacle: self.delivery.waiting().obstacle_for(id, key, now),
-            span_is_full: view.is_span_full() && id > view.read_position().id,
-            calls_are_full: !view.can_call(),
+            place_in_lane: message.place_in_lane,
+            obstacle: message.obstacle,
+            span_is_full: report.is_span_full && id > report.read_position.id,
+            calls_are_full: !report.can_call,
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.has_unread && self.is_lingering(now),
             calls: self.calls.iter().map(|(_, call)| call.clone()).collect(),
@@ -212,25 +247,24 @@ impl WorkerState {
         self.reading.has_unread && !self.reading.is_reading && !self.is_lingering(now)
     }
 
-    pub(super) fn has_work(&mut self, now: Instant) -> bool {
+    pub(super) fn has_work(&self, now: Instant) -> bool {
         let can_read = self.can_read(now);
-        self.delivery.has_work(can_read, now)
+        self.delivery.needs(Need::Call { can_read })
             && !self.hold.is_active(now)
             && self.timers.suspended_until.is_none_or(|until| until <= now)
     }
 
     /// Returns a deadline for which the caller has to start a timer.
     pub(super) fn arm_timer(&mut self, expiry: Option<Instant>, now: Instant) -> Option<Instant> {
-        let view = self.delivery.view();
-        let is_stuck = self.reading.has_unread && self.calls.is_empty() && view.is_cramped();
+        let is_stuck = self.reading.has_unread && self.calls.is_empty() && self.delivery.details().is_cramped();
         let memory = is_stuck.then(|| now + MEMORY_CHECK);
-        self.timers.arm(&[expiry, memory, self.hold.until(), view.next_deadline()], now)
+        self.timers.arm(&[expiry, memory, self.hold.until(), self.delivery.next_deadline()], now)
     }
 
-    /// Counts the memory of the unfinished messages, and limits it to what the budget allows now.
-    pub(super) fn account_lanes(&mut self) {
-        self.lookahead.set_bytes(self.delivery.view().memory());
-        self.delivery.limit_memory(self.lookahead.max_bytes());
+    /// Ends the waits that are over, counts the memory of the lanes, and limits it to what the budget allows now.
+    pub(super) fn tick(&mut self, now: Instant) {
+        self.lookahead.set_bytes(self.delivery.report().memory);
+        self.expired += self.delivery.handle(Event::Tick { memory: self.lookahead.max_bytes() }, now).expired;
     }
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.
@@ -239,8 +273,8 @@ impl WorkerState {
         if self.turn == Turn::Running || self.reading.is_reading || self.hold.adoptions > 0 {
             return;
         }
-        let bytes = self.delivery.view().body_bytes() + self.reading.buffered_bytes();
-        let is_active = self.turn == Turn::Queued || !self.calls.is_empty() || self.delivery.view().keeps_bodies(now);
+        let bytes = self.delivery.report().body_bytes + self.reading.buffered_bytes();
+        let is_active = self.turn == Turn::Queued || !self.calls.is_empty() || self.delivery.details().keeps_bodies(now);
         if !((bytes == 0 || is_active) && cache.resize(&mut self.cached_bytes, bytes)) {
             self.handle(Event::Evict);
             cache.resize(&mut self.cached_bytes, 0);

@@ -1,28 +1,21 @@
-//! The worker of one subscription in one partition. Every change goes through its [`Update::update`].
+//! The worker of one subscription in one partition. It passes events to the state machine, and starts the tasks that carry out its actions.
 
 use std::sync::Arc;
 
-use hqueue_coordination::BoxFuture;
-use hqueue_metadata::{Checkpoint, Ordering, Progress, paths};
+use hqueue_delivery::{Event, Need, Report, Token};
+use hqueue_metadata::{Checkpoint, Ordering, Progress};
 use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::Committed;
-use parking_lot::{MappedMutexGuard, Mutex};
-use tokio::sync::Notify;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use super::cell::{StateCell, StateGuard};
-use super::commands::Commands;
 use super::context::WorkerContext;
 use super::hold::Hold;
-use super::jobs::PartitionJobs;
-use super::pull_cursor::PullCursor;
-use super::state::{Summary, Turn, Update, WorkerState};
-use super::{adoption, ahead, dead_letter, expiry, keeper};
-use crate::partition::{Finished, Guide, Tally, TopicFilter, Unwanted, Wake};
-use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
-use crate::subscription::records::RecordHandle;
+use super::host::{Host, Waits};
+use super::state::{Summary, Turn, WorkerState};
+use super::{adoption, ahead, dead_letter, expiry, keeper, removal};
+use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
-use hqueue_delivery::{Event, Token};
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);
@@ -33,163 +26,86 @@ pub struct SubscriptionWorker {
     partition: i16,
     pub(super) context: Arc<WorkerContext>,
     pub(super) state: StateCell,
-    writing: tokio::sync::Mutex<()>,
+    pub(super) writing: tokio::sync::Mutex<()>,
     pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
-    /// Locked while the record is read or written.
-    pub(super) record: tokio::sync::Mutex<Option<Box<RecordHandle>>>,
-    /// Wakes the task that keeps the record.
-    pub(super) has_upkeep: Notify,
-    /// Wakes the commands that wait for redriven messages or for dead letters.
-    pub(super) has_results: Notify,
+    waits: Waits,
 }
 
-impl Wake for SubscriptionWorker {
-    fn on_unwanted(self: Arc<Self>, messages: Unwanted) {
-        if !self.skip_unwanted(messages) {
-            self.on_commit();
-        }
+impl Host for SubscriptionWorker {
+    fn context(&self) -> &WorkerContext {
+        &self.context
     }
 
-    fn on_commit(self: Arc<Self>) {
-        let mut state = self.state.lock();
-        if !std::mem::replace(&mut state.reading.has_unread, true) {
-            state.note_wakeup();
-            let linger = self.context.options().linger;
-            state.timers.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
-        } else if state.turn != Turn::Parked {
-            return;
-        }
-        self.schedule(state);
+    fn waits(&self) -> &Waits {
+        &self.waits
     }
 
-    fn finished(&self) -> Finished {
-        let checkpoint = self.checkpoint();
-        Finished { id: checkpoint.id, next_number: checkpoint.number }
+    fn guide(&self) -> Guide {
+        Guide::new(self.context.waiters.clone(), self.partition, self)
     }
-}
 
-impl Update for Arc<SubscriptionWorker> {
-    /// Applies a change, then does whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
-    fn update<T>(&self, change: impl FnOnce(&mut WorkerState) -> T) -> T {
+    fn lock(&self) -> StateGuard<'_> {
+        self.state.lock()
+    }
+
+    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
         state.count_expired_waiting(&self.context, self.partition);
         if let Some(urgency) = state.record_progress() {
             self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
         }
-        if state.delivery.view().has_letters() && !state.is_closed && !std::mem::replace(&mut state.letters.is_storing, true) {
-            self.context.scope.spawn(dead_letter::store_all(Arc::clone(&self.context), self.partition, Arc::clone(self)));
-        }
+        dead_letter::schedule(self, &mut state);
+        removal::schedule(self, &mut state);
         self.schedule(state);
         result
     }
 }
 
-impl Checkpointed for SubscriptionWorker {
-    fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
-        self.state.checkpoint()
-    }
-
-    fn write_lock(&self) -> &tokio::sync::Mutex<()> {
-        &self.writing
-    }
-
-    fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move { keeper::flush(&self).await })
-    }
-
-    fn begin_write(&self) -> Option<Write> {
-        let WorkerContext { gate, reporter, .. } = &*self.context;
-        let mut state = self.state.lock();
-        let is_owned = gate.ownership.owned(self.partition).is_some();
-        let checkpoint = state.checkpoint.begin_write(is_owned)?;
-        let path = paths::checkpoint(&reporter.queue, self.partition, &reporter.name);
-        let mut progress = state.progress();
-        drop(state);
-        // A count that changes after this asks for another write.
-        progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition);
-        Some(Write { path, checkpoint, progress, is_owned })
-    }
-
-    fn recognise(&self, node: Checkpoint, payload: &[u8]) {
-        if self.token().is_some_and(|token| Progress::from_node(payload, node).record == Some(token)) {
-            self.checkpoint_state().adopt(node);
-        }
-    }
-
-    fn seen(self: Arc<Self>, node: Checkpoint) -> bool {
-        let mut stored = None;
-        let is_foreign = self.checkpoint_state().observe(node, |id| {
-            self.context.stored(self.partition, id);
-            stored = Some(id);
-        });
-        if let Some(id) = stored.filter(|_| self.token().is_some()) {
-            self.update(|state| state.delivery.upkeep().on_checkpoint_stored(id));
-        }
-        if is_foreign {
-            let (queue, subscriber, partition) = (&self.context.reporter.queue, &self.context.reporter.name, self.partition);
-            tracing::info!(queue, subscriber, partition, "the checkpoint was moved to {} by hand", node.id);
-            self.moved(node);
-        }
-        is_foreign
-    }
-
-    fn moved(self: Arc<Self>, node: Checkpoint) {
-        self.update(|state| {
-            self.context.stored(self.partition, node.id);
-            self.move_to(state, node, Mover::Hand);
-        });
-        self.context.group().on_moved();
-    }
-}
-
 impl SubscriptionWorker {
-    pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, progress: Progress) -> Self {
+    /// `last_resume` is the time of the latest `resume`, which the record may have missed.
+    pub fn new(
+        context: Arc<WorkerContext>,
+        partition: i16,
+        checkpoint: Checkpoint,
+        progress: Progress,
+        last_resume: i64,
+    ) -> Self {
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
         let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
-        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold);
+        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold, last_resume);
         Self {
             partition,
             context,
             state,
             writing: tokio::sync::Mutex::default(),
             tally: Mutex::default(),
-            record: tokio::sync::Mutex::default(),
-            has_upkeep: Notify::new(),
-            has_results: Notify::new(),
+            waits: Waits::default(),
         }
     }
 
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
+        if self.token().is_none() {
+            return;
+        }
         keeper::open(self).await;
         // A crash may have come before the record could follow a truncation.
         if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
-            Box::pin(expiry::drop_expired(&self.context, self.partition, self, true)).await;
+            Box::pin(expiry::drop_expired(self, true)).await;
         }
-        self.summary().blockage.inspect(|blockage| self.report_blocked(blockage.id, &blockage.cause));
+        if let Some(blockage) = self.summary(false).blockage {
+            self.context.report_blocked(self.partition, blockage.id, &blockage.cause);
+        }
     }
 
-    pub(super) fn report_blocked(&self, id: MessageId, cause: &str) {
-        self.context.reporter.note_error(&format!("partition {} is blocked by message {id}: {cause}", self.partition));
-    }
-
-    /// The log can be older than the record, after a restore or a power failure with `--durability async`.
-    pub(super) fn reconcile_with_log(&self, state: &mut WorkerState) {
-        let store = &self.context.store;
-        let end = state.delivery.view().read_position();
-        // Errors mean that the partition is no longer ours.
-        let is_older = |log: Committed| log.last < Some(end.id) || end.number.is_some_and(|number| number > log.next_number);
-        if state.delivery.view().token().is_some() && store.committed(self.partition).is_ok_and(is_older) {
-            state.handle(Event::Renumbered(None));
-            state.rescan(self.context.filter(), true);
-        }
-        let _ = store.raise_ids(self.partition, end.id);
+    pub fn report(&self) -> Report {
+        self.state.lock().delivery.report()
     }
 
     /// The token of the record of waiting messages.
     pub fn token(&self) -> Option<Token> {
-        if self.is_resting() { None } else { self.state.lock().delivery.view().token() }
+        if self.is_resting() { None } else { self.report().token }
     }
 
     /// Whether it has finished everything that it was woken for, and holds nothing but its checkpoint.
@@ -204,21 +120,9 @@ impl SubscriptionWorker {
 
     /// Moves past recent commits that did not wake it.
     pub fn catch_up(&self) {
-        self.context.waiters.upgrade().inspect(|waiters| waiters.catch_up(self.partition, self));
-    }
-
-    pub(super) fn guide(&self) -> Guide {
-        Guide::new(self.context.waiters.clone(), self.partition, self)
-    }
-
-    /// Makes the record follow the wall clock and the read position.
-    pub(super) fn refresh_record(&self) {
-        if self.token().is_none() {
-            return;
+        if let Some(waiters) = self.context.waiters.upgrade() {
+            waiters.catch_up(self.partition, self);
         }
-        let mut state = self.state.lock();
-        state.delivery.advance(Instant::now());
-        state.delivery.upkeep().refresh(self.context.store.now().latest_ms);
     }
 
     /// The watchdog's visit.
@@ -226,21 +130,8 @@ impl SubscriptionWorker {
         if self.is_resting() {
             return;
         }
-        self.refresh_record();
-        self.state.lock().delivery.shrink();
-        self.drop_expired().await;
-    }
-
-    pub const fn commands(self: &Arc<Self>) -> Commands<'_> {
-        Commands(self)
-    }
-
-    pub const fn jobs(self: &Arc<Self>) -> PartitionJobs<'_> {
-        PartitionJobs(self)
-    }
-
-    pub const fn pull_cursor(self: &Arc<Self>) -> PullCursor<'_> {
-        PullCursor(self)
+        self.lock().handle(Event::Review { wall_ms: self.context.store.now().latest_ms });
+        expiry::drop_expired(self, false).await;
     }
 
     #[must_use]
@@ -255,10 +146,11 @@ impl SubscriptionWorker {
 
     // Scheduling.
 
-    fn schedule(self: &Arc<Self>, mut state: StateGuard<'_>) {
-        let (mut endpoint, mut deadline, now) = (None, None, Instant::now());
-        state.delivery.advance(now);
-        state.account_lanes();
+    pub(super) fn schedule(self: &Arc<Self>, mut state: StateGuard<'_>) {
+        let mut endpoint = None;
+        let mut deadline = None;
+        let now = Instant::now();
+        state.tick(now);
         state.hold.begin_if(|| self.context.is_reachable(self.partition));
         if let Some(jobs) = state.hold.begin_search() {
             self.context.scope.spawn_until_stop(adoption::search(Arc::clone(self), jobs));
@@ -281,11 +173,12 @@ impl SubscriptionWorker {
             self.context.dispatcher.dispatch(&endpoint);
         }
         if let Some(deadline) = deadline {
-            let (worker, stop) = (Arc::downgrade(self), self.context.scope.stop.clone());
+            let worker = Arc::downgrade(self);
+            let stop = self.context.scope.stop.clone();
             self.context.scope.spawn(async move {
                 if let Some(worker) = stop.run_until_cancelled(sleep_until(deadline)).await.and_then(|()| worker.upgrade()) {
                     if expiry::is_check_due(&mut worker.state.lock()) {
-                        Box::pin(worker.drop_expired()).await;
+                        Box::pin(expiry::drop_expired(&worker, false)).await;
                     }
                     worker.update(|state| state.timers.armed.take_if(|armed| *armed == deadline));
                 }
@@ -300,25 +193,12 @@ impl SubscriptionWorker {
         }
         self.catch_up();
         let last = self.context.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
-        self.update(|state| state.reading.has_unread |= last > Some(state.delivery.view().read_position().id));
+        self.update(|state| state.reading.has_unread |= last > Some(state.delivery.report().read_position.id));
     }
 
     /// Passes on an event that has no effect to carry out.
     pub fn handle(self: &Arc<Self>, event: Event<'_>) {
         self.update(|state| state.handle(event));
-    }
-
-    /// Tells a new worker the time of the latest `resume`, which its record may have missed.
-    pub fn note_resume(&self, time: i64) {
-        self.state.lock().delivery.note_resume(time);
-    }
-
-    /// Carries out the `resume` of this time.
-    pub fn resume(self: &Arc<Self>, time: i64) {
-        self.update(|state| {
-            state.delivery.note_resume(time);
-            state.handle(Event::Resume);
-        });
     }
 
     /// Applies the subscription's current filter. `is_truncated`: the queue's messages have been deleted.
@@ -348,7 +228,7 @@ impl SubscriptionWorker {
             }
             state.timers.rate_limited_until = None;
             state.handle(Event::Reconfigured(&options));
-            state.delivery.limit_keys(self.context.options().key_interval());
+            state.handle(Event::KeyInterval(self.context.options().key_interval()));
         });
     }
 
@@ -357,24 +237,11 @@ impl SubscriptionWorker {
         self.update(|state| state.hold.has_workers = has_workers);
     }
 
-    /// Finishes the pending messages that have expired.
-    pub async fn drop_expired(self: &Arc<Self>) {
-        expiry::drop_expired(&self.context, self.partition, self, false).await;
-    }
-
-    /// Finishes the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.
-    pub async fn drop_missing(self: &Arc<Self>, oldest_stored: Option<MessageId>) {
-        let oldest = self.state.lock().delivery.view().oldest();
-        if oldest.is_some_and(|oldest| oldest_stored.is_none_or(|stored| stored > oldest)) {
-            expiry::drop_expired(&self.context, self.partition, self, true).await;
-        }
-    }
-
     // The checkpoint.
 
     #[must_use]
     pub fn checkpoint(&self) -> Checkpoint {
-        self.checkpoint_state().current()
+        self.state.checkpoint().current()
     }
 
     /// Moves the checkpoint forward or back, by command.
@@ -392,7 +259,11 @@ impl SubscriptionWorker {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });
         }
         state.checkpoint.move_to(to, by == Mover::Hand);
-        state.pulls.iter_mut().filter(|_| by != Mover::Commit).for_each(|pulls| pulls.clear());
+        if by != Mover::Commit
+            && let Some(pulls) = &mut state.pulls
+        {
+            pulls.clear();
+        }
         state.reading.reported_to = MessageId::MIN;
         state.handle(Event::Seek(to));
     }
@@ -404,17 +275,7 @@ impl SubscriptionWorker {
         self.state.lock().is_closed
     }
 
-    /// A new ordering or filter is being applied.
-    pub fn is_changing(&self) -> bool {
-        self.state.lock().delivery.view().is_changing()
-    }
-
-    pub fn summary(&self) -> Summary {
-        self.snapshot(false)
-    }
-
-    /// The summary, with the keys if they are wanted.
-    pub fn snapshot(&self, lists_keys: bool) -> Summary {
+    pub fn summary(&self, lists_keys: bool) -> Summary {
         if self.is_resting() {
             return Summary::default();
         }
@@ -433,10 +294,11 @@ impl SubscriptionWorker {
             return false;
         }
         let mut state = self.state.lock();
-        let can_read = last > Some(state.delivery.view().read_position().id) && !state.reading.is_reading;
+        state.tick(Instant::now());
+        let can_read = last > Some(state.delivery.report().read_position.id) && !state.reading.is_reading;
         let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
             && state.timers.armed.is_none()
-            && state.delivery.has_work(can_read, Instant::now())
+            && state.delivery.needs(Need::Call { can_read })
             && self.context.may_call(self.partition);
         std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled
     }

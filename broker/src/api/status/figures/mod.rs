@@ -20,6 +20,7 @@ use crate::memory::{MemoryPlan, Use};
 use crate::peer::ask_all;
 use crate::peer::calls::{PartitionLag, ReadHistory, ReadLag, ReadUsage, Sample, Usage};
 use crate::refusal::Refusal;
+use crate::subscription::lag;
 use crate::time::Moment;
 
 /// A result for the cluster, and a warning for each broker that is missing from it.
@@ -79,8 +80,8 @@ impl Figures {
                 let lag = partitions.entry(worker.partition()).or_default();
                 let count = async {
                     let backlog = queue.backlog(&worker, max_inspected).await?;
-                    let messages = worker.lag(backlog.count.messages, backlog.oldest).await?;
-                    Ok((messages, worker.jobs().oldest_waiting(backlog.oldest, messages).await?, backlog))
+                    let messages = lag::count(&worker, backlog.count.messages, backlog.oldest).await?;
+                    Ok((messages, lag::oldest_waiting(&worker, backlog.oldest, messages).await?, backlog))
                 };
                 let Some((messages, oldest, backlog)) = probe.read(count).await else {
                     lag.is_estimate = true;

@@ -314,7 +314,7 @@ impl Scenario {
         }
         if !is_stored() {
             let worker = self.subscription().worker(0).unwrap();
-            self.note(format!("it does not end at {last:?}: {:?} {:?}", worker.checkpoint(), worker.summary()));
+            self.note(format!("it does not end at {last:?}: {:?} {:?}", worker.checkpoint(), worker.summary(false)));
         }
         self.pass(Duration::from_secs(60)).await;
         self.sweep(true).await;

@@ -14,10 +14,12 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-use super::event::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
-use super::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
-use crate::event::MAX_OUTAGE_DELAY;
+use crate::call::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
+use crate::ids::Ordinal;
+use crate::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
 
+/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
+pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
 /// The length of the streak at which throttling starts.
 const OUTAGE_STREAK: u32 = 32;
 /// After this many unsuccessful calls in a row, messages are not tried oldest first, because the oldest ones may all be poison.
@@ -32,12 +34,14 @@ const APART_DELAY: Duration = Duration::from_millis(250);
 pub struct RetryState {
     min: Duration,
     max: Duration,
-    pub random: fastrand::Rng,
+    random: fastrand::Rng,
     suspect_batch: u32,
     /// This many suspects are sent one by one before `suspect_batch` grows again.
     singles: u64,
     /// The largest call while the consumer defers or rejects single messages, each of which makes it give back the rest of its call.
     declined_batch: u32,
+    /// The end of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
+    given_back: Option<(Ordinal, u32)>,
     /// Unsuccessful calls since the last success.
     misses: u32,
     /// Those of them that suggest an outage, not counting any during a throttle.
@@ -57,20 +61,26 @@ struct Throttle {
 }
 
 impl RetryState {
-    pub fn new(options: &SubscriptionOptions, seed: u64) -> Self {
+    pub fn new(min: Duration, max: Duration, random: fastrand::Rng) -> Self {
         Self {
-            min: options.retry_min,
-            max: options.retry_max,
-            random: fastrand::Rng::with_seed(seed),
+            min,
+            max,
+            random,
             suspect_batch: 1,
             singles: 0,
             declined_batch: u32::MAX,
+            given_back: None,
             misses: 0,
             streak: 0,
             throttle: None,
             spaced_until: None,
             choice: 0,
         }
+    }
+
+    /// A state with the same options, which has seen no reply.
+    pub fn fork(&mut self) -> Self {
+        Self::new(self.min, self.max, self.random.fork())
     }
 
     pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
@@ -85,7 +95,7 @@ impl RetryState {
     }
 
     /// The backoff after this many failures that are the endpoint's.
-    pub fn outage_delay(&mut self, failures: u32) -> Duration {
+    fn outage_delay(&mut self, failures: u32) -> Duration {
         Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY)).jittered(failures, self.random.f64())
     }
 
@@ -103,12 +113,12 @@ impl RetryState {
 
     /// Until when the throttle holds back the lanes of this class.
     pub fn throttled_until(&self, class: Class) -> Option<Instant> {
-        self.throttle.filter(|_| Classes::THROTTLED.has(class)).map(|throttle| throttle.until)
+        Classes::THROTTLED.has(class).then_some(self.throttle?.until)
     }
 
     /// When one of these classes opens.
     pub fn deadline(&self, classes: Classes, now: Instant) -> Option<Instant> {
-        let throttle = self.throttle.filter(|_| !classes.and(Classes::THROTTLED).is_empty());
+        let throttle = if classes.and(Classes::THROTTLED).is_empty() { None } else { self.throttle };
         throttle.map(|throttle| throttle.until).into_iter().chain(self.spaced_until).filter(|at| *at > now).min()
     }
 
@@ -119,16 +129,26 @@ impl RetryState {
     }
 
     /// The most messages in a call that this lane leads.
-    pub fn batch_limit(&self, head: &Lane) -> u32 {
-        match head.history() {
-            _ if head.is_isolated() => 1,
-            History::Suspect => self.suspect_batch,
-            History::Clean | History::Deferred => self.declined_batch,
+    pub fn batch_limit(&self, head: &Lane, connections: u32) -> u32 {
+        if head.is_isolated() {
+            return 1;
+        }
+        let limit = if head.history() == History::Suspect { self.suspect_batch } else { self.declined_batch };
+        match self.given_back {
+            Some((end, count)) if head.first() < end => limit.min(count.div_ceil(connections)),
+            _ => limit,
         }
     }
 
+    /// A worker has given back `count` messages, the last of which is just before `end`.
+    pub fn on_given_back(&mut self, end: Ordinal, count: u32) {
+        self.given_back = (count > 0).then_some((end, count));
+    }
+
     pub fn on_call(&mut self, class: Class, call: CallId, now: Instant) {
-        if let Some(throttle) = self.throttle.as_mut().filter(|_| Classes::THROTTLED.has(class)) {
+        if Classes::THROTTLED.has(class)
+            && let Some(throttle) = &mut self.throttle
+        {
             throttle.call = Some(call);
         } else if class.is_ranked() && self.misses >= MISSES_PER_MILLISECOND {
             self.spaced_until = Some(now + Duration::from_millis((self.misses / MISSES_PER_MILLISECOND).into()).min(self.max));
@@ -160,8 +180,8 @@ impl RetryState {
         }
     }
 
-    /// A call with this many suspects has crashed the consumer again. A crash costs more than sending each of them alone.
-    pub const fn on_crash_in_search(&mut self, messages: u64) {
+    /// Sends the next suspects one by one, because another failed batch would cost more than that.
+    pub const fn send_singly(&mut self, messages: u64) {
         self.suspect_batch = 1;
         self.singles = messages;
     }
@@ -240,7 +260,8 @@ impl RetryState {
 
     /// Sends a message alone from now on, and restarts the search among the others at one message per call.
     pub const fn isolate(&mut self, trouble: &mut Trouble) {
-        if !std::mem::replace(&mut trouble.is_isolated, true) {
+        if !trouble.is_isolated {
+            trouble.is_isolated = true;
             self.suspect_batch = 1;
         }
     }

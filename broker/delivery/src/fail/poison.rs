@@ -1,30 +1,41 @@
 //! What becomes of a message that has failed for good: it blocks, or waits for its dead letter to be stored.
 
-use hqueue_metadata::{OnPoison, Ordering, SubscriptionOptions};
+use std::sync::Arc;
+
+use hqueue_metadata::{OnPoison, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 
-use super::ids::{Ordinal, id_of, ordinal};
-use super::lanes::{Class, Kind, Lane, LaneId, Lanes};
+use crate::ids::{Mark, Ordinal, id_of, ordinal};
+use crate::lanes::{Class, Kind, Lane, Lanes};
+
+const SKIPPED: &str = "skipped by an operator";
 
 /// A dead letter that has to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Letter {
     pub id: MessageId,
     pub attempts: u32,
-    pub error: String,
+    pub error: Arc<str>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Poison {
-    pub max_attempts: u32,
+    pub(super) max_attempts: u32,
     on_poison: OnPoison,
     /// False for subscribers of a dead-letter queue.
-    pub can_dead_letter: bool,
+    can_dead_letter: bool,
 }
 
 impl Poison {
+    /// For redriven messages, which are given up after their first attempt.
+    pub const ONE_ATTEMPT: Self = Self { max_attempts: 1, on_poison: OnPoison::DeadLetter, can_dead_letter: true };
+
     pub const fn new(options: &SubscriptionOptions, can_dead_letter: bool) -> Self {
         Self { max_attempts: options.max_attempts, on_poison: options.on_poison, can_dead_letter }
+    }
+
+    pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
+        *self = Self::new(options, self.can_dead_letter);
     }
 
     pub fn blocks(self) -> bool {
@@ -54,27 +65,49 @@ pub fn condemn(lane: &mut Lane, to: Ordinal, error: &str) {
     }
 }
 
-/// Up to `limit` letters that can be stored in any order, oldest first.
+/// Condemns the first message of a lane at an operator's request.
+pub fn skip(lanes: &mut Lanes, message: MessageId) {
+    if let Some((id, lane)) = lanes.at(ordinal(message))
+        && lane.class != Class::DEAD
+    {
+        lanes.update(id, |lane| condemn(lane, ordinal(message) + 1, SKIPPED));
+    }
+}
+
+/// Condemns all messages of a key up to the read position at an operator's request.
+pub fn skip_key(lanes: &mut Lanes, key: &[u8], read: Mark) {
+    lanes.update(lanes.rules().naming.of_key(key), |lane| condemn(lane, lane.backlog.end(), SKIPPED));
+    // The record has to cover all of them, so that a restart goes on with the rest.
+    lanes.touch(read);
+}
+
+/// Up to `limit` letters, oldest first. Storing any number of them in this order keeps the order of each key.
 pub fn letters(lanes: &Lanes, limit: usize) -> Vec<Letter> {
     let mut letters = Vec::new();
-    for (_, lane) in lanes.filed(Class::DEAD, 0).take(limit) {
-        // A letter that was set aside may have to precede any later one.
-        let is_aside = lane.kind == Kind::Loose && lanes.rules.ordering != Ordering::None;
-        if letters.is_empty() || !is_aside {
-            let attempts = lane.trouble().map_or(0, |trouble| trouble.attempts);
-            let error = lane.setback.as_ref().map(|setback| setback.error.to_string()).unwrap_or_default();
-            letters.push(Letter { id: id_of(lane.first()), attempts, error });
+    for (_, lane) in lanes.filed(Class::DEAD, 0) {
+        let Some(setback) = &lane.setback else { continue };
+        let error: Arc<str> = Arc::from(&*setback.error);
+        let ids = lane.backlog.front().iter().flat_map(|run| run.first..run.end());
+        for id in ids.take_while(|id| *id < setback.dead_to).take(limit - letters.len()) {
+            let attempts = if id == lane.first() { setback.trouble.unwrap_or_default().attempts } else { 0 };
+            letters.push(Letter { id: id_of(id), attempts, error: Arc::clone(&error) });
         }
-        if is_aside {
+        if letters.len() == limit {
             break;
         }
     }
+    letters.sort_unstable_by_key(|letter| letter.id);
     letters
 }
 
-/// The lane that waits for this dead letter to be stored.
-pub fn lane_of_letter(lanes: &Lanes, id: MessageId) -> Option<LaneId> {
-    lanes.filed(Class::DEAD, ordinal(id)).next().filter(|(_, lane)| lane.first() == ordinal(id)).map(|(id, _)| id)
+/// Finishes a message whose dead letter is stored, unless a seek has taken it out of its lane.
+pub fn finish_letter(lanes: &mut Lanes, message: MessageId) {
+    let first = lanes.filed(Class::DEAD, ordinal(message)).next();
+    if let Some((id, lane)) = first
+        && lane.first() == ordinal(message)
+    {
+        lanes.finish(id, ordinal(message) + 1, |_, _| ());
+    }
 }
 
 /// Moves the next dead letters of each lane into a loose lane, so that later messages can overtake them.
@@ -96,9 +129,8 @@ pub fn set_aside(lanes: &mut Lanes) {
         if let Some(aside) = aside {
             // Later messages may now be finished first, so the record has to cover it.
             let head = aside.backlog.head();
-            lanes.touched = lanes.touched.max(head.from(head.end()).start);
-            let id = lanes.rules.naming.next_serial();
-            lanes.insert(id, aside);
+            lanes.touch(head.from(head.end()).start);
+            lanes.insert_unnamed(aside);
         }
     }
 }

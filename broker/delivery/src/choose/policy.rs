@@ -34,6 +34,7 @@ impl Policy {
     }
 
     /// Whether another call may start beside `calls` others. `has_untracked`: the keys of one of them are unknown.
+    #[inline]
     pub fn allows_call(self, calls: u32, has_untracked: bool) -> bool {
         calls < if has_untracked && self.ordering != Ordering::None { 1 } else { self.max_calls }
     }

@@ -58,7 +58,9 @@ impl Restored {
         progress.backlogs.clear();
         progress.dead.retain(|id| *id > checkpoint);
         progress.finished.retain(|range| *range.end() > checkpoint);
-        progress.finished.iter_mut().take(1).for_each(|range| *range = checkpoint.successor().max(*range.start())..=*range.end());
+        if let Some(range) = progress.finished.first_mut() {
+            *range = checkpoint.successor().max(*range.start())..=*range.end();
+        }
         progress
     }
 }

@@ -3,9 +3,10 @@
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use super::event::CallId;
-use super::ids::Ordinal;
-use super::lanes::{LaneId, Lanes};
+use super::naming::LaneId;
+use super::set::Lanes;
+use crate::call::CallId;
+use crate::ids::Ordinal;
 
 /// A call with unfinished messages.
 #[derive(Debug)]
@@ -18,15 +19,18 @@ pub struct OpenCall {
     pub lanes: SmallVec<[(LaneId, Ordinal); 1]>,
     /// The lane that led it when it began.
     pub leader: LaneId,
+    /// Its lanes are those of the redriven messages.
+    pub is_redelivery: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Calls {
     tracked: Vec<OpenCall>,
     last: CallId,
-    /// Includes redeliveries and the untracked calls.
+    was_last_redelivery: bool,
+    /// Includes the untracked calls.
     count: u32,
-    /// The calls up to this one began before a seek, and no longer affect anything.
+    /// The calls up to this one began before a seek, and no longer affect the checkpoint.
     untracked_to: CallId,
     untracked: u32,
 }
@@ -51,7 +55,9 @@ impl OpenCall {
     pub fn drop_below(&mut self, limit: Ordinal) {
         let finished = self.parts.partition_point(|(_, end)| *end <= limit);
         self.parts.drain(..finished);
-        self.parts.iter_mut().take(1).for_each(|(first, _)| *first = limit.max(*first));
+        if let Some((first, _)) = self.parts.first_mut() {
+            *first = limit.max(*first);
+        }
         self.lanes.retain(|(_, to)| *to > limit);
     }
 
@@ -71,8 +77,16 @@ impl Calls {
         self.untracked > 0
     }
 
-    pub const fn is_untracked(&self, id: CallId) -> bool {
-        id <= self.untracked_to
+    pub const fn untracked_to(&self) -> CallId {
+        self.untracked_to
+    }
+
+    pub const fn was_last_redelivery(&self) -> bool {
+        self.was_last_redelivery
+    }
+
+    pub fn is_redelivery(&self, id: CallId) -> bool {
+        self.tracked.iter().any(|call| call.id == id && call.is_redelivery)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &OpenCall> {
@@ -83,11 +97,21 @@ impl Calls {
         self.last + 1
     }
 
-    /// Counts the call that has the [next id](Self::next_id). A redelivery has no [`OpenCall`].
-    pub fn begin(&mut self, call: Option<OpenCall>) {
+    /// Begins the call that has the [next id](Self::next_id), and marks its lanes as in flight.
+    pub fn begin(&mut self, call: OpenCall, lanes: &mut Lanes) {
+        for &(id, to) in &call.lanes {
+            lanes.split(id, to);
+            lanes.adjust(id, |lane| {
+                lane.flight = Some(to);
+                if let Some(setback) = &mut lane.setback {
+                    setback.wait = None;
+                }
+            });
+        }
         self.last += 1;
+        self.was_last_redelivery = call.is_redelivery;
         self.count += 1;
-        self.tracked.extend(call);
+        self.tracked.push(call);
     }
 
     pub fn get_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
@@ -96,7 +120,7 @@ impl Calls {
 
     pub fn end(&mut self, id: CallId) -> Option<OpenCall> {
         self.count -= 1;
-        self.untracked -= u32::from(self.is_untracked(id));
+        self.untracked -= u32::from(id <= self.untracked_to);
         let index = self.tracked.iter().position(|call| call.id == id)?;
         let call = self.tracked.swap_remove(index);
         if self.tracked.capacity() > 4 * self.tracked.len().max(1) {
@@ -106,8 +130,17 @@ impl Calls {
     }
 
     pub fn untrack_all(&mut self) {
-        self.tracked.clear();
+        self.tracked.retain(|call| call.is_redelivery);
         self.untracked_to = self.last;
         self.untracked = self.count;
+    }
+
+    /// Checks that the ordinary or the redriven lanes in flight are exactly those of the calls.
+    #[cfg(test)]
+    pub fn check(&self, lanes: &Lanes, is_redelivery: bool) -> Result<(), &'static str> {
+        let mut members = self.tracked.iter().filter(|call| call.is_redelivery == is_redelivery).flat_map(|call| &call.lanes);
+        let is_complete = members.clone().count() == lanes.index().tally().lanes_in_flight;
+        let is_marked = members.all(|(id, to)| lanes.get(*id).is_some_and(|lane| lane.flight == Some(*to)));
+        if is_complete && is_marked { Ok(()) } else { Err("the lanes in flight differ from those of the calls") }
     }
 }

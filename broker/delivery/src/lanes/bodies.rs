@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hqueue_protocol::stored::StoredSlice;
 use smallvec::SmallVec;
 
-use super::ids::{Ordinal, Run, id_of, ordinal};
+use crate::ids::{Ordinal, Run, id_of, ordinal};
 
 /// The memory of an entry, apart from the bytes of its messages.
 const ENTRY_BYTES: usize = 80;
@@ -83,9 +83,17 @@ impl Bodies {
 
     /// Drops the newest bodies until the others fit.
     pub fn shrink_to(&mut self, bytes: usize) {
-        while let Some(first) = self.slices.keys().next_back().copied().filter(|_| self.bytes > bytes) {
+        while self.bytes > bytes
+            && let Some(&first) = self.slices.keys().next_back()
+        {
             self.remove(first);
         }
+    }
+
+    #[cfg(test)]
+    pub fn check(&self) -> Result<(), &'static str> {
+        let sum: usize = self.slices.values().map(|(bytes, _)| bytes.len() + ENTRY_BYTES).sum();
+        if sum == self.bytes { Ok(()) } else { Err("the size of the bodies is wrong") }
     }
 
     /// The first id of the slice that has this message.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::lanes::{Lane, LaneId, LaneMap};
+use super::lane::Lane;
+use super::naming::{LaneId, LaneMap};
 
 /// Messages that are due within this time share a call.
 const GROUP: Duration = Duration::from_millis(20);
@@ -23,7 +24,7 @@ const KEEP_BODIES: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub struct Pacer {
-    pub interval: Duration,
+    interval: Duration,
     /// When each key's last message counts as sent.
     sent: LaneMap<Instant>,
     latest: Option<Instant>,
@@ -32,6 +33,10 @@ pub struct Pacer {
 }
 
 impl Pacer {
+    pub const fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
+    }
+
     /// The most messages of one key in a call.
     pub fn group(&self) -> u32 {
         u32::try_from(GROUP.as_nanos() / self.interval.as_nanos().max(1)).unwrap_or(u32::MAX).max(1)
@@ -56,7 +61,8 @@ impl Pacer {
         let sent = due.filter(|due| *due + TIMER_SLACK >= seen).unwrap_or(seen) + self.interval * later;
         lane.sent = Some(sent);
         self.latest = self.latest.max(lane.sent);
-        if lane.backlog.is_empty() {
+        // A lane whose last message becomes a dead letter ends without another call.
+        if lane.backlog.is_empty() || lane.setback.as_ref().is_some_and(|setback| setback.dead_to >= lane.backlog.end()) {
             self.sent.insert(id, sent);
         }
     }

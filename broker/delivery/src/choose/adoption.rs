@@ -1,0 +1,112 @@
+//! Turns a job that a worker is already running into a call.
+
+use std::collections::BTreeMap;
+
+use hqueue_metadata::Ordering;
+use hqueue_protocol::id::MessageId;
+
+use super::room::Room;
+use crate::call::Request;
+use crate::ids::{Ordinal, Run, id_of, ordinal};
+use crate::lanes::{Calls, Class, Kind, Lane, LaneId, Lanes, OpenCall};
+use crate::record;
+
+/// A default batch, so that the search holds no more memory than a call.
+const READ_MESSAGES: u32 = 1000;
+/// A job that lies further than this beyond the recorded progress is left over from before a seek.
+const MAX_DISTANCE: u64 = 200_000;
+
+/// Why a running job does not become a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unadopted {
+    /// One of its messages is finished or out of reach, or it would overtake an unfinished one.
+    Never,
+    /// Another call is in the way, which may be about to end.
+    NotYet,
+}
+
+/// The next step of an adoption.
+#[derive(Debug)]
+pub enum Adoption {
+    /// Only this many of the job's messages have been read.
+    Unread(usize),
+    /// The record's pending scans have to be run.
+    Load,
+    /// The call has begun. Its request has no bodies.
+    Done(Request),
+}
+
+/// The next step toward a call for messages that a worker already holds. Their lanes must have been loaded.
+pub fn adopt(lanes: &mut Lanes, calls: &mut Calls, ids: &[MessageId], read_to: Ordinal) -> Result<Adoption, Unadopted> {
+    if !ids.is_sorted_by(|a, b| a < b) {
+        return Err(Unadopted::Never);
+    }
+    let last = ordinal(*ids.last().ok_or(Unadopted::Never)?);
+    // Each lane of the job by its next message, and the runs that were matched.
+    let mut expected: BTreeMap<Ordinal, LaneId> = BTreeMap::new();
+    let mut taken: Vec<(LaneId, Run)> = Vec::new();
+    for id in ids.iter().copied().map(ordinal).take_while(|id| *id <= read_to) {
+        let lane_id = match expected.remove(&id) {
+            Some(lane) => lane,
+            None => lane_beginning_with(lanes, calls, id)?,
+        };
+        let lane = lanes.get(lane_id).ok_or(Unadopted::Never)?;
+        if !lane.is_resolved || lane.backlog.gap().is_some_and(|gap| gap.gap_start.first <= last) {
+            lanes.adjust(lane_id, |lane| lane.needed_to = lane.needed_to.max(last + 1));
+            return Ok(Adoption::Load);
+        }
+        taken.push((lane_id, message_from(lane, id).ok_or(Unadopted::Never)?));
+        expected.extend(message_from(lane, id + 1).map(|next| (next.first, lane_id)));
+    }
+    if last > read_to {
+        return Ok(Adoption::Unread(taken.len()));
+    }
+    begin_call(lanes, calls, &taken).map(Adoption::Done).ok_or(Unadopted::Never)
+}
+
+/// How many messages to read in search of a job, of which `found` have been read. `None` if the search is pointless.
+pub fn next_read(room: Room<'_>, found: usize) -> Option<u32> {
+    let is_overtaking = room.policy.ordering == Ordering::Partition && record::unfinished(room.lanes, room.record) > found as u64;
+    let is_near = room.cursor.offset().saturating_sub(room.lanes.touched().offset) < MAX_DISTANCE;
+    let messages = room.left(true).min(READ_MESSAGES);
+    (is_near && !is_overtaking && messages > 0).then_some(messages)
+}
+
+fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal) -> Result<LaneId, Unadopted> {
+    let is_ahead = |(lane, _): &(LaneId, Ordinal)| lanes.get(*lane).is_some_and(|lane| lane.backlog.may_hold(id));
+    if calls.iter().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
+        return Err(Unadopted::NotYet);
+    }
+    let (lane_id, lane) = lanes.at(id).ok_or(Unadopted::Never)?;
+    match lane.class {
+        Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
+        Class::FORMER => Err(Unadopted::NotYet),
+        _ if lane.is_lent => Err(Unadopted::NotYet),
+        _ if lane.kind == Kind::Loose => Ok(lanes.split(lane_id, id).unwrap_or(lane_id)),
+        _ => Ok(lane_id),
+    }
+}
+
+fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)]) -> Option<Request> {
+    let leader = taken.first()?.0;
+    let trouble = lanes.get(leader)?.trouble().unwrap_or_default();
+    let id = calls.next_id();
+    let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+    for ((_, earlier), (_, later)) in taken.iter().zip(taken.iter().skip(1)) {
+        if later.start.after > earlier.first {
+            request.gaps.push(id_of(earlier.first + 1)..=id_of(later.start.after));
+        }
+    }
+    let ends: BTreeMap<LaneId, Ordinal> = taken.iter().map(|(lane, message)| (*lane, message.end())).collect();
+    let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
+    let call = OpenCall { id, began: lanes.rules().now, parts, lanes: ends.into_iter().collect(), leader, is_redelivery: false };
+    calls.begin(call, lanes);
+    Some(request)
+}
+
+/// The lane's first message from this id on, as a run of one.
+fn message_from(lane: &Lane, id: Ordinal) -> Option<Run> {
+    let front = lane.backlog.front();
+    let run = front.get(front.partition_point(|run| run.end() <= id))?.from(id);
+    Some(Run { count: 1, ..run })
+}

@@ -1,0 +1,173 @@
+//! Fills a call with the messages of its leading lane, and of the lanes that may join it.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use hqueue_metadata::Ordering;
+use smallvec::{SmallVec, smallvec};
+
+use super::selector::Leader;
+use crate::call::{CallId, Capacity, Request};
+use crate::fail::RetryState;
+use crate::ids::{Ordinal, Run, id_of};
+use crate::lanes::{Bodies, Class, History, Lane, LaneId, Lanes, OpenCall, Pacer, RANK_GAP};
+
+/// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
+const MAX_PASSED: usize = 64;
+
+/// What limits the size of a call, apart from earlier replies.
+#[derive(Clone, Copy, Debug)]
+pub struct CallLimits<'a> {
+    pub capacity: Capacity,
+    /// The number of messages that all calls share.
+    pub window: u32,
+    pub pacer: Option<&'a Pacer>,
+}
+
+/// A lane that is being added to a call.
+struct Member<'a> {
+    id: LaneId,
+    lane: &'a Lane,
+    /// The index of its next run.
+    index: usize,
+    /// The id after the last message that was taken, or 0.
+    taken_to: Ordinal,
+    /// How many more messages it may add, and the id at which it has to stop.
+    left: u32,
+    limit: Ordinal,
+}
+
+impl Member<'_> {
+    fn next_run(&mut self) -> Option<Run> {
+        let mut run = self.lane.backlog.front().get(self.index)?.from(self.taken_to);
+        if run.count == 0 {
+            self.index += 1;
+            run = *self.lane.backlog.front().get(self.index)?;
+        }
+        run.count = run.count_below(self.limit).min(self.left);
+        (run.count > 0).then_some(run)
+    }
+}
+
+/// The first id of each member's next run, and the member's index. A call with one lane never needs the heap.
+struct Merge {
+    current: Option<Reverse<(Ordinal, usize)>>,
+    others: BinaryHeap<Reverse<(Ordinal, usize)>>,
+}
+
+impl Merge {
+    /// Removes the oldest run.
+    fn pop(&mut self) -> Option<Reverse<(Ordinal, usize)>> {
+        let current = self.current.take();
+        if current.as_ref() >= self.others.peek() {
+            return current;
+        }
+        self.others.extend(current);
+        self.others.pop()
+    }
+}
+
+/// Puts a call together. The leader's first body must be there.
+pub fn gather(
+    id: CallId,
+    leader: Leader<'_>,
+    lanes: &Lanes,
+    bodies: &mut Bodies,
+    retry: &RetryState,
+    limits: CallLimits<'_>,
+) -> Option<(Request, OpenCall)> {
+    let CallLimits { capacity, window, pacer } = limits;
+    let mut messages = batch_limit(leader, lanes, retry, limits);
+    let mut max_lanes = messages as usize;
+    if lanes.rules().ordering == Ordering::Key {
+        // A call locks its keys, so leave enough keys and messages for the other connections.
+        let shares = capacity.connections + capacity.connections / 4 + 1;
+        let keys = lanes.index().count_all(leader.company) + lanes.index().tally().lanes_in_flight;
+        messages = messages.min(window.div_ceil(shares));
+        max_lanes = keys.div_ceil(shares as usize).min(messages as usize).div_ceil(capacity.parts as usize);
+    }
+    let mut members = members(leader, lanes, max_lanes, pacer.map_or(u32::MAX, Pacer::group));
+    let mut firsts = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at)));
+    let mut next = Merge { current: firsts.next(), others: firsts.collect() };
+    let trouble = leader.lane.trouble().unwrap_or_default();
+    let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+    let mut call = OpenCall {
+        id,
+        began: lanes.rules().now,
+        parts: SmallVec::new(),
+        lanes: SmallVec::new(),
+        leader: leader.id,
+        is_redelivery: false,
+    };
+    request.slices.reserve_exact(members.len());
+    let mut bytes = capacity.bytes;
+    let mut next_offset = 0;
+    while messages > 0
+        && let Some(Reverse((_, at))) = next.pop()
+    {
+        let Some(member) = members.get_mut(at) else { break };
+        let Some(run) = member.next_run() else { continue };
+        let Some(slice) = bodies.take(run.first, run.count.min(messages), bytes) else { continue };
+        // A message that exceeds the byte limit is sent alone.
+        if slice.bytes.len() > bytes && !request.slices.is_empty() {
+            bodies.insert(slice);
+            break;
+        }
+        if run.start.offset != next_offset
+            && let Some(previous) = request.slices.last()
+        {
+            request.gaps.push(previous.last.successor()..=id_of(run.start.after));
+        }
+        next_offset = run.start.offset + u64::from(slice.count);
+        messages -= slice.count;
+        bytes = bytes.saturating_sub(slice.bytes.len());
+        member.left -= slice.count;
+        member.taken_to = run.first + u64::from(slice.count);
+        call.parts.push((run.first, member.taken_to));
+        request.slices.push(slice);
+        next.current = member.next_run().map(|run| Reverse((run.first, at)));
+    }
+    call.lanes = members.iter().filter(|member| member.taken_to > 0).map(|member| (member.id, member.taken_to)).collect();
+    (!request.slices.is_empty()).then_some((request, call))
+}
+
+/// The leader, and the oldest later lanes that may join it.
+fn members<'a>(leader: Leader<'a>, lanes: &'a Lanes, max_lanes: usize, per_lane: u32) -> SmallVec<[Member<'a>; 1]> {
+    let is_suspect = leader.lane.history() == History::Suspect;
+    let may_join = |lane: &Lane| !lane.is_isolated() && (lane.history() == History::Suspect) == is_suspect;
+    let others = max_lanes.saturating_sub(1);
+    let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
+    for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
+        let later = lanes.filed(class, leader.lane.order + 1).take(others + MAX_PASSED);
+        chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
+    }
+    chosen.sort_unstable_by_key(|(_, lane)| lane.order);
+    chosen.truncate(others + 1);
+    let member = |(id, lane): (LaneId, &'a Lane)| {
+        let limit = match &lane.setback {
+            Some(setback) if is_suspect => setback.suspect_to,
+            _ => Ordinal::MAX,
+        };
+        Member { id, lane, index: 0, taken_to: 0, left: per_lane, limit }
+    };
+    chosen.into_iter().map(member).collect()
+}
+
+fn batch_limit(leader: Leader<'_>, lanes: &Lanes, retry: &RetryState, limits: CallLimits<'_>) -> u32 {
+    let capacity = limits.capacity;
+    let is_contended = lanes.rules().ordering == Ordering::Key && (leader.overtakes || leader.lane.rank >= RANK_GAP);
+    let brief = match limits.pacer {
+        // A key's wait starts only when the call ends, unless it leads the call.
+        Some(pacer) => pacer.group().max(capacity.brief_messages / 2),
+        // Other keys need a free connection soon.
+        None if is_contended => capacity.brief_messages,
+        None => u32::MAX,
+    };
+    let limit = capacity.messages.min(retry.batch_limit(leader.lane, capacity.connections)).min(brief);
+    if lanes.rules().ordering != Ordering::None || capacity.parts == 1 {
+        return limit.max(1);
+    }
+    let quiet = u32::try_from(lanes.index().tally().quiet_messages).unwrap_or(u32::MAX);
+    let ready = if leader.lane.history() == History::Clean { limit.min(quiet) } else { limit };
+    ready.div_ceil(capacity.parts).max(1)
+}

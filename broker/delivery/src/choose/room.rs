@@ -1,0 +1,135 @@
+//! The rule for the next read, and for when lanes have to leave memory.
+//!
+//! Reading continues until enough quiet lanes are ready, so it passes whatever waits or has a backlog. During a flood, it goes on to
+//! the end of the partition.
+
+use hqueue_metadata::Ordering;
+
+use super::policy::Policy;
+use super::selector::Leader;
+use crate::call::Capacity;
+use crate::lanes::{Classes, History, LANE_BYTES, Lanes, RUN_BYTES};
+use crate::read::Cursor;
+use crate::read::regroup::{self, MAX_LINKED_BYTES};
+use crate::record::{self, Record};
+
+/// Reading may exceed the memory by this many messages if nothing can be evicted, so that delivery never stops for lack of it.
+const MIN_READ: usize = 8;
+/// Finished messages are skipped in reads of at least this size, however small the batches are.
+const RESTORE_READ: u32 = 1000;
+
+/// What limits reading.
+#[derive(Clone, Copy, Debug)]
+pub struct Room<'a> {
+    pub policy: &'a Policy,
+    pub lanes: &'a Lanes,
+    pub record: Option<&'a Record>,
+    pub cursor: &'a Cursor,
+    /// The memory that all lanes may take.
+    pub allowance: usize,
+    /// Messages from the oldest unfinished one to the last one read.
+    pub span: u64,
+}
+
+impl Room<'_> {
+    pub fn is_flood(&self) -> bool {
+        self.cursor.is_flood(record::unfinished(self.lanes, self.record), self.lanes.rules().now)
+    }
+
+    /// How many more messages fit in `--max-span`.
+    #[inline]
+    pub fn span_left(&self) -> u32 {
+        u32::try_from(self.policy.max_span.saturating_sub(self.span)).unwrap_or(u32::MAX)
+    }
+
+    /// How many more messages may be read. Except in a flood, quiet lanes are not evicted, so they get only half of the memory.
+    pub fn left(&self, is_flood: bool) -> u32 {
+        let tally = self.lanes.index().tally();
+        let mut bytes = self.allowance.saturating_sub(tally.bytes);
+        if self.is_tidy() {
+            bytes = bytes.max(MIN_READ * LANE_BYTES);
+        }
+        if !is_flood {
+            bytes = bytes.min((self.allowance / 2).saturating_sub(tally.quiet_bytes));
+        }
+        let messages_per_run = self.cursor.messages_per_run() as usize;
+        let messages = match self.lanes.rules().ordering {
+            Ordering::Partition => bytes / RUN_BYTES * messages_per_run,
+            Ordering::Key => bytes / (LANE_BYTES + RUN_BYTES),
+            Ordering::None => bytes / (LANE_BYTES + RUN_BYTES) * messages_per_run,
+        };
+        self.span_left().min(u32::try_from(messages).unwrap_or(u32::MAX))
+    }
+
+    /// How many messages to read before the next call. `cached` is the size of the bodies in memory.
+    pub fn wanted(&self, leader: Option<Leader<'_>>, capacity: Capacity, cached: usize) -> u32 {
+        let lanes = self.lanes;
+        if self.policy.ordering == Ordering::Key {
+            return self.wanted_by_key(leader.is_some());
+        }
+        let tally = lanes.index().tally();
+        let quiet = u32::try_from(tally.quiet_messages).unwrap_or(u32::MAX);
+        let is_held = self.policy.ordering == Ordering::Partition
+            && tally.messages > 0
+            && lanes.get(lanes.rules().naming.of_key(&[])).is_some_and(|lane| !lane.backlog.is_empty());
+        let wanted = match leader.map(|leader| leader.lane) {
+            None if is_held || quiet > 0 => 0,
+            None if self.cursor.restored().is_some() => capacity.messages.max(RESTORE_READ),
+            None => capacity.messages,
+            // A new message goes before a retry, unless it has to wait for it.
+            Some(lane) if Classes::RETRIES.has(lane.class) && !is_held && quiet == 0 => capacity.messages,
+            Some(lane) if lane.history() == History::Clean && (1..capacity.bytes / 2).contains(&cached) => {
+                capacity.messages.saturating_sub(quiet)
+            }
+            Some(_) => 0,
+        };
+        wanted.min(self.left(self.is_flood()))
+    }
+
+    /// The same under key ordering. While there is something to send, small reads are not worth their overhead.
+    pub fn wanted_by_key(&self, can_send: bool) -> u32 {
+        let is_flood = self.is_flood();
+        let quiet = u32::try_from(self.lanes.index().count_all(Classes::QUIET)).unwrap_or(u32::MAX);
+        let wanted = if is_flood { self.policy.window } else { self.policy.window.saturating_sub(quiet) };
+        let wanted = wanted.min(self.left(is_flood));
+        let window = u32::try_from(self.allowance / 2 / LANE_BYTES).unwrap_or(u32::MAX).min(self.policy.window);
+        if can_send && wanted < window / 8 { 0 } else { wanted }
+    }
+
+    /// How many messages of each former lane the next step of regrouping may take, if there is such a step.
+    pub fn regroup_depth(&self) -> Option<u64> {
+        regroup::next_lane(self.lanes, self.record)?;
+        (!self.is_cramped()).then_some(u64::MAX)
+    }
+
+    /// The classes whose lanes may be evicted.
+    pub fn evictable(&self) -> Classes {
+        if self.is_flood() || record::has_former(self.lanes, self.record) {
+            Classes::ALL
+        } else {
+            Classes::ALL.without(Classes::QUIET)
+        }
+    }
+
+    /// Whether so much memory is in use that lanes should be stored and evicted. Less than a quarter of it is not worth a write.
+    pub fn needs_eviction(&self) -> bool {
+        let tally = self.lanes.index().tally();
+        let is_full = record::is_nearly_full(self.lanes, self.allowance)
+            && (tally.bytes - tally.quiet_bytes > self.allowance / 4 || self.evictable() == Classes::ALL)
+            && !self.is_tidy();
+        is_full || self.must_store_moves()
+    }
+
+    /// Whether the memory is full, and a write of the record would free some.
+    pub fn is_cramped(&self) -> bool {
+        (self.lanes.index().tally().bytes >= self.allowance && self.needs_eviction()) || self.must_store_moves()
+    }
+
+    fn must_store_moves(&self) -> bool {
+        self.lanes.index().tally().linked_bytes >= MAX_LINKED_BYTES && record::has_former(self.lanes, self.record)
+    }
+
+    fn is_tidy(&self) -> bool {
+        self.record.is_some_and(|record| record.is_tidy(self.lanes))
+    }
+}

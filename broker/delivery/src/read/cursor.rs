@@ -1,0 +1,225 @@
+//! How far the partition has been read, and with which filter.
+
+use hqueue_metadata::Ordering;
+use smallvec::SmallVec;
+use tokio::time::Instant;
+
+use super::flood::FloodWatch;
+use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, split};
+use super::restored::{Fate, Restored};
+use crate::chunk::{Chunk, Position};
+use crate::fail::poison::condemn;
+use crate::ids::{Mark, Run, id_of, ordinal};
+use crate::lanes::{Bodies, Lane};
+use crate::record::{self, Head};
+
+/// The filter that the lanes were formed with.
+#[derive(Clone, Copy, Debug)]
+pub struct Filter {
+    pub fingerprint: u64,
+    /// The offset from which it has applied.
+    pub since: u64,
+    /// The fingerprint after the next rewind.
+    pub next: u64,
+}
+
+#[derive(Debug)]
+pub struct Cursor {
+    end: Position,
+    /// The number of messages that have been read.
+    offset: u64,
+    /// The last position at which everything was finished. With a filter, no other earlier position has a known running number.
+    anchor: Position,
+    filter: Filter,
+    is_filtered: bool,
+    /// The last read did not reach the end of the partition.
+    has_unread: bool,
+    messages_per_run: u32,
+    restored: Option<Box<Restored>>,
+    flood_watch: Option<Box<FloodWatch>>,
+    /// A command needs every message to be read, whether or not there is a flood.
+    is_read_to_end: bool,
+}
+
+impl Cursor {
+    pub const fn new(end: Position, filter: u64, restored: Option<Box<Restored>>) -> Self {
+        Self {
+            end,
+            offset: 0,
+            anchor: end,
+            filter: Filter { fingerprint: filter, since: 0, next: filter },
+            is_filtered: true,
+            has_unread: false,
+            messages_per_run: 1,
+            restored,
+            flood_watch: None,
+            is_read_to_end: false,
+        }
+    }
+
+    /// Continues at the end of a record.
+    pub fn open(&mut self, head: &Head) {
+        self.end = Position { id: id_of(head.end), number: head.number };
+        self.anchor = self.end;
+        self.offset = head.end_offset;
+        self.filter.fingerprint = head.filter;
+        self.filter.since = head.filter_offset;
+        self.restored.take_if(|restored| restored.end() <= self.end.id);
+    }
+
+    pub const fn end(&self) -> Position {
+        self.end
+    }
+
+    pub const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    pub const fn filter(&self) -> Filter {
+        self.filter
+    }
+
+    pub const fn set_next_filter(&mut self, fingerprint: u64) {
+        self.filter.next = fingerprint;
+    }
+
+    /// The average in the last read.
+    pub const fn messages_per_run(&self) -> u32 {
+        self.messages_per_run
+    }
+
+    #[inline]
+    pub fn restored(&self) -> Option<&Restored> {
+        self.restored.as_deref()
+    }
+
+    pub const fn read_to_end(&mut self, is_on: bool) {
+        self.is_read_to_end = is_on;
+    }
+
+    /// Whether a new cursor at its position would behave like this one.
+    pub const fn is_only_position(&self) -> bool {
+        self.restored.is_none() && !self.is_read_to_end
+    }
+
+    /// Whether keyed messages are piling up, so that a quiet key may be stored after them.
+    pub const fn has_backlog(&self) -> bool {
+        self.flood_watch.is_some()
+    }
+
+    pub fn forget_backlog(&mut self) {
+        self.flood_watch = None;
+    }
+
+    /// Whether reading goes on to the end, however many quiet lanes are ready.
+    pub fn is_flood(&self, unfinished: u64, now: Instant) -> bool {
+        let finished = self.offset.saturating_sub(unfinished);
+        self.is_read_to_end || self.flood_watch.as_ref().is_some_and(|watch| watch.is_flood(finished, now))
+    }
+
+    pub fn mark(&self) -> Mark {
+        Mark { after: ordinal(self.end.id), offset: self.offset }
+    }
+
+    pub fn position_at(&self, mark: Mark) -> Position {
+        if mark.after == ordinal(self.end.id) {
+            return self.end;
+        }
+        let id = id_of(mark.after);
+        let counted = if self.is_filtered { None } else { self.end.number };
+        let counted = counted.and_then(|end| end.checked_sub(self.offset.checked_sub(mark.offset)?));
+        let anchored = if self.anchor.id == id { self.anchor.number } else { None };
+        Position { id, number: anchored.or(counted) }
+    }
+
+    pub fn renumber(&mut self, number: Option<u64>) {
+        self.end.number = number;
+        self.anchor = self.end;
+    }
+
+    /// Goes back, and uses the next filter from there.
+    pub fn rewind(&mut self, to: Mark) {
+        self.end = self.position_at(to);
+        self.offset = to.offset;
+        if self.filter.fingerprint != self.filter.next {
+            self.filter.fingerprint = self.filter.next;
+            self.filter.since = to.offset;
+        }
+    }
+
+    /// Adds a chunk to the lanes. A call has up to `call_bytes`.
+    pub fn append(&mut self, chunk: Chunk, mut intake: Intake<'_>, bodies: &mut Bodies, call_bytes: usize) {
+        let unfinished = record::unfinished(intake.lanes, intake.record);
+        let messages = chunk.messages();
+        let bytes = chunk.bytes();
+        let is_keyed = intake.lanes.rules().ordering == Ordering::Key;
+        self.is_filtered = chunk.is_filtered;
+        if unfinished == 0 {
+            let counted = chunk.end.number.and_then(|end| end.checked_sub(messages.into()));
+            let number = if chunk.is_filtered { chunk.expired_to.or(self.end.number) } else { counted };
+            self.anchor = Position { id: self.end.id, number };
+        }
+        if !is_keyed || !FloodWatch::is_needed(intake.lanes, self.has_unread) {
+            self.flood_watch = None;
+        }
+        self.has_unread = !chunk.at_end;
+        if is_keyed && self.flood_watch.is_none() && FloodWatch::is_needed(intake.lanes, self.has_unread) {
+            let finished = self.offset.saturating_sub(unfinished);
+            self.flood_watch = Some(Box::new(FloodWatch::new(self.offset, finished, intake.lanes.rules().now)));
+        }
+        let parts = split(chunk.slices, intake.lanes.rules(), self.restored.as_deref());
+        if let Ok(runs @ 1..) = u32::try_from(parts.len()) {
+            self.messages_per_run = (messages / runs).max(1);
+        }
+        let mut kept = SmallVec::with_capacity(parts.len());
+        let mut cached = bodies.bytes();
+        for ((id, fate), slice) in parts {
+            let run = Run { start: self.mark(), first: ordinal(slice.first), count: slice.count };
+            self.end.id = slice.last;
+            self.offset += u64::from(run.count);
+            if let Some((watch, id)) = self.flood_watch.as_mut().zip(id) {
+                watch.observe(id, run.start.offset);
+            }
+            if fate != Fate::Unfinished {
+                self.skip(run, fate, &mut intake);
+                continue;
+            }
+            let calls = intake.add(id, &slice, |lane| {
+                lane.backlog.push(run);
+                cached_calls(lane, run)
+            });
+            if !is_keyed || cached < calls * call_bytes {
+                cached += slice.bytes.len();
+                kept.push(slice);
+            }
+        }
+        bodies.keep(kept, bytes);
+        self.end = Position { id: chunk.end.id.max(self.end.id), ..chunk.end };
+        self.restored.take_if(|restored| restored.end() <= self.end.id);
+    }
+
+    /// Passes messages that an earlier release has finished, or has given up on.
+    fn skip(&mut self, run: Run, fate: Fate, intake: &mut Intake<'_>) {
+        intake.lanes.touch(self.mark());
+        if fate == Fate::Dead {
+            intake.add_loose(|lane| {
+                lane.backlog.push(run);
+                condemn(lane, run.end(), "it failed while the dead-letter queue was unavailable");
+            });
+        } else if let Some(restored) = &mut self.restored {
+            restored.on_skipped(run.count.into());
+        }
+    }
+}
+
+/// Up to how many calls' worth of bodies the cache may hold for this run's body to be kept.
+fn cached_calls(lane: &Lane, run: Run) -> usize {
+    let is_near = run.start.offset < lane.backlog.head().start.offset + NEAR_MESSAGES;
+    if !is_near || !lane.class.is_ready() {
+        0
+    } else if lane.class.is_quiet() {
+        2 * CACHED_CALLS
+    } else {
+        CACHED_CALLS
+    }
+}

@@ -1,0 +1,78 @@
+//! Sorts the messages that were read into lanes.
+
+use hqueue_metadata::Ordering;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use smallvec::SmallVec;
+
+use super::restored::{Fate, Restored};
+use crate::ids::{self, Ordinal, ordinal};
+use crate::lanes::{Kind, Lane, LaneId, Lanes, Pacer, Rules, key_of};
+use crate::record::Record;
+
+/// A body is kept only if its message is this close to the front of its lane, and a reload goes this far.
+pub const NEAR_MESSAGES: u64 = 4096;
+/// Bodies of backlogs are kept up to this many full calls, and twice as many with those of quiet lanes.
+pub const CACHED_CALLS: usize = 4;
+
+/// A slice of consecutive messages and their lane, which is `None` if they get a new loose lane.
+pub type Part = ((Option<LaneId>, Fate), StoredSlice);
+
+/// Finds or creates the lane for a message.
+#[derive(Debug)]
+pub struct Intake<'a> {
+    pub lanes: &'a mut Lanes,
+    pub record: Option<&'a Record>,
+    pub pacer: Option<&'a Pacer>,
+}
+
+/// Splits slices into dense parts that each belong to one lane.
+pub fn split(slices: Vec<StoredSlice>, rules: &Rules, restored: Option<&Restored>) -> SmallVec<[Part; 1]> {
+    let is_keyed = rules.ordering == Ordering::Key;
+    let common = rules.lane_of(None);
+    let mut parts = SmallVec::with_capacity(slices.len());
+    for slice in slices {
+        if is_keyed || restored.is_some() {
+            let label = |message: &StoredMessage<'_>| {
+                let key = key_of(message);
+                let fate = restored.map_or(Fate::Unfinished, |restored| restored.fate(message.id, Some(key)));
+                (rules.lane_of(Some(key)), fate)
+            };
+            ids::split(&slice, label, &mut parts);
+        } else if ids::is_dense(&slice) {
+            parts.push(((common, Fate::Unfinished), slice));
+        } else {
+            ids::split(&slice, |_| (common, Fate::Unfinished), &mut parts);
+        }
+    }
+    parts
+}
+
+/// The parts that end at or after this id.
+pub fn from_id(parts: &[Part], id: Ordinal) -> &[Part] {
+    parts.get(parts.partition_point(|(_, slice)| ordinal(slice.last) < id)..).unwrap_or_default()
+}
+
+impl Intake<'_> {
+    /// Changes the lane of the messages in `slice`, which is created if it is not in memory.
+    pub fn add<T: Default>(&mut self, id: Option<LaneId>, slice: &StoredSlice, change: impl FnOnce(&mut Lane) -> T) -> T {
+        let Some(id) = id else { return self.add_loose(change) };
+        if self.lanes.get(id).is_some() {
+            return self.lanes.adjust(id, change).unwrap_or_default();
+        }
+        let Rules { ordering, naming, .. } = *self.lanes.rules();
+        let key = || slice.messages().flatten().next().map(|message| key_of(&message)).unwrap_or_default();
+        let mut lane = Lane::new(if ordering == Ordering::Key { Kind::key(key()) } else { Kind::Partition }, naming.generation);
+        lane.is_resolved = !self.record.is_some_and(|record| record.may_have(id));
+        lane.sent = self.pacer.and_then(|pacer| pacer.sent(id));
+        let result = change(&mut lane);
+        self.lanes.insert(id, lane);
+        result
+    }
+
+    pub fn add_loose<T>(&mut self, change: impl FnOnce(&mut Lane) -> T) -> T {
+        let mut lane = Lane::new(Kind::Loose, self.lanes.rules().naming.generation);
+        let result = change(&mut lane);
+        self.lanes.insert_unnamed(lane);
+        result
+    }
+}

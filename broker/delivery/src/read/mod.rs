@@ -1,0 +1,14 @@
+//! Turns what is read from the log into lanes and bodies, and keeps the two positions in it: the cursor and the checkpoint.
+
+mod cursor;
+mod flood;
+mod floor;
+mod intake;
+pub mod regroup;
+pub mod reload;
+mod restored;
+
+pub use cursor::Cursor;
+pub use floor::Floor;
+pub use intake::{Intake, split};
+pub use restored::{Fate, Restored};

@@ -1,0 +1,92 @@
+//! Moves the messages of former lanes into new lanes, oldest first. Their keys are read from the log again.
+
+use std::ops::RangeInclusive;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use tokio::time::Instant;
+
+use super::intake::{Intake, from_id, split};
+use super::reload;
+use crate::chunk::Chunk;
+use crate::ids::{Ordinal, Run, ordinal};
+use crate::lanes::{Class, Classes, Lane, LaneId, Lanes, Setback};
+use crate::record::Record;
+
+/// Lanes between which messages have moved have to be stored in one write, where they take up to four times their memory.
+pub const MAX_LINKED_BYTES: usize = 1 << 20;
+
+/// The former lane whose first run is the oldest of all, if that run is in memory.
+pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneId, &'a Lane)> {
+    let absent_from = record.map_or(Ordinal::MAX, Record::former_from);
+    let oldest = lanes.filed(Class::FORMER, 0).next();
+    oldest.filter(|(_, lane)| lane.order <= absent_from && !lane.backlog.front().is_empty())
+}
+
+/// The messages to read for the next step, up to `depth` from each lane.
+pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<RangeInclusive<MessageId>> {
+    let (_, lane) = next_lane(lanes, record)?;
+    Some(reload::range(lanes, lane, Classes::of(Class::FORMER), depth))
+}
+
+/// Moves messages until the lanes take `max_bytes`. Those that the chunk lacks are finished.
+pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: usize) {
+    let end = ordinal(chunk.end.id).saturating_add(1);
+    let parts = split(chunk.slices, intake.lanes.rules(), None);
+    while let Some((source, lane)) = next_lane(intake.lanes, intake.record)
+        && (ordinal(from)..end).contains(&lane.first())
+    {
+        let head = lane.backlog.head().below(end);
+        let part = from_id(&parts, head.first).first().filter(|(_, slice)| ordinal(slice.first) < head.end());
+        let taken = part.map_or(head, |(_, slice)| head.below(ordinal(slice.last) + 1));
+        let setback = lane.setback.clone();
+        let sent = lane.sent;
+        intake.lanes.update(source, |lane| {
+            lane.is_linked = true;
+            lane.finish_below(taken.end());
+        });
+        if let Some(((id, _), slice)) = part {
+            let run = taken.from(ordinal(slice.first));
+            add_moved(&mut intake, *id, slice, run, setback.as_deref().map(|setback| (setback, head.first)), sent);
+        }
+        let tally = intake.lanes.index().tally();
+        if tally.bytes >= max_bytes || tally.linked_bytes >= MAX_LINKED_BYTES {
+            break;
+        }
+    }
+}
+
+/// `former` is the setback of the lane that the run comes from, and that lane's first message. `sent` is that lane's pace.
+fn add_moved(
+    intake: &mut Intake<'_>,
+    id: Option<LaneId>,
+    slice: &StoredSlice,
+    run: Run,
+    former: Option<(&Setback, Ordinal)>,
+    sent: Option<Instant>,
+) {
+    let dead_to = former.map_or(0, |(setback, _)| setback.dead_to);
+    // The first message keeps its attempts and its wait, which must not affect others unless they are ordered after it.
+    let own_to = former.filter(|(_, first)| *first == run.first).map_or(0, |(_, first)| first + 1).max(dead_to);
+    for (part, is_own) in [(run.below(own_to), true), (run.from(own_to), false)] {
+        if part.count == 0 {
+            continue;
+        }
+        let id = if part.first < dead_to { None } else { id };
+        intake.add(id, slice, |lane| {
+            if is_own
+                && lane.backlog.is_empty()
+                && let Some((setback, _)) = former
+            {
+                let end = part.end();
+                let suspect_to = setback.suspect_to.min(end);
+                let deferred_to = setback.deferred_to.min(end);
+                lane.setback = Some(Box::new(Setback { suspect_to, deferred_to, ..setback.clone() }));
+            }
+            lane.sent = lane.sent.max(sent);
+            lane.backlog.push(part);
+            lane.is_changed = true;
+            lane.is_linked = true;
+        });
+    }
+}

@@ -1,0 +1,72 @@
+//! Reads messages from the log again, because their bodies were dropped.
+
+use std::ops::RangeInclusive;
+
+use hqueue_protocol::id::MessageId;
+
+use super::intake::{CACHED_CALLS, NEAR_MESSAGES, Part, from_id, split};
+use crate::chunk::Chunk;
+use crate::ids::{Ordinal, id_of, ordinal};
+use crate::lanes::{Bodies, Class, Classes, Lane, LaneId, Lanes};
+use crate::record::Record;
+
+/// The ids to read for `head`. They include the nearby messages of the lanes in `company`, up to `depth` from each.
+pub fn range(lanes: &Lanes, head: &Lane, company: Classes, depth: u64) -> RangeInclusive<MessageId> {
+    let first = head.backlog.head();
+    let horizon = first.start.offset + NEAR_MESSAGES;
+    let reach = |lane: &Lane| {
+        let front = lane.backlog.front();
+        let limit = horizon.min(lane.backlog.head().start.offset.saturating_add(depth));
+        let run = front.get(front.partition_point(|run| run.start.offset < limit).checked_sub(1)?)?;
+        Some(run.end().min(run.first + (limit - run.start.offset)))
+    };
+    let near = |class| lanes.filed(class, head.order).take_while(|(_, lane)| lane.backlog.head().start.offset < horizon);
+    let end = company.iter().flat_map(near).filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
+    id_of(first.first)..=id_of(end - 1)
+}
+
+/// Keeps the bodies that lanes will need soon. Returns how many of their first messages are no longer in the log.
+pub fn restore(
+    lanes: &mut Lanes,
+    bodies: &mut Bodies,
+    record: Option<&Record>,
+    from: MessageId,
+    chunk: Chunk,
+    call_bytes: usize,
+) -> u64 {
+    let end = ordinal(chunk.end.id).saturating_add(1);
+    let bytes = chunk.bytes();
+    let parts = split(chunk.slices, lanes.rules(), None);
+    let begins_here = |(_, lane): &(LaneId, &Lane)| lane.first() >= ordinal(from) && lane.flight.is_none();
+    let mut lost = 0;
+    let reached = lanes.by_place(ordinal(from)).take_while(|(_, lane)| lane.first() < end).filter(begins_here);
+    for id in reached.filter(|(_, lane)| lane.class != Class::FORMER).map(|(id, _)| id).collect::<Vec<_>>() {
+        while let Some(first) = lanes.get(id).and_then(|lane| lane.backlog.front().front()).map(|run| run.first) {
+            let present = from_id(&parts, first).first().map_or(end, |(_, slice)| ordinal(slice.first));
+            if present <= first {
+                break;
+            }
+            lost += lanes.finish(id, present, |_, _| ());
+        }
+    }
+    let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::RANKED).is_empty());
+    let is_wanted = |((id, _), slice): &Part| {
+        let lane = match id {
+            Some(id) => lanes.get(*id),
+            None => lanes.by_place(ordinal(slice.first)).next().map(|(_, lane)| lane),
+        };
+        let sent_to = |lane: &Lane| id.and(lane.flight).unwrap_or(lane.first());
+        // A key that waits only for a fast rate limit needs its bodies soon.
+        let is_due = |lane: &Lane| id.is_none() || lane.class.is_ready() || lane.setback.is_none();
+        // The lanes that are loaded next are the oldest ready ones, whose messages are in the same part of the log.
+        let may_be_next = || id.zip(record).is_some_and(|(id, record)| has_absent_ready && record.may_have(id));
+        lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && sent_to(lane) <= ordinal(slice.last))
+    };
+    let kept = parts.into_iter().filter(is_wanted).map(|(_, slice)| slice).collect();
+    if bodies.bytes() >= 2 * CACHED_CALLS * call_bytes {
+        bodies.forget_below(ordinal(from));
+        bodies.shrink_to(CACHED_CALLS * call_bytes);
+    }
+    bodies.keep(kept, bytes);
+    lost
+}

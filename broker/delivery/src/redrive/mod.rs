@@ -1,0 +1,312 @@
+//! Messages that an operator sends again: dead letters, and finished messages.
+//!
+//! They wait in a second set of lanes, since they lie before the checkpoint and are not stored in the record. `choose` builds their
+//! calls and `fail` applies the replies, as for any message. This module adds only what differs:
+//!
+//! - The command supplies the bodies, and a message that it stops offering is withdrawn.
+//! - A message has one attempt. Where an ordinary one would become a dead letter, the command gets its error.
+//! - A key can have a lane in both sets. They share its rate limit, and only one of them is sent from at a time.
+
+mod results;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hqueue_metadata::Ordering;
+use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
+use tokio::time::Instant;
+
+use self::results::{LEASE, Results};
+pub use self::results::{MAX_OFFERS, Unaccepted};
+use crate::call::Request;
+use crate::choose::{self, CallLimits, Selector};
+use crate::fail::{self, Poison, Replies, RetryState, poison};
+use crate::ids::{Mark, Ordinal, Run, ordinal};
+use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, Rules};
+use crate::read::{Intake, split};
+
+/// The bodies of two commands, each of which offers up to 2 MiB at a time.
+const MAX_BYTES: usize = 4 << 20;
+
+/// A message without a result.
+#[derive(Debug)]
+struct Offer {
+    slice: StoredSlice,
+    lane: LaneId,
+    is_letter: bool,
+    /// It is withdrawn at this time, unless it is offered again.
+    until: Instant,
+}
+
+#[derive(Debug)]
+pub struct Redrives {
+    lanes: Lanes,
+    bodies: Bodies,
+    selector: Selector,
+    retry: RetryState,
+    offers: BTreeMap<Ordinal, Offer>,
+    body_bytes: usize,
+    /// The names of the lanes that exist in both sets.
+    shared: BTreeSet<LaneId>,
+    results: Results,
+    /// No offer or result expires before this time.
+    expiry: Instant,
+    /// The revisions of the ordinary and the redriven lanes when they were last settled.
+    settled: (u64, u64),
+}
+
+impl Redrives {
+    pub fn new(ordinary: &Lanes, retry: RetryState) -> Box<Self> {
+        Box::new(Self {
+            lanes: lanes_like(ordinary),
+            bodies: Bodies::default(),
+            selector: Selector::default(),
+            retry,
+            offers: BTreeMap::new(),
+            body_bytes: 0,
+            shared: BTreeSet::new(),
+            results: Results::default(),
+            expiry: ordinary.rules().now + LEASE,
+            settled: (0, 0),
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.offers.is_empty() && self.results.is_empty()
+    }
+
+    pub const fn bytes(&self) -> usize {
+        self.body_bytes + self.lanes.index().tally().bytes
+    }
+
+    pub const fn results(&self) -> &Results {
+        &self.results
+    }
+
+    pub const fn results_mut(&mut self) -> &mut Results {
+        &mut self.results
+    }
+
+    pub fn is_ready(&self) -> bool {
+        !choose::ready(&self.lanes, &self.retry).is_empty()
+    }
+
+    /// Whether a message is in a call, or waits for a time.
+    pub fn is_moving(&self, ordinary: &Lanes) -> bool {
+        let index = self.lanes.index();
+        let now = self.lanes.rules().now;
+        index.tally().lanes_in_flight > 0
+            || !index.classes().and(Classes::TIMED).is_empty()
+            || self.retry.deadline(index.classes(), now).is_some()
+            || self.shared.iter().filter_map(|id| ordinary.get(*id)).any(|lane| lane.is_postponed(now))
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let throttle = self.retry.deadline(self.lanes.index().classes(), self.lanes.rules().now);
+        let expiry = (!self.offers.is_empty()).then_some(self.expiry);
+        [self.lanes.next_due(), throttle, expiry].into_iter().flatten().min()
+    }
+
+    /// Renews the offers that exist, and adds the messages that fit. The command offers the others again.
+    pub fn offer(&mut self, slice: StoredSlice, is_letter: bool, refusal: Option<&str>, mut ordinary: Intake<'_>) {
+        if self.offers.is_empty() {
+            self.lanes = lanes_like(ordinary.lanes);
+            self.settled = (0, 0);
+            self.retry.reset();
+        }
+        let now = self.lanes.rules().now;
+        // A lane takes only ascending ids. Once it has turned a message away, later ones must not overtake that.
+        let mut closed = BTreeSet::new();
+        for ((name, _), part) in split(vec![slice], self.lanes.rules(), None) {
+            let mut rest = Some(part);
+            while let Some(Ok((slice, later))) = rest.take().map(|rest| rest.split_front(1, usize::MAX)) {
+                rest = later;
+                let id = ordinal(slice.first);
+                let is_late = |name| closed.contains(&name) || self.lanes.get(name).is_some_and(|lane| lane.backlog.end() > id);
+                if let Some(known) = self.offers.get_mut(&id) {
+                    known.until = now + LEASE;
+                } else if self.results.answers(slice.first, is_letter) {
+                    continue;
+                } else if let Some(reason) = refusal {
+                    self.results.add(slice.first, untried(reason), is_letter, now);
+                } else if name.is_some_and(is_late) || self.offers.len() >= MAX_OFFERS || self.body_bytes >= MAX_BYTES {
+                    closed.extend(name);
+                } else if self.has_rules_of(ordinary.lanes) {
+                    self.add(name, slice, is_letter, &mut ordinary);
+                }
+            }
+        }
+        if let Some(reason) = refusal {
+            self.refuse(reason);
+        }
+    }
+
+    /// Gives up the messages that are not in a call.
+    pub fn refuse(&mut self, reason: &str) {
+        for offer in self.withdraw(|_| true) {
+            self.results.add(offer.slice.first, untried(reason), offer.is_letter, self.lanes.rules().now);
+        }
+    }
+
+    pub fn begin_call(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Request> {
+        let leader = self.selector.next_leader(&self.lanes, &self.retry, false)?;
+        if !self.bodies.has(leader.lane.first()) {
+            for offer in self.offers.values() {
+                self.bodies.insert(offer.slice.clone());
+            }
+        }
+        if self.lanes.rules().ordering == Ordering::None {
+            // No read can bring messages for the other connections, so these are shared among them.
+            let ready = u32::try_from(self.lanes.index().count_all(leader.company)).unwrap_or(u32::MAX);
+            limits.capacity.messages = limits.capacity.messages.min(ready.div_ceil(limits.capacity.connections.max(1)));
+        }
+        let (mut request, mut call) =
+            choose::gather(calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits)?;
+        request.is_redelivery = true;
+        call.is_redelivery = true;
+        self.selector.start(call, leader.overtakes, &mut self.lanes, &mut self.retry, calls);
+        Some(request)
+    }
+
+    pub const fn replies<'a>(&'a mut self, calls: &'a mut Calls, pacer: Option<&'a mut Pacer>) -> Replies<'a> {
+        let Self { lanes, bodies, retry, .. } = self;
+        Replies { lanes, bodies, calls, retry, pacer, poison: Poison::ONE_ATTEMPT }
+    }
+
+    /// `ordinary` has the subscriber's current options.
+    pub fn wake(&mut self, cause: Cause, ordinary: &mut RetryState) {
+        if cause == Cause::NewOptions {
+            self.retry = ordinary.fork();
+        }
+        fail::wake_all(&mut self.lanes, cause, &mut self.retry, Poison::ONE_ATTEMPT);
+    }
+
+    /// Follows the time and the changes in both sets of lanes.
+    pub fn settle(&mut self, ordinary: &mut Lanes, pacer: Option<&Pacer>) {
+        let now = ordinary.rules().now;
+        self.lanes.advance(now);
+        self.lanes.set_interval(ordinary.rules().interval);
+        let is_outdated = !self.has_rules_of(ordinary);
+        if self.lanes.revision() != self.settled.1 || now >= self.expiry || is_outdated {
+            self.collect_results();
+            self.withdraw(|offer| offer.until <= now || is_outdated);
+            let times = self.offers.values().map(|offer| offer.until).chain(self.results.expire(now));
+            self.expiry = times.filter(|time| *time > now).min().unwrap_or(now + LEASE);
+        }
+        if self.settled != (ordinary.revision(), self.lanes.revision()) {
+            self.shared.retain(|name| share_key(*name, &mut self.lanes, ordinary, pacer));
+            self.settled = (ordinary.revision(), self.lanes.revision());
+        }
+    }
+
+    #[cfg(test)]
+    pub fn check(&self, ordinary: &Lanes, calls: &Calls) -> Result<(), &'static str> {
+        self.lanes.check(0, Ordinal::MAX)?;
+        calls.check(&self.lanes, true)?;
+        let bytes: usize = self.offers.values().map(|offer| offer.slice.bytes.len()).sum();
+        let is_in_call = |lanes: &Lanes, name| lanes.get(name).is_some_and(|lane| lane.flight.is_some());
+        if self.lanes.index().tally().messages != self.offers.len() as u64 || bytes != self.body_bytes {
+            Err("the offers differ from the redriven lanes")
+        } else if self.shared.iter().any(|name| is_in_call(ordinary, *name) && is_in_call(&self.lanes, *name)) {
+            Err("a key is in two calls")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether both sets still give a key's lane the same name.
+    fn has_rules_of(&self, ordinary: &Lanes) -> bool {
+        let naming = |lanes: &Lanes| (lanes.rules().ordering, lanes.rules().naming.generation);
+        naming(&self.lanes) == naming(ordinary)
+    }
+
+    fn add(&mut self, name: Option<LaneId>, slice: StoredSlice, is_letter: bool, ordinary: &mut Intake<'_>) {
+        let id = ordinal(slice.first);
+        let run = Run { start: Mark { after: id.saturating_sub(1), offset: id }, first: id, count: 1 };
+        Intake { lanes: &mut self.lanes, record: None, pacer: None }.add(name, &slice, |lane| lane.backlog.push(run));
+        if let Some(name) = name {
+            // This also loads the key's ordinary lane, which may be deferred.
+            ordinary.add(Some(name), &slice, |lane| lane.is_lent = true);
+            self.shared.insert(name);
+        }
+        let Some(lane) = name.or_else(|| Some(self.lanes.at(id)?.0)) else { return };
+        // A copy does not keep the rest of the offer in memory.
+        let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
+        self.body_bytes += slice.bytes.len();
+        self.bodies.insert(slice.clone());
+        self.offers.insert(id, Offer { slice, lane, is_letter, until: self.lanes.rules().now + LEASE });
+    }
+
+    fn remove(&mut self, id: Ordinal) -> Option<Offer> {
+        let offer = self.offers.remove(&id)?;
+        self.body_bytes -= offer.slice.bytes.len();
+        self.bodies.take(id, 1, usize::MAX);
+        Some(offer)
+    }
+
+    /// A message has failed if it was given up as poison, and was accepted if it has left its lane.
+    fn collect_results(&mut self) {
+        let now = self.lanes.rules().now;
+        for letter in poison::letters(&self.lanes, MAX_OFFERS) {
+            let Some(offer) = self.remove(ordinal(letter.id)) else { continue };
+            poison::finish_letter(&mut self.lanes, letter.id);
+            self.retry.reset();
+            self.results.add(letter.id, Err(Unaccepted::Failed(sanitized(&letter.error, MAX_ERROR_BYTES))), offer.is_letter, now);
+        }
+        let count = self.offers.len().saturating_sub(self.lanes.index().tally().messages.try_into().unwrap_or(usize::MAX));
+        let has_left =
+            |id, offer: &Offer| self.lanes.get(offer.lane).is_none_or(|lane| lane.backlog.is_empty() || lane.first() > id);
+        let accepted: Vec<Ordinal> =
+            self.offers.iter().filter(|(id, offer)| has_left(**id, offer)).map(|(id, _)| *id).take(count).collect();
+        for id in accepted {
+            if let Some(offer) = self.remove(id) {
+                self.results.add(offer.slice.first, Ok(()), offer.is_letter, now);
+            }
+        }
+    }
+
+    /// Removes these offers unless they are in a call, each with the later ones of its lane.
+    fn withdraw(&mut self, is_withdrawn: impl Fn(&Offer) -> bool) -> Vec<Offer> {
+        let mut shortened = BTreeSet::new();
+        let mut ids = Vec::new();
+        for (&id, offer) in &self.offers {
+            if is_withdrawn(offer) && self.lanes.get(offer.lane).is_some_and(|lane| lane.flight.is_none_or(|to| to <= id)) {
+                self.lanes.adjust(offer.lane, |lane| lane.backlog.truncate(id));
+                shortened.insert(offer.lane);
+            }
+            if shortened.contains(&offer.lane) {
+                ids.push(id);
+            }
+        }
+        ids.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+}
+
+/// An empty set with the same names and clock, in which nothing expires.
+fn lanes_like(ordinary: &Lanes) -> Lanes {
+    Lanes::new(Rules { finished_below: 0, expired_below: 0, ..*ordinary.rules() }, Mark::default())
+}
+
+fn untried(reason: &str) -> Result<(), Unaccepted> {
+    Err(Unaccepted::Untried(sanitized(reason, MAX_ERROR_BYTES)))
+}
+
+/// Decides which of a key's two lanes goes first, and gives both the same pace. Returns false once the redriven one is empty.
+///
+/// The redriven lane goes first, unless the ordinary one is in a call or was deferred by the handler. A backoff does not hold it up.
+fn share_key(name: LaneId, redriven: &mut Lanes, ordinary: &mut Lanes, pacer: Option<&Pacer>) -> bool {
+    let now = ordinary.rules().now;
+    let has_offers = redriven.get(name).is_some_and(|lane| !lane.backlog.is_empty());
+    let is_busy = ordinary.get(name).is_some_and(|lane| lane.flight.is_some() || !lane.is_resolved || lane.is_postponed(now));
+    let sent_by = |lanes: &Lanes| lanes.get(name)?.sent;
+    let sent = sent_by(redriven).max(sent_by(ordinary)).max(pacer.and_then(|pacer| pacer.sent(name)));
+    for (lanes, is_lent) in [(redriven, has_offers && is_busy), (ordinary, has_offers)] {
+        if lanes.get(name).is_some_and(|lane| lane.is_lent != is_lent || lane.sent != sent) {
+            lanes.adjust(name, |lane| {
+                lane.is_lent = is_lent;
+                lane.sent = sent;
+            });
+        }
+    }
+    has_offers
+}

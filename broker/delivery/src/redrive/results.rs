@@ -1,0 +1,112 @@
+//! Keeps the results of redriven messages for the command, and the accepted letters until they are removed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+/// A command repeats its offer about once a second. After this long it has been interrupted.
+pub const LEASE: Duration = Duration::from_secs(10);
+/// Enough to keep the largest pool of handlers busy. Further messages are taken when the command offers them again.
+pub const MAX_OFFERS: usize = 1000;
+/// Those of a running command and of an interrupted one. A command offers more only after it has removed its accepted letters itself.
+const MAX_RESULTS: usize = 2 * MAX_OFFERS;
+
+/// Why a redriven message was not consumed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unaccepted {
+    /// The subscriber failed on it.
+    Failed(String),
+    /// Nothing can be delivered at the moment.
+    Untried(String),
+}
+
+#[derive(Debug)]
+struct Ending {
+    result: Result<(), Unaccepted>,
+    is_letter: bool,
+    at: Instant,
+    /// Otherwise it is kept for the next command, which would send the message again.
+    expires: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Results {
+    endings: BTreeMap<MessageId, Ending>,
+    /// Accepted letters that may still be in the dead-letter queue, in the order of their acceptance.
+    unremoved: VecDeque<MessageId>,
+}
+
+impl Results {
+    pub fn get(&self, id: MessageId) -> Option<&Result<(), Unaccepted>> {
+        self.endings.get(&id).map(|ending| &ending.result)
+    }
+
+    pub const fn unremoved(&self) -> &VecDeque<MessageId> {
+        &self.unremoved
+    }
+
+    /// Forgets results that a command has taken. It stops at an untried message, and the next command has to try all of those.
+    pub fn take(&mut self, ids: &[MessageId]) {
+        let is_untried = |ending: &Ending| matches!(ending.result, Err(Unaccepted::Untried(_)));
+        let mut has_stopped = false;
+        for id in ids {
+            has_stopped |= self.endings.remove(id).is_some_and(|ending| is_untried(&ending));
+        }
+        if has_stopped {
+            self.endings.retain(|_, ending| !is_untried(ending));
+        }
+    }
+
+    /// A message has become a dead letter again, to which the result of its earlier letter does not apply.
+    pub fn forget(&mut self, id: MessageId) {
+        self.endings.remove(&id);
+        self.unremoved.retain(|other| *other != id);
+    }
+
+    pub fn on_removed(&mut self, ids: &[MessageId], now: Instant) {
+        let removed: BTreeSet<&MessageId> = ids.iter().collect();
+        self.unremoved.retain(|id| !removed.contains(id));
+        for id in ids {
+            if let Some(ending) = self.endings.get_mut(id) {
+                ending.at = now;
+                ending.expires = true;
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.endings.is_empty() && self.unremoved.is_empty()
+    }
+
+    /// Whether an offer has its result already. That of a redrive does not answer a `resend`, or the reverse, and is dropped.
+    pub(super) fn answers(&mut self, id: MessageId, is_letter: bool) -> bool {
+        let is_answer = self.endings.get(&id).is_some_and(|ending| ending.is_letter == is_letter);
+        if !is_answer {
+            self.endings.remove(&id);
+        }
+        is_answer
+    }
+
+    pub(super) fn add(&mut self, id: MessageId, result: Result<(), Unaccepted>, is_letter: bool, now: Instant) {
+        if is_letter && result.is_ok() {
+            if self.unremoved.len() == MAX_RESULTS {
+                self.unremoved.pop_front();
+            }
+            self.unremoved.push_back(id);
+        }
+        if self.endings.len() == MAX_RESULTS
+            && let Some((&oldest, _)) = self.endings.iter().min_by_key(|(_, ending)| ending.at)
+        {
+            self.endings.remove(&oldest);
+        }
+        self.endings.insert(id, Ending { expires: result.is_err(), result, is_letter, at: now });
+    }
+
+    /// Forgets the results that no command has asked for. Returns when the next one expires.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
+        self.endings.retain(|_, ending| !ending.expires || now < ending.at + LEASE);
+        self.endings.values().filter(|ending| ending.expires).map(|ending| ending.at + LEASE).min()
+    }
+}

@@ -1,0 +1,243 @@
+//! Questions about single messages, keys and positions.
+
+use std::time::Duration;
+
+use hqueue_metadata::{Ordering, Progress};
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::obstacle::{MessageState, Obstacle};
+use super::waiting::{self, KeyStanding, Obstacles};
+use crate::choose::Room;
+use crate::chunk::Position;
+use crate::fail::RetryState;
+use crate::ids::{id_of, ordinal};
+use crate::lanes::{Class, Classes, Kind, Lane, Pacer};
+use crate::read::{Fate, Floor};
+use crate::record;
+use crate::redrive::{Redrives, Unaccepted};
+
+/// Where one message stands.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MessageReport {
+    pub is_finished: bool,
+    /// If its lane is held back: the first message of that lane, and how many precede it there, at most.
+    pub place_in_lane: Option<(MessageId, u64)>,
+    /// What delays it, which may be the message itself.
+    pub obstacle: Option<Obstacle>,
+    /// Until when the rate limit holds its key back.
+    pub paced_until: Option<Instant>,
+}
+
+/// The unfinished messages in a key's lane.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct KeyBacklog {
+    pub messages: u64,
+    /// How many of them are to become dead letters, at most.
+    pub dead: u64,
+}
+
+/// How a position divides the unfinished messages that have been read.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Split {
+    /// No later message has been read.
+    pub end: MessageId,
+    /// Includes the messages that are not in memory, so that a seek's preview is never too low.
+    pub before: u64,
+    pub after: u64,
+    pub is_exact: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Details<'a> {
+    room: Room<'a>,
+    floor: &'a Floor,
+    retry: &'a RetryState,
+    pacer: Option<&'a Pacer>,
+    redrives: Option<&'a Redrives>,
+}
+
+impl<'a> Details<'a> {
+    pub(crate) const fn new(
+        room: Room<'a>,
+        floor: &'a Floor,
+        retry: &'a RetryState,
+        pacer: Option<&'a Pacer>,
+        redrives: Option<&'a Redrives>,
+    ) -> Self {
+        Self { room, floor, retry, pacer, redrives }
+    }
+
+    /// What to store with the checkpoint, apart from the record's token.
+    pub fn progress(&self) -> Progress {
+        let restored = self.room.cursor.restored();
+        let mut progress = restored.map(|restored| restored.after(self.floor.checkpoint().id)).unwrap_or_default();
+        progress.topics = self.room.cursor.filter().fingerprint;
+        progress
+    }
+
+    /// Whether the checkpoint says everything about a state machine that is running and has no call.
+    pub fn is_only_checkpoint(&self, now: Instant) -> bool {
+        let Room { lanes, record, cursor, .. } = self.room;
+        let checkpoint = self.floor.checkpoint();
+        lanes.len() == 0
+            && record.is_none()
+            && self.redrives.is_none()
+            && !self.floor.has_inherited_attempts()
+            && cursor.is_only_position()
+            && cursor.end() == Position { id: checkpoint.id, number: checkpoint.number }
+            && self.pacer.is_none_or(|pacer| !pacer.holds_any(now))
+    }
+
+    /// A new filter adds no message up to this id.
+    pub fn passed(&self) -> MessageId {
+        id_of(record::passed(self.room.lanes, self.room.record).after).max(self.floor.checkpoint().id)
+    }
+
+    /// How many more messages fit in the memory and in `--max-span`.
+    pub fn room_left(&self) -> u32 {
+        self.room.left(self.room.is_flood())
+    }
+
+    /// Whether the memory is full, and a write of the record would free some.
+    pub fn is_cramped(&self) -> bool {
+        self.room.is_cramped()
+    }
+
+    /// Whether bodies are worth keeping between calls, because the rate limit allows the next one soon.
+    pub fn keeps_bodies(&self, now: Instant) -> bool {
+        self.pacer.is_some_and(|pacer| !pacer.is_slow() && pacer.holds_any(now))
+    }
+
+    pub fn split_at(&self, position: MessageId) -> Split {
+        let Room { lanes, record, cursor, .. } = self.room;
+        let unfinished = record::unfinished(lanes, record);
+        let mut split = Split { end: cursor.end().id, before: 0, after: 0, is_exact: cursor.restored().is_none() };
+        if position < split.end && position <= self.floor.checkpoint().id {
+            split.after = unfinished;
+        } else if position < split.end {
+            let mut known = 0;
+            for run in lanes.iter().flat_map(|(_, lane)| lane.backlog.loaded()) {
+                known += u64::from(run.count);
+                split.after += u64::from(run.from(ordinal(position) + 1).count);
+            }
+            split.is_exact &= known == unfinished;
+        }
+        split.before = unfinished - split.after;
+        split
+    }
+
+    /// The state of a message that has led a call, or `None` if it is finished. If its lane may be absent, it is taken to be waiting.
+    pub fn state_of(&self, id: MessageId) -> Option<MessageState> {
+        match self.room.lanes.at(ordinal(id)) {
+            Some((_, lane)) => Some(MessageState::of(lane)),
+            None => self.room.record?.may_reach(ordinal(id)).then_some(MessageState::Backoff),
+        }
+    }
+
+    /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".
+    pub fn message(&self, id: MessageId, key: Option<&[u8]>, is_loaded: bool, now: Instant) -> MessageReport {
+        let Room { lanes, record, cursor, .. } = self.room;
+        let name = lanes.rules().lane_of(key);
+        let own = name.and_then(|name| lanes.get(name));
+        let must_search = record::has_former(lanes, record) || (key.is_none() && lanes.rules().ordering == Ordering::Key);
+        let mut holder = lanes.at(ordinal(id));
+        if holder.is_none() && must_search {
+            holder = lanes.iter().find(|(_, lane)| lane.backlog.may_hold(ordinal(id)));
+        }
+        let lane = holder.map(|(_, lane)| lane).or(own);
+        let is_finished = if id <= self.floor.checkpoint().id {
+            true
+        } else if id > cursor.end().id {
+            cursor.restored().is_some_and(|restored| restored.fate(id, key) == Fate::Finished)
+        } else {
+            let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
+            is_known && lane.is_none_or(|lane| lane.is_resolved && !lane.backlog.may_hold(ordinal(id)))
+        };
+        let sent = own.and_then(|lane| lane.sent).or_else(|| self.pacer?.sent(name?));
+        MessageReport {
+            is_finished,
+            place_in_lane: lane.and_then(|lane| place_in_lane(lane, id)),
+            obstacle: lane.and_then(|lane| Obstacle::of(lane, self.retry, now)),
+            paced_until: sent.zip(lanes.rules().interval).map(|(sent, interval)| sent + interval).filter(|until| *until > now),
+        }
+    }
+
+    pub fn key(&self, key: &[u8]) -> KeyBacklog {
+        let lanes = self.room.lanes;
+        let name = lanes.rules().naming.of_key(key);
+        let mut backlog = KeyBacklog::default();
+        if let Some(lane) = lanes.get(name) {
+            let dead_to = lane.setback.as_ref().map_or(0, |setback| setback.dead_to);
+            backlog.messages = lane.backlog.count();
+            backlog.dead = if lane.first() < dead_to { lane.backlog.count_below(dead_to) } else { 0 };
+        }
+        backlog
+    }
+
+    /// The keys with the largest backlogs: up to `limit` for each reason to be held back, and as many that are not. `has_unread`
+    /// makes the backlogs lower bounds.
+    pub fn keys(&self, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
+        waiting::keys(self.room.lanes, self.retry, limit, has_unread, now)
+    }
+
+    /// `time_left` gives what remains of a message's TTL.
+    pub fn obstacles(&self, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Obstacles {
+        waiting::obstacles(self.room.lanes, self.room.record, self.retry, time_left, now)
+    }
+
+    /// The first `count` obstacles of each class that are not in a call, each with the number of messages in its lane, and whether
+    /// further ones are only in the record.
+    pub fn due_next(&self, count: usize, now: Instant) -> (Vec<(Obstacle, u64)>, bool) {
+        let Room { lanes, record, .. } = self.room;
+        let listed = |(_, lane): (_, &Lane)| Some((Obstacle::of(lane, self.retry, now)?, lane.backlog.count()));
+        let due = Classes::SET_BACK.iter().flat_map(|class| lanes.filed(class, 0).filter_map(listed).take(count));
+        (due.collect(), record.is_some_and(|record| !record.absent().classes().and(Classes::SET_BACK).is_empty()))
+    }
+
+    /// The oldest message that has been read and is neither finished nor in its first attempt, or an id just before it.
+    pub fn oldest_not_running(&self) -> Option<MessageId> {
+        let oldest = waiting::oldest_not_running(self.room.lanes, self.room.record)?;
+        Some(id_of(oldest).max(self.floor.checkpoint().id))
+    }
+
+    /// The message that `skip` applies to: the oldest one that has led an unsuccessful call. The `expected` message takes precedence
+    /// if it is blocked.
+    pub fn skippable(&self, expected: Option<MessageId>) -> Option<MessageId> {
+        let lanes = self.room.lanes;
+        let blocked = expected.and_then(|id| lanes.at(ordinal(id))).filter(|(_, lane)| lane.class == Class::BLOCKED);
+        let is_aside = |lane: &Lane| lane.class == Class::DEAD && lane.kind == Kind::Loose;
+        let oldest = || lanes.by_place(0).find(|(_, lane)| lane.trouble().is_some() && !is_aside(lane));
+        blocked.or_else(oldest).map(|(_, lane)| id_of(lane.first()))
+    }
+
+    /// The result of an offered message, if it has one.
+    pub fn redriven(&self, id: MessageId) -> Option<Result<(), Unaccepted>> {
+        self.redrives?.results().get(id).cloned()
+    }
+
+    /// Whether an offered message is in a call, or waits for a time.
+    pub fn is_redrive_moving(&self) -> bool {
+        self.redrives.is_some_and(|redrives| redrives.is_moving(self.room.lanes))
+    }
+}
+
+fn place_in_lane(lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {
+    let backlog = &lane.backlog;
+    let at = ordinal(id);
+    if lane.class.is_ready() || !backlog.may_hold(at) {
+        return None;
+    } else if lane.kind == Kind::Loose || lane.first() == at {
+        return Some((id, 0));
+    }
+    let ahead = match backlog.gap() {
+        Some(gap) if at >= gap.gap_start.first => {
+            backlog.count_below(at.max(gap.gap_end)).saturating_sub((at < gap.gap_end).into())
+        }
+        _ => backlog.front().iter().map(|run| u64::from(run.count_below(at))).sum(),
+    };
+    Some((id_of(lane.first()), ahead))
+}

@@ -1,0 +1,162 @@
+//! What waits, and why. Of a large record, this sees the lanes in memory, which include the first ones of each class.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::obstacle::{MessageState, Obstacle};
+use crate::fail::RetryState;
+use crate::ids::{Ordinal, id_of};
+use crate::lanes::{Class, Classes, Lane, Lanes, RANK_GAP};
+use crate::record::Record;
+
+/// `status` lists this many blocked keys.
+const MAX_OBSTACLES: usize = 100;
+
+/// A key that has a large backlog or is held back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyStanding {
+    pub key: Bytes,
+    /// Its unfinished messages.
+    pub backlog: u64,
+    /// Otherwise `backlog` is a lower bound.
+    pub is_exact: bool,
+    pub held: Option<Held>,
+    /// The time until its next message may be sent.
+    pub wait: Option<Duration>,
+}
+
+/// Why a key's next message is not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Held {
+    Failing,
+    Deferred,
+    Rate,
+}
+
+/// The oldest blocked message of a partition.
+#[derive(Debug)]
+pub struct Blockage {
+    pub id: MessageId,
+    pub attempts: u32,
+    pub cause: String,
+    /// The number of blocked messages, including this one.
+    pub messages: u64,
+}
+
+/// What holds up the messages of a partition.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Obstacles {
+    /// The oldest obstacle, followed by the oldest of those that have failed.
+    pub oldest: Vec<Obstacle>,
+    /// The obstacle whose wait ends longest after its message has expired, if any does.
+    pub outlasting: Option<Obstacle>,
+    pub blockage: Option<Blockage>,
+    /// A message has failed, or was deferred without holding back only its own key.
+    pub has_failures: bool,
+}
+
+pub fn obstacles(
+    lanes: &Lanes,
+    record: Option<&Record>,
+    retry: &RetryState,
+    time_left: impl Fn(MessageId) -> Duration,
+    now: Instant,
+) -> Obstacles {
+    let first = lanes.by_place(0).find(|(_, lane)| Obstacle::without_text(lane, retry, now).is_some());
+    let has_failed = |lane: &Lane| lane.trouble().is_some_and(|trouble| trouble.attempts + trouble.uncounted > 0);
+    let mut failed: Vec<_> =
+        lanes.iter().filter(|(id, lane)| has_failed(lane) && first.is_none_or(|(first, _)| first != *id)).collect();
+    failed.sort_unstable_by_key(|(_, lane)| lane.first());
+    let oldest = first.into_iter().chain(failed).filter_map(|(_, lane)| Obstacle::of(lane, retry, now));
+    Obstacles {
+        oldest: oldest.take(MAX_OBSTACLES).collect(),
+        outlasting: outlasting(lanes, retry, time_left, now),
+        blockage: blockage(lanes, record),
+        has_failures: has_failures(lanes, retry, now),
+    }
+}
+
+fn has_failures(lanes: &Lanes, retry: &RetryState, now: Instant) -> bool {
+    let is_excused = |lane: &Lane| lane.key().is_some() && lane.setback.as_ref().is_some_and(|setback| setback.is_postponed());
+    lanes
+        .iter()
+        .any(|(_, lane)| lane.setback.is_some() && !is_excused(lane) && Obstacle::without_text(lane, retry, now).is_some())
+}
+
+fn outlasting(lanes: &Lanes, retry: &RetryState, time_left: impl Fn(MessageId) -> Duration, now: Instant) -> Option<Obstacle> {
+    let timed = lanes.index().classes().and(Classes::TIMED);
+    // The last lane of a class waits longest, and the oldest lane expires first.
+    let ends =
+        timed.iter().flat_map(|class| lanes.index().filed(class, 0).take(1).chain(lanes.index().filed(class, 0).next_back()));
+    let candidates = ends.filter_map(|(_, id)| lanes.get(id)).chain(lanes.oldest());
+    let excess = |obstacle: &Obstacle| obstacle.wait.and_then(|wait| wait.checked_sub(time_left(obstacle.id)));
+    candidates.filter_map(|lane| Obstacle::of(lane, retry, now)).filter(|obstacle| excess(obstacle).is_some()).max_by_key(excess)
+}
+
+fn blockage(lanes: &Lanes, record: Option<&Record>) -> Option<Blockage> {
+    let (_, lane) = lanes.filed(Class::BLOCKED, 0).next()?;
+    let absent = record.map_or(0, |record| record.absent().count(Class::BLOCKED));
+    Some(Blockage {
+        id: id_of(lane.first()),
+        attempts: lane.trouble()?.attempts,
+        cause: lane.setback.as_ref()?.error.to_string(),
+        messages: lanes.index().count(Class::BLOCKED) as u64 + absent,
+    })
+}
+
+pub fn oldest_not_running(lanes: &Lanes, record: Option<&Record>) -> Option<Ordinal> {
+    let mut oldest = record.and_then(|record| record.absent().oldest());
+    for (_, lane) in lanes.by_place(0) {
+        let sent_to = if lane.trouble().is_none_or(|trouble| trouble.attempts == 0) { lane.flight } else { None };
+        let next = match sent_to {
+            None => Some(lane.first()),
+            Some(sent_to) => {
+                let loaded = lane.backlog.front().iter().find(|run| run.end() > sent_to).map(|run| run.first.max(sent_to));
+                loaded.or_else(|| lane.backlog.gap().map(|gap| gap.gap_start.first))
+            }
+        };
+        oldest = oldest.into_iter().chain(next).min();
+        if sent_to.is_none() {
+            break;
+        }
+    }
+    oldest
+}
+
+pub fn keys(lanes: &Lanes, retry: &RetryState, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
+    let mut largest: BTreeMap<Option<Held>, BinaryHeap<_>> = BTreeMap::new();
+    for (id, lane) in lanes.iter().filter(|(_, lane)| lane.key().is_some() && !lane.backlog.is_empty()) {
+        let paced =
+            lane.sent.zip(lanes.rules().interval).and_then(|(sent, interval)| (sent + interval).checked_duration_since(now));
+        let (held, wait) =
+            match Obstacle::without_text(lane, retry, now).filter(|obstacle| obstacle.state != MessageState::DeadLettering) {
+                Some(Obstacle { state: MessageState::Blocked, .. }) => (Some(Held::Failing), None),
+                Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
+                Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
+                None if paced.is_none() && lane.backlog.count() < 1 << RANK_GAP => continue,
+                None => (paced.map(|_| Held::Rate), paced),
+            };
+        let keys = largest.entry(held).or_default();
+        keys.push((Reverse(lane.backlog.count()), lane.first(), id, wait));
+        if keys.len() > limit {
+            keys.pop();
+        }
+    }
+    let standing = |held, (Reverse(backlog), _, id, wait)| {
+        let lane = lanes.get(id)?;
+        Some(KeyStanding {
+            key: Bytes::copy_from_slice(lane.key()?),
+            backlog,
+            is_exact: !has_unread && lane.is_resolved,
+            held,
+            wait,
+        })
+    };
+    largest.into_iter().flat_map(|(held, keys)| keys.into_iter().filter_map(move |key| standing(held, key))).collect()
+}

@@ -1,0 +1,90 @@
+//! Seeded runs of the model, in which the invariants are checked after every event.
+
+use super::fairness::{DEFERRED, QUIET, SHAPES, scale};
+use super::record::SMALL;
+use super::*;
+use crate::lanes::MISCOUNTS_FAILURES;
+
+fn model(seed: u32) -> Model {
+    println!("HQUEUE_SEED={seed}");
+    fastrand::seed(seed.into());
+    let mut model = Model::with(ORDERINGS[1 + seed as usize % 2], fastrand::u32(1..8));
+    model.delivery.check_every = 1;
+    model.optional_every = fastrand::usize(2..20);
+    model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][seed as usize % 3];
+    model
+}
+
+fn disturb(model: &mut Model, times: u32) {
+    for _ in 0..times {
+        match fastrand::u8(..21) {
+            0 | 1 => model.crash(),
+            2 => model.restart(),
+            3 => model.replay(fastrand::usize(..model.log.len())),
+            4 => model.expire(fastrand::usize(..500)),
+            5 => model.handle(Event::Evict),
+            6 => model.set_narrow(fastrand::bool()),
+            7 => model.set_ordering(ORDERINGS[fastrand::usize(..3)]),
+            8 => model.memory = [20 * LANE_BYTES, SMALL, usize::MAX][fastrand::usize(..3)],
+            9 => model.interval = fastrand::bool().then(|| Duration::from_millis(fastrand::u64(1..300))),
+            10 | 11 => {
+                let failing = fastrand::u32(2..50);
+                let deferred = fastrand::u32(1..10);
+                let declines = move |key| (key % failing == 1).then_some(FAILED).or((key % deferred == 0).then_some(DEFERRED));
+                model.declines = Box::new(declines);
+            }
+            12 => model.resume(),
+            13 => model.run_unwritable(fastrand::u32(..3000)),
+            14 => model.put((0..50).map(|_| fastrand::u32(QUIET))),
+            15 => model.offer(fastrand::usize(..model.log.len()), fastrand::usize(1..100)),
+            16 => model.regroup_steps = [0, 3, usize::MAX][fastrand::usize(..3)],
+            _ => model.put((0..fastrand::u32(..600)).map(fastrand::choice(SHAPES).unwrap().1)),
+        }
+        model.run(fastrand::u32(..[100, 3000][fastrand::usize(..2)]));
+    }
+}
+
+fn recover(model: &mut Model) {
+    model.interval = None;
+    model.regroup_steps = usize::MAX;
+    model.declines = Box::new(|_| None);
+    model.drain();
+}
+
+fn seeds(count: u32) -> std::ops::Range<u32> {
+    let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse().unwrap());
+    one.map_or(0..count * scale(), |seed| seed..seed + 1)
+}
+
+/// The model fails if a message is skipped, overtakes its key, comes early, loses attempts, or is repeated long after it was finished.
+#[test]
+fn nothing_is_forgotten_through_crashes_seeks_expiry_and_new_options() {
+    for seed in seeds(6) {
+        let mut model = model(seed);
+        disturb(&mut model, 55);
+        recover(&mut model);
+    }
+}
+
+#[test]
+fn replaying_the_recorded_inputs_gives_the_same_actions() {
+    for seed in 0..2 {
+        let mut model = model(seed);
+        model.delivery.tape = Some(Vec::new());
+        disturb(&mut model, 25);
+        model.put(0..300);
+        recover(&mut model);
+        assert!(model.delivery.tape.iter().flatten().any(|(_, output)| output.starts_with("Some(Send")));
+        model.delivery.replay();
+    }
+}
+
+#[test]
+#[should_panic(expected = "a sum differs from the lanes after Completed { call: 1, reply: Failed")]
+fn a_planted_wrong_sum_fails_at_the_event_that_causes_it() {
+    MISCOUNTS_FAILURES.set(true);
+    let mut model = model(0);
+    model.declines = Box::new(|_| Some(FAILED));
+    model.put([7]);
+    model.run(100);
+}

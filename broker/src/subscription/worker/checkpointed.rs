@@ -1,0 +1,81 @@
+//! A worker as the `CheckpointUpdater` sees it.
+
+use std::sync::Arc;
+
+use hqueue_coordination::BoxFuture;
+use hqueue_delivery::Event;
+use hqueue_metadata::{Checkpoint, Progress, paths};
+use parking_lot::MappedMutexGuard;
+
+use super::context::WorkerContext;
+use super::host::Host;
+use super::subscription_worker::SubscriptionWorker;
+use super::{keeper, removal};
+use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
+use crate::subscription::report::Mover;
+
+impl Checkpointed for SubscriptionWorker {
+    fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
+        self.state.checkpoint()
+    }
+
+    fn write_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.writing
+    }
+
+    fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if !self.is_resting() {
+                tokio::join!(keeper::flush(&self), removal::flush(&self));
+            }
+        })
+    }
+
+    fn begin_write(&self) -> Option<Write> {
+        let WorkerContext { gate, reporter, .. } = &*self.context;
+        let mut state = self.state.lock();
+        let is_owned = gate.ownership.owned(self.partition()).is_some();
+        let checkpoint = state.checkpoint.begin_write(is_owned)?;
+        let path = paths::checkpoint(&reporter.queue, self.partition(), &reporter.name);
+        let mut progress = state.progress();
+        drop(state);
+        // A count that changes after this asks for another write.
+        progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition());
+        Some(Write { path, checkpoint, progress, is_owned })
+    }
+
+    fn recognise(&self, node: Checkpoint, payload: &[u8]) {
+        if self.token().is_some_and(|token| Progress::from_node(payload, node).record == Some(token)) {
+            self.checkpoint_state().adopt(node);
+        }
+    }
+
+    fn seen(self: Arc<Self>, node: Checkpoint) -> bool {
+        let mut stored = None;
+        let is_foreign = self.checkpoint_state().observe(node, |id| {
+            self.context.stored(self.partition(), id);
+            stored = Some(id);
+        });
+        if let Some(id) = stored
+            && self.token().is_some()
+        {
+            self.update(|state| state.handle(Event::CheckpointStored(id)));
+        }
+        if is_foreign {
+            let queue = &self.context.reporter.queue;
+            let subscriber = &self.context.reporter.name;
+            let partition = self.partition();
+            tracing::info!(queue, subscriber, partition, "the checkpoint was moved to {} by hand", node.id);
+            self.moved(node);
+        }
+        is_foreign
+    }
+
+    fn moved(self: Arc<Self>, node: Checkpoint) {
+        self.update(|state| {
+            self.context.stored(self.partition(), node.id);
+            self.move_to(state, node, Mover::Hand);
+        });
+        self.context.group().on_moved();
+    }
+}

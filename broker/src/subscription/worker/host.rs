@@ -1,0 +1,38 @@
+//! A worker as the tasks that carry out its actions see it.
+
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, Notify};
+
+use super::cell::StateGuard;
+use super::context::WorkerContext;
+use super::state::WorkerState;
+use crate::partition::Guide;
+use crate::subscription::endpoint::Source;
+use crate::subscription::records::RecordHandle;
+
+/// What a worker's tasks wait for.
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// Locked while the record is read or written.
+    pub(super) record: Mutex<Option<Box<RecordHandle>>>,
+    /// Wakes the task that keeps the record.
+    pub(super) has_upkeep: Notify,
+    /// Wakes the commands that wait for redriven messages or for dead letters.
+    pub(super) has_results: Notify,
+}
+
+pub(super) trait Host: Source + 'static {
+    fn context(&self) -> &WorkerContext;
+
+    fn waits(&self) -> &Waits;
+
+    /// Lets a scanner skip what the subscriber does not want.
+    fn guide(&self) -> Guide;
+
+    /// Locks the state, to read it or to take work from it.
+    fn lock(&self) -> StateGuard<'_>;
+
+    /// Applies a change, then starts whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
+    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T;
+}
