@@ -3,6 +3,7 @@
 //! A failover can lose the last commits, and a write on top of that would leave a record with a hole. So a partition is acquired on
 //! one server, and scans and writes fail on any other.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +94,29 @@ impl DelayTable for WaitingRows {
                 &[&table.key, &partition, &owner, &bits, &token, &server, &table.waiting_key(), &start, &end, &signed(limit)];
             let found = self.queue.client().query(Role::Read, &sql, parameters).await.map_err(failed(READING))?;
             if found.is_empty() { Err(fenced(partition)) } else { Ok(found.iter().filter_map(rows::decode).collect()) }
+        })
+    }
+
+    fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, StoreError>> {
+        Box::pin(async move {
+            // The `LIMIT` makes each key a probe of the index, whatever the planner believes about the size of the table.
+            let sql = format!(
+                "SELECT key, value FROM owners LEFT JOIN LATERAL (
+                     SELECT key, value FROM unnest($8::bytea[]) wanted, LATERAL (
+                         SELECT key, value FROM delayed WHERE queue = $7 AND partition = $2 AND key = wanted LIMIT 1) r) d ON true
+                 WHERE {IS_OURS}"
+            );
+            let Fence { owner, bits, token, server, .. } = self.fence(partition)?;
+            let table = &self.queue.table;
+            let wanted: Vec<Vec<u8>> = keys.iter().map(|key| key.to_vec()).collect();
+            let parameters: Parameters<'_> =
+                &[&table.key, &partition, &owner, &bits, &token, &server, &table.waiting_key(), &wanted];
+            let found = self.queue.client().query(Role::Read, &sql, parameters).await.map_err(failed(READING))?;
+            if found.is_empty() {
+                return Err(fenced(partition));
+            }
+            let values: HashMap<Bytes, Bytes> = found.iter().filter_map(rows::decode).collect();
+            Ok(keys.iter().map(|key| values.get(key).cloned()).collect())
         })
     }
 

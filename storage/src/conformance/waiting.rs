@@ -54,6 +54,9 @@ pub(super) async fn scans_show_every_write_across_reopenings(world: &mut World) 
             let expected: Vec<Row> = model.range(keys.clone()).take(limit).map(|(k, v)| (k.clone(), v.clone())).collect();
             assert!(table.scan(0, keys.clone(), limit).await.unwrap() == expected, "round {round}, {keys:?}");
         }
+        let keys: Vec<Bytes> = (round * 8..round * 8 + 12).chain([999, 70, 70]).map(key).collect();
+        let expected: Vec<_> = keys.iter().map(|key| model.get(key).cloned()).collect();
+        assert!(table.get_many(0, keys).await.unwrap() == expected, "round {round}");
     }
     assert_eq!(table.partitions().await.unwrap(), [0]);
     table.acquire(1).await.unwrap();
@@ -102,6 +105,7 @@ pub(super) async fn it_must_be_acquired_at_first_and_after_a_clear(world: &mut W
     assert!(table.partitions().await.unwrap().is_empty());
     for _ in 0..2 {
         assert!(matches!(rows(&*table, 0).await, Err(StoreError::NotHeld { .. })));
+        assert!(matches!(table.get_many(0, vec!["k".into()]).await, Err(StoreError::NotHeld { .. })));
         assert!(matches!(table.write(0, set("early")).await, Err(StoreError::NotHeld { .. })));
         table.acquire(0).await.unwrap();
         assert_eq!(rows(&*table, 0).await.unwrap(), []);

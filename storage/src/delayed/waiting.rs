@@ -78,6 +78,15 @@ impl DelayTable for WaitingTable {
         })
     }
 
+    fn get_many(&self, partition: i16, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, StoreError>> {
+        Box::pin(async move {
+            let _in_use = self.in_use.read().await;
+            let access = self.access(partition).read_owned().await;
+            access.as_ref().ok_or_else(|| not_acquired(partition))?;
+            self.rows.get_many(partition, keys).await
+        })
+    }
+
     fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
             let _in_use = self.in_use.read().await;

@@ -13,6 +13,8 @@ use super::table::{Lease, RecordTable};
 
 /// Bounds the memory of a round of scans, and the load that one partition puts on a remote store.
 const CONCURRENT_SCANS: usize = 32;
+/// A round of lookups takes up to four requests, which keeps as many in flight on a store that reads their rows eight at a time.
+const LOOKUPS_PER_REQUEST: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
@@ -47,7 +49,7 @@ impl From<StoreError> for RecordError {
 }
 
 impl RecordHandle {
-    /// Runs scans of one record, and passes each result to `apply`.
+    /// Runs scans of one record, of which the lookups come first, and passes each result to `apply`.
     pub async fn scan(
         &mut self,
         table: &RecordTable,
@@ -55,7 +57,18 @@ impl RecordHandle {
         queries: &[Query],
         apply: impl Fn(&Query, &[Row]) -> Result<(), Damaged>,
     ) -> Result<(), RecordError> {
-        for queries in queries.chunks(CONCURRENT_SCANS) {
+        let (lookups, scans) = queries.split_at(queries.partition_point(Query::is_lookup));
+        if let Some(first) = lookups.first() {
+            let keys_of = |part: &[Query]| part.iter().map(|query| query.keys.start.clone()).collect();
+            let get_all =
+                |lease| try_join_all(lookups.chunks(LOOKUPS_PER_REQUEST).map(|part| table.get_many(lease, keys_of(part))));
+            let values = self.with_lease(table, partition, first.token, get_all).await?;
+            for (query, value) in lookups.iter().zip(values.into_iter().flatten()) {
+                let row = value.map(|value| (query.keys.start.clone(), value));
+                apply(query, row.as_slice())?;
+            }
+        }
+        for queries in scans.chunks(CONCURRENT_SCANS) {
             let Some(token) = queries.first().map(|query| query.token) else { break };
             let scan_all =
                 |lease| try_join_all(queries.iter().map(move |query| table.scan(lease, query.keys.clone(), query.limit)));

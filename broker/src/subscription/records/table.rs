@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use hqueue_storage::delayed::{Change, DelayTable, Row};
 use hqueue_storage::store::StoreError;
 use parking_lot::Mutex;
@@ -122,9 +123,21 @@ impl RecordTable {
     }
 
     pub(super) async fn scan(&self, lease: Lease, keys: Range<Bytes>, limit: usize) -> Result<Vec<Row>, StoreError> {
+        self.read(lease, |table| table.scan(lease.partition, keys, limit)).await
+    }
+
+    pub(super) async fn get_many(&self, lease: Lease, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, StoreError> {
+        self.read(lease, |table| table.get_many(lease.partition, keys)).await
+    }
+
+    async fn read<'a, T>(
+        &'a self,
+        lease: Lease,
+        call: impl FnOnce(&'a dyn DelayTable) -> BoxFuture<'a, Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
         let state = self.partition(lease.partition);
         let _in_use = self.in_use.read().await;
-        let rows = self.table()?.scan(lease.partition, keys, limit).await;
+        let rows = call(self.table()?).await;
         if matches!(rows, Err(StoreError::NotHeld { .. })) {
             drop(EndOnDrop(Some((&state, lease))));
         }
@@ -153,7 +166,9 @@ impl RecordTable {
         let (changes, requesters): (Vec<_>, Vec<_>) = group.into_iter().map(|write| (write.changes, write.done)).unzip();
         let mut guard = EndOnDrop(Some((state, lease)));
         let result = async { self.table()?.write(lease.partition, changes.into_iter().flatten().collect()).await }.await;
-        guard.0.take_if(|_| result.is_ok());
+        if result.is_ok() {
+            guard.0 = None;
+        }
         drop(guard);
         // A requester may have been cancelled.
         for done in requesters {

@@ -142,6 +142,8 @@ impl Run {
     /// Fills in the changes that this run has for the keys that have none yet. Random blocks would only displace others from the cache.
     pub(super) fn look_up(&self, disk: &dyn Disk, rows: &mut [(Bytes, Option<Value>)]) -> io::Result<()> {
         let mut file = None;
+        // Sorted keys often share a block.
+        let mut previous: Option<(u64, Bytes)> = None;
         for (key, value) in rows.iter_mut().filter(|(_, value)| value.is_none()) {
             let block = self.blocks.get(self.blocks.partition_point(|block| block.last < *key));
             let Some(block) = block.filter(|block| block.first <= *key) else { continue };
@@ -152,13 +154,18 @@ impl Run {
                 Some(open) => open,
                 None => disk.open_read_only(&self.path)?,
             };
-            let body = read_block(&**file.insert(open), &self.path, self.info, block.offset)?;
+            let open = file.insert(open);
+            let body = match previous.take() {
+                Some((offset, body)) if offset == block.offset => body,
+                _ => read_block(&**open, &self.path, self.info, block.offset)?,
+            };
             if block.filter.get().is_none() {
                 let filter = KeyFilter::of_block(body.clone()).ok_or_else(|| damaged(&self.path, block.offset))?;
                 block.filter.get_or_init(|| Box::new(filter));
             }
             let change = Change::decode(&mut Change::skip_below(&body, key)).ok_or_else(|| damaged(&self.path, block.offset))?;
             *value = (change.key == *key).then_some(change.value);
+            previous = Some((block.offset, body));
         }
         Ok(())
     }
