@@ -44,7 +44,8 @@
 //!                      Abandoning
 //! ```
 //!
-//! [`Phase`] says what each allows. A seek leads from any phase to `Running`.
+//! [`Phase`] says what each allows. A seek leads from any phase to `Running`. `Regrouping` also follows when the record has former lanes, or
+//! when the overflow lane of `read/overflow.rs` becomes one.
 //!
 //! # Modules
 //!

@@ -104,11 +104,11 @@ impl Delivery {
             Event::Review { wall_ms } => self.review(wall_ms),
             Event::Evict => self.bodies = Bodies::default(),
 
-            Event::Read(chunk) => self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes),
+            Event::Read(chunk) => self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes, self.allowance),
             Event::Reloaded { from, chunk } => {
                 losses.missing = reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
             }
-            Event::Regrouped { from, chunk } => regroup::apply(intake, from, chunk, self.allowance),
+            Event::Regrouped { from, chunk } => losses.missing = regroup::apply(intake, from, chunk, self.allowance),
             Event::Expired(below) => {
                 self.lanes.expire(ordinal(below));
                 self.bodies.forget_below(ordinal(below));

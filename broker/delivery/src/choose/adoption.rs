@@ -77,7 +77,8 @@ fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal) -> Result<
     if calls.iter().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
         return Err(Unadopted::NotYet);
     }
-    let (lane_id, lane) = lanes.at(id).ok_or(Unadopted::Never)?;
+    let unsorted = lanes.overflow().filter(|(_, lane)| lane.backlog.may_hold(id));
+    let (lane_id, lane) = lanes.at(id).or(unsorted).ok_or(Unadopted::Never)?;
     match lane.class {
         Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
         Class::FORMER => Err(Unadopted::NotYet),

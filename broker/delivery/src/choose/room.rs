@@ -98,8 +98,22 @@ impl Room<'_> {
 
     /// How many messages of each former lane the next step of regrouping may take, if there is such a step.
     pub fn regroup_depth(&self) -> Option<u64> {
-        regroup::next_lane(self.lanes, self.record)?;
-        (!self.is_cramped()).then_some(u64::MAX)
+        let (_, lane) = regroup::next_lane(self.lanes, self.record)?;
+        // Without the key filter, each unsorted message would need a lookup.
+        if self.is_cramped() || (lane.is_unsorted() && self.record.is_some_and(|record| record.keys().is_loading())) {
+            return None;
+        } else if record::has_former(self.lanes, self.record) {
+            return Some(u64::MAX);
+        }
+        // The overflow lane is sorted while reading goes on, so it leaves reading a sixteenth of the memory. Its quiet keys may take more
+        // than the half that new ones get, which could otherwise starve them.
+        let tally = self.lanes.index().tally();
+        let has_enough_ready = tally.quiet_bytes >= self.allowance / 8 * 5 && !self.is_flood();
+        if has_enough_ready || self.needs_eviction() || self.lanes.index().needing_lookups().len() > 0 {
+            return None;
+        }
+        let bytes = (self.allowance / 16 * 15).saturating_sub(tally.bytes).min(self.allowance / 8);
+        Some((bytes / (LANE_BYTES + RUN_BYTES)).max(MIN_READ) as u64)
     }
 
     /// The classes whose lanes may be evicted.
@@ -126,7 +140,8 @@ impl Room<'_> {
     }
 
     fn must_store_moves(&self) -> bool {
-        self.lanes.index().tally().linked_bytes >= MAX_LINKED_BYTES && record::has_former(self.lanes, self.record)
+        self.lanes.index().tally().linked_bytes >= MAX_LINKED_BYTES
+            && (self.lanes.overflow().is_some() || record::has_former(self.lanes, self.record))
     }
 
     fn is_tidy(&self) -> bool {

@@ -127,6 +127,23 @@ impl Backlog {
         }
     }
 
+    /// Like `push`, but lengthens the last run if this one continues it.
+    pub fn extend(&mut self, run: Run) {
+        let paged_to = self.paged_to();
+        let last = match self.paged.as_mut().filter(|paged| paged.has_gap()) {
+            Some(paged) => paged.tail.last_mut(),
+            None => self.front.back_mut(),
+        };
+        match last {
+            Some(last) if last.first >= paged_to && last.end() == run.first && last.count.checked_add(run.count).is_some() => {
+                last.count += run.count;
+                self.count += u64::from(run.count);
+                self.end = run.end();
+            }
+            _ => self.push(run),
+        }
+    }
+
     /// Removes the messages below `limit` from the front. Returns how many, and the point after the last of them.
     pub fn pop_below(&mut self, limit: Ordinal) -> Option<(u64, Mark)> {
         let mut popped = None;

@@ -66,7 +66,7 @@ impl Class {
     /// Its first message has to be stored as a dead letter.
     pub const DEAD: Self = Self(27);
     pub const BLOCKED: Self = Self(28);
-    /// It was formed under another ordering or filter, and its messages have to be sorted into lanes again.
+    /// Its messages have to be sorted into lanes, because it was formed under another ordering or filter, or is the overflow lane.
     pub const FORMER: Self = Self(29);
     /// Classes 30 to 37 wait for a backoff or a rate limit, and differ in their [`Wake`].
     pub(super) const BACKOFF: Self = Self(30);

@@ -11,6 +11,8 @@ use crate::ids::{Mark, Ordinal};
 pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
 /// Longer keys are truncated, since they are kept only for display.
 const MAX_KEY_BYTES: usize = 256;
+/// The generation of a lane of unsorted messages. It is never the current one, so any release regroups such a lane after a restart.
+const UNSORTED: u32 = u32::MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -87,6 +89,15 @@ impl Lane {
             is_linked: false,
             is_in_write: false,
         }
+    }
+
+    /// A lane for messages of any key that have not been in their own lanes yet.
+    pub fn unsorted() -> Self {
+        Self::new(Kind::Partition, UNSORTED)
+    }
+
+    pub const fn is_unsorted(&self) -> bool {
+        self.generation == UNSORTED
     }
 
     pub fn key(&self) -> Option<&[u8]> {

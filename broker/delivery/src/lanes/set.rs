@@ -23,13 +23,15 @@ pub struct Lanes {
     touched: Mark,
     /// Messages that have expired, and are not reported yet.
     expired: u64,
+    /// See [`overflow`](Self::overflow).
+    overflow: Option<LaneId>,
     /// Rises with every change.
     revision: u64,
 }
 
 impl Lanes {
     pub fn new(rules: Rules, start: Mark) -> Self {
-        Self { map: LaneMap::default(), index: Index::default(), rules, touched: start, expired: 0, revision: 0 }
+        Self { map: LaneMap::default(), index: Index::default(), rules, touched: start, expired: 0, overflow: None, revision: 0 }
     }
 
     pub const fn index(&self) -> &Index {
@@ -89,6 +91,18 @@ impl Lanes {
         // A lane whose first run is not loaded can have the same place as another.
         let mut candidates = self.by_place(message).take_while(|(_, lane)| lane.first() <= message);
         candidates.find(|(_, lane)| !lane.backlog.front().is_empty() || lane.trouble().is_some())
+    }
+
+    /// The lane that takes the messages of stored keys, while it has any. `read/overflow.rs` has its rules.
+    pub fn overflow(&self) -> Option<(LaneId, &Lane)> {
+        let id = self.overflow?;
+        let lane = self.get(id)?;
+        (!lane.backlog.is_empty()).then_some((id, lane))
+    }
+
+    /// Without this role, a lane of unsorted messages is an ordinary former lane.
+    pub const fn set_overflow(&mut self, id: Option<LaneId>) {
+        self.overflow = id;
     }
 
     pub fn insert(&mut self, id: LaneId, lane: Lane) {
@@ -182,6 +196,7 @@ impl Lanes {
     pub fn begin_generation(&mut self, ordering: Ordering) {
         self.rules.ordering = ordering;
         self.rules.naming.generation += 1;
+        self.overflow = None;
         self.adjust_where(|_| true, |_| ());
     }
 

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::flood::FloodWatch;
 use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, split};
+use super::overflow::{self, Overflow};
 use super::restored::{Fate, Restored};
 use crate::chunk::{Chunk, Position};
 use crate::fail::poison::condemn;
@@ -147,8 +148,8 @@ impl Cursor {
         }
     }
 
-    /// Adds a chunk to the lanes. A call has up to `call_bytes`.
-    pub fn append(&mut self, chunk: Chunk, mut intake: Intake<'_>, bodies: &mut Bodies, call_bytes: usize) {
+    /// Adds a chunk to the lanes. A call has up to `call_bytes`, and the lanes may take `allowance`.
+    pub fn append(&mut self, chunk: Chunk, mut intake: Intake<'_>, bodies: &mut Bodies, call_bytes: usize, allowance: usize) {
         let unfinished = record::unfinished(intake.lanes, intake.record);
         let messages = chunk.messages();
         let bytes = chunk.bytes();
@@ -173,6 +174,10 @@ impl Cursor {
         }
         let mut kept = SmallVec::with_capacity(parts.len());
         let mut cached = bodies.bytes();
+        let overflow = Overflow::new(intake.lanes, intake.record, allowance);
+        // If regrouping has begun during the read, these messages have to follow those of the former lanes.
+        let is_regrouping = record::has_former(intake.lanes, intake.record);
+        let mut late = None;
         for ((id, fate), slice) in parts {
             let run = Run { start: self.mark(), first: ordinal(slice.first), count: slice.count };
             self.end.id = slice.last;
@@ -182,6 +187,11 @@ impl Cursor {
             }
             if fate != Fate::Unfinished {
                 self.skip(run, fate, &mut intake);
+                continue;
+            } else if is_regrouping {
+                late = Some(overflow::append(intake.lanes, late, run, false));
+                continue;
+            } else if overflow.zip(id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, false)) {
                 continue;
             }
             let calls = intake.add(id, &slice, |lane| {

@@ -1,4 +1,7 @@
 //! Recognises a flood that has more keys than are kept ready. Each of them looks quiet at first, but they keep coming back.
+//!
+//! Without this, a quiet key waits seconds behind 30,000 messages for 3,000 keys. See the test
+//! `a_flood_with_more_keys_than_memory_holds_is_recognised_and_passed`.
 
 use std::time::Duration;
 

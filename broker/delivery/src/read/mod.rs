@@ -4,6 +4,7 @@ mod cursor;
 mod flood;
 mod floor;
 mod intake;
+pub mod overflow;
 pub mod regroup;
 pub mod reload;
 mod restored;

@@ -7,6 +7,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use super::intake::{Intake, from_id, split};
+use super::overflow::Overflow;
 use super::reload;
 use crate::chunk::Chunk;
 use crate::ids::{Ordinal, Run, ordinal};
@@ -16,10 +17,12 @@ use crate::record::Record;
 /// Lanes between which messages have moved have to be stored in one write, where they take up to four times their memory.
 pub const MAX_LINKED_BYTES: usize = 1 << 20;
 
-/// The former lane whose first run is the oldest of all, if that run is in memory.
+/// The former lane whose first run is the oldest of all, if that run is in memory. The overflow lane comes last.
 pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneId, &'a Lane)> {
     let absent_from = record.map_or(Ordinal::MAX, Record::former_from);
-    let oldest = lanes.filed(Class::FORMER, 0).next();
+    let overflow = lanes.overflow();
+    let mut others = lanes.filed(Class::FORMER, 0).filter(|(id, _)| overflow.is_none_or(|(overflow, _)| overflow != *id));
+    let oldest = others.next().or(overflow);
     oldest.filter(|(_, lane)| lane.order <= absent_from && !lane.backlog.front().is_empty())
 }
 
@@ -30,7 +33,11 @@ pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<Range
 }
 
 /// Moves messages until the lanes take `max_bytes`. Those that the chunk lacks are finished.
-pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: usize) {
+///
+/// Returns how many of those were in the overflow lane, where no new filter can be the reason.
+pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: usize) -> u64 {
+    let overflow = Overflow::new(intake.lanes, intake.record, max_bytes);
+    let mut missing = 0;
     let end = ordinal(chunk.end.id).saturating_add(1);
     let parts = split(chunk.slices, intake.lanes.rules(), None);
     while let Some((source, lane)) = next_lane(intake.lanes, intake.record)
@@ -39,14 +46,20 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: u
         let head = lane.backlog.head().below(end);
         let part = from_id(&parts, head.first).first().filter(|(_, slice)| ordinal(slice.first) < head.end());
         let taken = part.map_or(head, |(_, slice)| head.below(ordinal(slice.last) + 1));
+        let run = taken.from(part.map_or(Ordinal::MAX, |(_, slice)| ordinal(slice.first)));
+        let is_overflow = intake.lanes.overflow().is_some_and(|(id, _)| id == source);
         let setback = lane.setback.clone();
         let sent = lane.sent;
         intake.lanes.update(source, |lane| {
             lane.is_linked = true;
             lane.finish_below(taken.end());
         });
-        if let Some(((id, _), slice)) = part {
-            let run = taken.from(ordinal(slice.first));
+        if is_overflow {
+            missing += u64::from(taken.count - run.count);
+        }
+        if let Some(((id, _), slice)) = part
+            && (is_overflow || !overflow.zip(*id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, true)))
+        {
             add_moved(&mut intake, *id, slice, run, setback.as_deref().map(|setback| (setback, head.first)), sent);
         }
         let tally = intake.lanes.index().tally();
@@ -54,6 +67,7 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: u
             break;
         }
     }
+    missing
 }
 
 /// `former` is the setback of the lane that the run comes from, and that lane's first message. `sent` is that lane's pace.

@@ -54,6 +54,12 @@ impl Absent {
         self.parts.iter().any(|(class, part)| class.is_ready() || (class.is_timed() && part.cursor.0 <= now))
     }
 
+    /// Whether most of them wait for a time or for an operator.
+    pub fn is_mostly_waiting(&self) -> bool {
+        let waiting = self.parts.iter().filter(|(class, _)| class.is_timed() || **class == Class::BLOCKED);
+        waiting.map(|(_, part)| part.count).sum::<u64>() > self.lanes / 2
+    }
+
     pub fn count(&self, class: Class) -> u64 {
         self.parts.get(&class).map_or(0, |part| part.count)
     }

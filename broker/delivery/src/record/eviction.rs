@@ -1,8 +1,8 @@
 //! Frees the memory of what the record has.
 
-use super::loading::{Sizes, runs_per_lane};
+use super::loading::{Sizes, runs_to_keep};
 use super::state::Record;
-use crate::lanes::{Classes, LaneId, Lanes};
+use crate::lanes::{Classes, Lane, LaneId, Lanes};
 
 /// The waiting lanes with the largest backlogs stay, because `status` lists this many.
 const LISTED: usize = 20;
@@ -10,10 +10,11 @@ const LISTED: usize = 20;
 /// Shortens long backlogs, and then evicts the lanes of these classes that are needed last, until five eighths of the memory are in
 /// use. That leaves room for many messages before the next write. `is_complete` means that a write would store nothing more.
 pub fn evict(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize, is_complete: bool) {
-    let keep = runs_per_lane(lanes, allowance);
+    let count = lanes.len();
+    let keep = |lane: &Lane| runs_to_keep(lane, count, allowance);
     lanes.adjust_where(
-        |lane| !lane.is_in_write && lane.backlog.can_trim(keep),
-        |lane| lane.backlog.trim(keep, lane.needed_to.max(lane.flight.unwrap_or(0))),
+        |lane| !lane.is_in_write && lane.backlog.can_trim(keep(lane)),
+        |lane| lane.backlog.trim(keep(lane), lane.needed_to.max(lane.flight.unwrap_or(0))),
     );
     evict_lanes(record, lanes, classes, allowance);
     record.tidy_at = (is_complete && is_nearly_full(lanes, allowance)).then(|| lanes.revision());
@@ -39,7 +40,8 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
             if lanes.index().tally().bytes <= target {
                 break;
             }
-            let is_evictable = lanes.get(id).is_some_and(|lane| lane.is_stored() && !lane.is_lent) && !staying.contains(&id);
+            let is_evictable = lanes.get(id).is_some_and(|lane| lane.is_stored() && !lane.is_lent && !lane.is_unsorted())
+                && !staying.contains(&id);
             if is_evictable && let Some(stored) = lanes.remove(id).and_then(|lane| lane.stored) {
                 record.absent.add(id, stored);
                 record.keys.insert(id);

@@ -55,6 +55,11 @@ impl KeyFilter {
         Self { current: Some(Bits::new(MIN_WORDS)), next: None }
     }
 
+    /// Whether the first filter since the record was opened is still being built.
+    pub const fn is_loading(&self) -> bool {
+        self.current.is_none() && self.next.is_some()
+    }
+
     pub fn may_have(&self, id: LaneId) -> bool {
         self.current.as_ref().is_none_or(|bits| bits.has(id))
     }
@@ -74,7 +79,10 @@ impl KeyFilter {
 
     /// Starts a new filter if that would be much better for a record with this many lanes.
     pub fn review(&mut self, lanes: usize, max_bytes: usize) {
-        let words = (HEADROOM * lanes / KEYS_PER_WORD).min(max_bytes / size_of::<u64>()).max(MIN_WORDS);
+        let wanted = HEADROOM * lanes / KEYS_PER_WORD;
+        let most = max_bytes / size_of::<u64>();
+        // A filter is replaced only by one of twice its size, so the last one has to take all the room.
+        let words = if 2 * wanted > most { most } else { wanted }.max(MIN_WORDS);
         let is_outdated = |bits: &Bits| {
             bits.keys > KEYS_PER_WORD * bits.words.len() && (words >= 2 * bits.words.len() || bits.keys > 2 * lanes)
         };

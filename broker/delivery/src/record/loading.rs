@@ -16,6 +16,8 @@ use crate::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_B
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
+/// Lookups are for lanes that memory counts already, and share their requests to the table. More would only delay the first.
+const MAX_LOOKUPS: usize = 1024;
 /// More runs than this add nothing to a call, or to the reload before it.
 const MAX_RUNS_PER_LANE: usize = 4096;
 
@@ -57,9 +59,18 @@ impl Sizes {
     }
 }
 
-/// The backlogs share a quarter of the memory.
-pub(super) fn runs_per_lane(lanes: &Lanes, allowance: usize) -> usize {
-    (allowance / 4 / RUN_BYTES / lanes.len().max(1)).clamp(4, MAX_RUNS_PER_LANE)
+/// How many lanes are read at once.
+pub fn page_size(allowance: usize) -> usize {
+    Sizes::of(allowance).page
+}
+
+/// How many runs of a backlog stay in memory, if it is one of `lanes` lanes.
+///
+/// The backlogs share a quarter of the memory. The few that are sorted or dead-lettered in bulk get a sixteenth each.
+pub(super) fn runs_to_keep(lane: &Lane, lanes: usize, allowance: usize) -> usize {
+    let is_bulk = lane.is_unsorted() || lane.setback.as_ref().is_some_and(|setback| setback.dead_to > lane.first() + 1);
+    let shares = if is_bulk { lanes.min(4) } else { lanes };
+    (allowance / 4 / RUN_BYTES / shares.max(1)).clamp(4, MAX_RUNS_PER_LANE)
 }
 
 impl Query {
@@ -71,7 +82,7 @@ impl Query {
         self.purpose == Purpose::Head
     }
 
-    /// Whether a new message may be waiting for it.
+    /// Whether it asks only for the row at `keys.start`, which a new message may be waiting for.
     pub const fn is_lookup(&self) -> bool {
         matches!(self.purpose, Purpose::Lookup(_))
     }
@@ -90,11 +101,12 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let Record { token, absent, .. } = record;
     let index = lanes.index();
     let sizes = Sizes::of(allowance);
-    let lookups = index.needing_lookups().take(sizes.page).map(|id| Query::lookup(*token, id));
+    let lookups = index.needing_lookups().take(MAX_LOOKUPS).map(|id| Query::lookup(*token, id));
     let pieces = index.needing_pieces().take(sizes.page).filter_map(move |id| {
-        let gap = lanes.get(id)?.backlog.gap()?;
+        let lane = lanes.get(id)?;
+        let gap = lane.backlog.gap()?;
         let keys = piece_key(*token, id, gap.gap_start.first + 1)..piece_key(*token, id, gap.gap_end + 1);
-        let limit = (2 * runs_per_lane(lanes, allowance)).div_ceil(PIECE_RUNS);
+        let limit = (2 * runs_to_keep(lane, lanes.len(), allowance)).div_ceil(PIECE_RUNS);
         Some(Query { token: *token, keys, limit, purpose: Purpose::Pieces(id) })
     });
     // A small record is loaded whole, so that `status` can name every key.
@@ -171,6 +183,10 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         let next = cursors.last().filter(|_| rows.len() >= query.limit).map(|(order, id)| (*order, id.saturating_add(1)));
         if query.purpose == Purpose::Keys {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
+            if next.is_none() {
+                // The new filter may lack keys that the overflow lane has messages of.
+                self.lanes.set_overflow(None);
+            }
             return Ok(());
         }
         for ((_, id), (_, value)) in cursors.iter().zip(rows) {
@@ -229,7 +245,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
     fn fill(&mut self, id: LaneId, rows: &[Row]) -> Result<(), Damaged> {
         let pieces: Option<Vec<_>> = rows.iter().map(|(_, value)| decode_piece(value)).collect();
         let pieces = pieces.ok_or(Damaged("a piece cannot be decoded"))?;
-        let mut room = runs_per_lane(self.lanes, self.allowance);
+        let mut room = self.lanes.get(id).map_or(0, |lane| runs_to_keep(lane, self.lanes.len(), self.allowance));
         let is_whole = self.lanes.update(id, |lane| {
             for piece in &pieces {
                 room -= lane.backlog.fill(piece, room);

@@ -26,8 +26,8 @@ pub use eviction::{evict, is_nearly_full};
 pub use head::{Head, subscriber_of};
 pub use inspect::finished_ids;
 pub use keys::{Token, head_key, rows_of, token_of};
-pub use loading::{Loader, Query, queries, queries_for, queries_for_first};
-pub use state::{Damaged, Record, RecordWrite, has_former, passed, unfinished};
+pub use loading::{Loader, Query, page_size, queries, queries_for, queries_for_first};
+pub use state::{Damaged, Record, RecordWrite, has_earlier_generation, has_former, passed, unfinished};
 pub use writing::{
     Extent, HeadContext, Occasion, WriteRule, begin_write, confirm, forget, has_changes, holds_up_delivery, is_expendable,
     refresh,

@@ -82,6 +82,10 @@ impl Record {
         &self.absent
     }
 
+    pub const fn keys(&self) -> &KeyFilter {
+        &self.keys
+    }
+
     pub const fn outdate_head(&mut self) {
         self.is_head_outdated = true;
     }
@@ -152,7 +156,7 @@ impl Record {
 
     /// Keeps the filter of keys useful as lanes come and go.
     pub(super) fn review_keys(&mut self, lanes: &Lanes, allowance: usize) {
-        if self.absent.lanes == 0 {
+        if self.absent.lanes == 0 && lanes.overflow().is_none() {
             self.keys = KeyFilter::empty();
         } else if lanes.rules().ordering != hqueue_metadata::Ordering::None {
             // Two filters exist while one is built, and together they get at most a quarter of the memory.
@@ -167,9 +171,15 @@ pub fn unfinished(lanes: &Lanes, record: Option<&Record>) -> u64 {
     lanes.index().tally().messages + record.map_or(0, |record| record.absent.messages)
 }
 
-/// Whether there are former lanes, in memory or not.
+/// Whether there are former lanes, in memory or not, apart from the overflow lane.
 pub fn has_former(lanes: &Lanes, record: Option<&Record>) -> bool {
-    lanes.index().classes().has(Class::FORMER) || record.is_some_and(|record| record.former_from() < Ordinal::MAX)
+    lanes.index().count(Class::FORMER) > usize::from(lanes.overflow().is_some())
+        || record.is_some_and(|record| record.former_from() < Ordinal::MAX)
+}
+
+/// Whether some lanes were formed under another ordering or filter. Unlike unsorted messages, theirs may have attempts and waits.
+pub fn has_earlier_generation(lanes: &Lanes, record: &Record) -> bool {
+    record.former_from() < Ordinal::MAX || lanes.filed(Class::FORMER, 0).any(|(_, lane)| !lane.is_unsorted())
 }
 
 /// No later message is in the record, is finished, has failed or waits for a time.

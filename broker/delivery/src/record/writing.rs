@@ -6,7 +6,7 @@ use hqueue_storage::delayed::Change;
 use super::head::{Head, NANOS_PER_MS, name_of};
 use super::keys::head_key;
 use super::snapshot::snapshot;
-use super::state::{Record, RecordWrite, has_former, passed, unfinished};
+use super::state::{Record, RecordWrite, has_earlier_generation, passed, unfinished};
 use crate::ids::{Mark, Ordinal};
 use crate::lanes::{Lanes, Rules};
 
@@ -161,12 +161,13 @@ pub fn is_expendable(record: &Record, lanes: &Lanes, is_cramped: bool) -> bool {
 pub fn holds_up_delivery(record: &Record, lanes: &Lanes) -> bool {
     let Rules { timeline, now, .. } = *lanes.rules();
     let finished = lanes.iter().filter(|(_, lane)| lane.backlog.is_empty()).count();
-    record.absent.has_due(timeline.time_of(now)) || has_former(lanes, Some(record)) || finished > lanes.len() / 2
+    record.absent.has_due(timeline.time_of(now)) || has_earlier_generation(lanes, record) || finished > lanes.len() / 2
 }
 
 /// Continues without the record, whose rows are then garbage. Memory must have every unfinished message.
 pub fn forget(record: &mut Option<Box<Record>>, lanes: &mut Lanes) {
     *record = None;
+    lanes.set_overflow(None);
     lanes.adjust_where(
         |_| true,
         |lane| {

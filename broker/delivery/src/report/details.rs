@@ -13,7 +13,7 @@ use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Class, Classes, Kind, Lane, Pacer};
-use crate::read::{Fate, Floor};
+use crate::read::{Fate, Floor, overflow};
 use crate::record;
 use crate::redrive::{Redrives, Unaccepted};
 
@@ -37,6 +37,8 @@ pub struct KeyBacklog {
     pub messages: u64,
     /// How many of them are to become dead letters, at most.
     pub dead: u64,
+    /// From this id on, messages of the key may have been read without being in its lane yet.
+    pub unsorted_from: Option<MessageId>,
 }
 
 /// How a position divides the unfinished messages that have been read.
@@ -148,14 +150,17 @@ impl<'a> Details<'a> {
         if holder.is_none() && must_search {
             holder = lanes.iter().find(|(_, lane)| lane.backlog.may_hold(ordinal(id)));
         }
-        let lane = holder.map(|(_, lane)| lane).or(own);
+        let holder = holder.map(|(_, lane)| lane);
+        let mut candidates = holder.into_iter().chain(name.and_then(|name| overflow::lane_for(lanes, record, name)));
+        let is_unsorted = candidates.any(|lane| lane.is_unsorted() && lane.backlog.may_hold(ordinal(id)));
+        let lane = holder.filter(|lane| !lane.is_unsorted()).or(own);
         let is_finished = if id <= self.floor.checkpoint().id {
             true
         } else if id > cursor.end().id {
             cursor.restored().is_some_and(|restored| restored.fate(id, key) == Fate::Finished)
         } else {
             let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
-            is_known && lane.is_none_or(|lane| lane.is_resolved && !lane.backlog.may_hold(ordinal(id)))
+            is_known && !is_unsorted && lane.is_none_or(|lane| lane.is_resolved && !lane.backlog.may_hold(ordinal(id)))
         };
         let sent = own.and_then(|lane| lane.sent).or_else(|| self.pacer?.sent(name?));
         MessageReport {
@@ -169,7 +174,8 @@ impl<'a> Details<'a> {
     pub fn key(&self, key: &[u8]) -> KeyBacklog {
         let lanes = self.room.lanes;
         let name = lanes.rules().naming.of_key(key);
-        let mut backlog = KeyBacklog::default();
+        let unsorted_from = overflow::lane_for(lanes, self.room.record, name).map(|lane| id_of(lane.first()));
+        let mut backlog = KeyBacklog { unsorted_from, ..KeyBacklog::default() };
         if let Some(lane) = lanes.get(name) {
             let dead_to = lane.setback.as_ref().map_or(0, |setback| setback.dead_to);
             backlog.messages = lane.backlog.count();
@@ -181,7 +187,7 @@ impl<'a> Details<'a> {
     /// The keys with the largest backlogs: up to `limit` for each reason to be held back, and as many that are not. `has_unread`
     /// makes the backlogs lower bounds.
     pub fn keys(&self, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
-        waiting::keys(self.room.lanes, self.retry, limit, has_unread, now)
+        waiting::keys(self.room.lanes, self.retry, limit, has_unread || self.room.lanes.overflow().is_some(), now)
     }
 
     /// `time_left` gives what remains of a message's TTL.

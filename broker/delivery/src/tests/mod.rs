@@ -2,6 +2,7 @@ mod checked;
 mod disk;
 mod fairness;
 mod model;
+mod overflow;
 mod random;
 mod record;
 mod redrives;

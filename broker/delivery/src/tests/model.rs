@@ -53,7 +53,7 @@ pub(super) struct Model {
     pub(super) most_memory: usize,
 }
 
-fn id_of(number: usize) -> MessageId {
+pub(super) fn id_of(number: usize) -> MessageId {
     MessageId::new((number / PER_TIMESTAMP).try_into().unwrap(), (number % PER_TIMESTAMP).try_into().unwrap())
 }
 

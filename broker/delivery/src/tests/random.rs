@@ -6,7 +6,6 @@ use super::*;
 use crate::lanes::MISCOUNTS_FAILURES;
 
 fn model(seed: u32) -> Model {
-    println!("HQUEUE_SEED={seed}");
     fastrand::seed(seed.into());
     let mut model = Model::with(ORDERINGS[1 + seed as usize % 2], fastrand::u32(1..8));
     model.delivery.check_every = 1;
@@ -51,9 +50,9 @@ fn recover(model: &mut Model) {
     model.drain();
 }
 
-fn seeds(count: u32) -> std::ops::Range<u32> {
+fn seeds(count: u32) -> impl Iterator<Item = u32> {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse().unwrap());
-    one.map_or(0..count * scale(), |seed| seed..seed + 1)
+    one.map_or(0..count * scale(), |seed| seed..seed + 1).inspect(|seed| println!("HQUEUE_SEED={seed}"))
 }
 
 /// The model fails if a message is skipped, overtakes its key, comes early, loses attempts, or is repeated long after it was finished.
@@ -87,4 +86,27 @@ fn a_planted_wrong_sum_fails_at_the_event_that_causes_it() {
     model.declines = Box::new(|_| Some(FAILED));
     model.put([7]);
     model.run(100);
+}
+
+#[test]
+fn nothing_is_forgotten_while_deferred_keys_keep_sending() {
+    let mut overflows = 0;
+    for seed in seeds(4) {
+        let mut model = model(6 * seed);
+        model.memory = fastrand::usize(20..100) * LANE_BYTES;
+        let keys = fastrand::u32(100..300);
+        for _ in 0..8 {
+            model.set_ordering(Ordering::Key);
+            model.regroup_steps = fastrand::usize(..100);
+            model.declines = Box::new(move |key| (key < keys).then_some(DEFERRED));
+            for _ in 0..3 {
+                model.put((0..200).map(|_| fastrand::u32(..keys * 5 / 4)));
+                model.run(fastrand::u32(..1500));
+            }
+            overflows += u32::from((0..keys).any(|key| model.delivery.details().key(&key.to_be_bytes()).unsorted_from.is_some()));
+            disturb(&mut model, 2);
+        }
+        recover(&mut model);
+    }
+    assert!(overflows > 0);
 }

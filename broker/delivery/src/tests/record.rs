@@ -7,7 +7,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const SMALL: usize = 100_000;
 
 /// A model in which every message of `keys` keys, with `each` messages, is deferred for an hour.
-fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
+pub(super) fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
     fastrand::seed(1);
     let mut model = Model::with(ordering, 8);
     model.memory = SMALL;

@@ -1,4 +1,4 @@
-//! Reads without a sender: past backlogs while every connection is busy, and to apply a new ordering or filter.
+//! Reads without a sender: past backlogs while every connection is busy, and to regroup messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,10 +85,25 @@ async fn run(worker: Arc<impl Host>) {
     }
 }
 
-/// Reads every message up to `last`, whether or not the subscriber is being called.
-pub(super) async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
-    let reader = BatchReader::without_sender(worker);
+/// Brings a key's messages up to `last` into its lane, whether or not the subscriber is being called.
+pub(super) async fn collect_key(worker: &Arc<impl Host>, key: &[u8], last: MessageId, deadline: Instant) -> Result<(), Unread> {
     let _mode = ReadingToEnd(worker);
+    read_to(worker, last, deadline).await?;
+    let is_sorted = |state: &mut WorkerState| {
+        state.handle(Event::ReadToEnd(true));
+        state.delivery.report().phase.reads() && state.delivery.details().key(key).unsorted_from.is_none_or(|first| first > last)
+    };
+    while !worker.update(is_sorted) {
+        if Instant::now() >= deadline {
+            return Err(Unread::TimedOut);
+        }
+        sleep(ROOM_CHECK).await;
+    }
+    Ok(())
+}
+
+async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
+    let reader = BatchReader::without_sender(worker);
     while Instant::now() < deadline {
         let memory = reader.reserve().await;
         let (messages, epoch) = worker.update(|state| {

@@ -119,10 +119,12 @@ impl Commands<'_> {
             return Err(KeyUnskippable::NoDeadLetterQueue);
         }
         let last = context.store.committed(worker.partition()).map_err(|_| KeyUnskippable::NotYet)?.last;
-        ahead::read_to(worker, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await.map_err(|why| match why {
-            Unread::SpanIsFull => KeyUnskippable::SpanIsFull,
-            Unread::TimedOut => KeyUnskippable::NotYet,
-        })?;
+        ahead::collect_key(worker, key, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await.map_err(
+            |why| match why {
+                Unread::SpanIsFull => KeyUnskippable::SpanIsFull,
+                Unread::TimedOut => KeyUnskippable::NotYet,
+            },
+        )?;
         let mut keeper = Keeper::new(worker).await;
         keeper.load(Rows::Of { ids: &[], key: Some(key) }).await.ok_or(KeyUnskippable::NotYet)?;
         let messages = worker.update(|state| {

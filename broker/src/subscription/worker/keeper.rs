@@ -171,7 +171,7 @@ impl<'a, W: Host> Keeper<'a, W> {
         for _ in 0..=u8::from(is_opening) {
             let action = self.worker.lock().poll(Demand::Scan(rows));
             let Some(Action::Scan(queries)) = action else { break };
-            // New messages may be waiting for the lookups, which must not wait for larger scans.
+            // Each `scan` ends with an update, which sends the messages that were waiting for the lookups.
             let (lookups, others) = queries.split_at(queries.partition_point(Query::is_lookup));
             self.scan(lookups).await?;
             self.scan(others).await?;

@@ -14,7 +14,7 @@ use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::host::Host;
 use super::state::{Turn, WorkerState};
-use crate::partition::{Hole, MessageScanner};
+use crate::partition::{Hole, MessageScanner, MissingCounts};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
@@ -169,27 +169,20 @@ impl<'a, W: Host> BatchReader<'a, W> {
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, bytes).await?;
         self.if_current(epoch, |state| {
             let lost = state.handle(Event::Reloaded { from, chunk }).missing;
-            if lost > 0 {
-                // Truncated messages and removed dead letters also disappear, but have not expired.
-                let damaged = lost.min(missing.damaged);
-                let has_expired = missing.expired > 0 || (missing.truncated == 0 && !state.reading.filter.hides_messages());
-                self.report(state, holes, if has_expired { lost - damaged } else { 0 }, damaged);
-            }
+            self.report_lost(state, lost, missing, holes);
         });
         Ok(())
     }
 
-    /// Takes one step after a change of the ordering or filter.
+    /// Reads the messages of one step of regrouping.
     pub(super) async fn regroup(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
         // Whatever the read lacks is taken to be unwanted, so expired messages have to be counted first.
         expiry::drop_expired(self.worker, false).await;
         let from = *ids.start();
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
         self.if_current(epoch, |state| {
-            if missing.damaged > 0 {
-                self.report(state, holes, 0, missing.damaged);
-            }
-            state.handle(Event::Regrouped { from, chunk });
+            let lost = state.handle(Event::Regrouped { from, chunk }).missing;
+            self.report_lost(state, lost.max(missing.damaged), missing, holes);
         });
         Ok(())
     }
@@ -220,6 +213,16 @@ impl<'a, W: Host> BatchReader<'a, W> {
             stop,
         )
         .guided_by(self.worker.guide())
+    }
+
+    /// Reports unfinished messages that were not found when they were read again.
+    fn report_lost(&self, state: &mut WorkerState, lost: u64, missing: MissingCounts, holes: Vec<Hole>) {
+        if lost > 0 {
+            // Truncated messages and removed dead letters also disappear, but have not expired.
+            let damaged = lost.min(missing.damaged);
+            let has_expired = missing.expired > 0 || (missing.truncated == 0 && !state.reading.filter.hides_messages());
+            self.report(state, holes, if has_expired { lost - damaged } else { 0 }, damaged);
+        }
     }
 
     fn report(&self, state: &mut WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
