@@ -37,11 +37,14 @@ const MARGIN: f64 = 1.5;
 const QUEUED_COST: f64 = 0.25;
 /// The time that is set aside for the restart, which is a little more than its goal.
 const RESTART: Duration = Duration::from_secs(6);
+/// Longer than any measurement. A `resume` ends this wait.
+const LONG_WAIT: Duration = Duration::from_secs(3600);
 
 pub(super) const SLOWDOWN: &str = "p99 slowdown";
 pub(super) const REPEATED: &str = "repeated s";
 pub(super) const RESUMED: &str = "resumed ms";
 pub(super) const PEAK_RSS: &str = "peak RSS MiB";
+pub(super) const QUIET: &str = "quiet key ms";
 pub(super) const EARLY: &str = "early";
 
 struct Measurement<'a> {
@@ -72,7 +75,11 @@ pub(super) async fn measure(bench: &Bench, case: Case, lanes: u32) -> Outcome<Fi
 
     let puts = Puts::connect(running.address, clock).await?;
     let mut measurement = Measurement { bench, running, clock, tally, puts, peak_bytes: 0 };
-    let figures = measurement.run(&client, case, lanes).await;
+    let figures = if case.keeps_sending {
+        measurement.run_sending(&client, case, lanes).await
+    } else {
+        measurement.run(&client, case, lanes).await
+    };
     subscriber.stop("the measurement is over").await;
     figures
 }
@@ -83,7 +90,7 @@ impl Measurement<'_> {
         let mut before = self.measure_new_messages().await?;
 
         client.admin().pause_subscriber(&queue_name(0), SUBSCRIBER).await.map_err(failed)?;
-        self.puts.jobs(lanes, case.messages_per_lane).await?;
+        self.puts.jobs(lanes, 0..case.messages_per_lane).await?;
         let last = self.puts.new_messages(Duration::ZERO).await?;
         let (due_ns, filling) = self.defer_all(client, case, lanes, last).await?;
 
@@ -107,6 +114,43 @@ impl Measurement<'_> {
             .with("deferred/s", f64::from(lanes) / filling.as_secs_f64())
             .with("drained/s", messages as f64 / draining.as_secs_f64())
             .with("messages", tally.finished as f64))
+    }
+
+    /// Defers the first message of every key. The keys then send their other messages, and a quiet key follows those.
+    async fn run_sending(&mut self, client: &HQueue, case: Case, lanes: u32) -> Outcome<Figures> {
+        self.tally.lock().defer_to(self.clock.now_ns() + nanos(LONG_WAIT));
+        self.puts.jobs(lanes, 0..1).await?;
+        let mut deferred = 0;
+        let mut deadline = Instant::now() + PATIENCE;
+        while deferred < lanes {
+            self.pause().await?;
+            let latest = self.tally.lock().deferred;
+            if latest > deferred {
+                deferred = latest;
+                deadline = Instant::now() + PATIENCE;
+            } else if Instant::now() > deadline {
+                return Err(stalled("jobs"));
+            }
+        }
+        sleep(GAP).await;
+
+        self.puts.jobs(lanes, 1..case.messages_per_lane).await?;
+        let first = self.puts.new_messages(Duration::ZERO).await?;
+        let later = self.puts.new_messages(self.bench.time).await?;
+        let mut first = self.delays(first).await?;
+        let mut later = self.delays(later).await?;
+
+        let early = self.tally.lock().early;
+        self.tally.lock().defer_to(0);
+        client.admin().resume_subscriber(&queue_name(0), SUBSCRIBER).await.map_err(failed)?;
+        self.drain(u64::from(lanes) * case.messages_per_lane, self.clock.now_ns()).await?;
+        Ok(Figures::default()
+            .maybe(QUIET, first.percentile_us(100.0).map(|us| us / 1e3))
+            .maybe("p99 waiting ms", later.percentile_us(99.0).map(|us| us / 1e3))
+            .maybe("slowest ms", later.percentile_us(100.0).map(|us| us / 1e3))
+            .with(PEAK_RSS, self.peak_bytes as f64 / f64::from(1 << 20))
+            .with(EARLY, early.into())
+            .with("messages", self.tally.lock().finished as f64))
     }
 
     async fn measure_new_messages(&mut self) -> Outcome<Latencies> {

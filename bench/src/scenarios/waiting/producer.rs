@@ -38,8 +38,8 @@ impl Puts {
     }
 
     /// The lanes take turns, so the messages of each are spread over the whole log.
-    pub(super) async fn jobs(&mut self, lanes: u32, messages_per_lane: u64) -> Outcome<()> {
-        for number in 0..messages_per_lane {
+    pub(super) async fn jobs(&mut self, lanes: u32, numbers: Range<u64>) -> Outcome<()> {
+        for number in numbers {
             for lane in 0..lanes {
                 self.send(Stamp { producer: lane, partition: JOB, number, sent_ns: 0 }).await?;
             }
