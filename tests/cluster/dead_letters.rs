@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use hqueue_tests::http::Http;
 use hqueue_tests::letters::{QUICK, failing_at, letters, values};
 use hqueue_tests::order::{by_partition, check_order};
 use hqueue_tests::{Answer, Cluster, Consumer, Message, PATIENCE, wait};
@@ -113,6 +115,43 @@ fn any_broker_skips_a_key_in_the_partitions_of_all() {
         assert_eq!(skipped, json!({"messages": 4, "remaining": 0}));
     }
     assert_eq!(letters(&cluster.brokers[0], "q", "s").len(), 8);
+}
+
+#[test]
+fn a_skipped_backlog_is_stored_in_order_and_in_batches_on_any_broker() {
+    let cluster = Cluster::start(2);
+    let broker = &cluster.brokers[0];
+    broker.create("q", 2);
+    broker.run(&["add_subscriber", "q", "s", "--ordering", "key"]).text();
+    let backlog = |partition: i16| (0..600).map(|n| format!("{partition}-{n}")).collect::<Vec<_>>();
+    for partition in 0..2 {
+        broker.put("q", partition, &backlog(partition));
+    }
+    broker.run(&["skip", "q", "s", "--key", "", "--yes"]).text();
+    broker.wait_for_no_lag("q", "s");
+    let mut stored = values(&letters(broker, "q", "s"));
+    stored.sort_by_key(|value| value.starts_with('1'));
+    assert_eq!(stored, [backlog(0), backlog(1)].concat());
+    let lines: usize = cluster.brokers.iter().map(|broker| broker.log().matches("dead-lettered:").count()).sum();
+    assert!((2..20).contains(&lines), "{lines} lines");
+}
+
+#[test]
+fn letters_that_are_accepted_after_their_redrive_has_ended_are_removed_by_any_broker() {
+    let cluster = Cluster::start(2);
+    let consumer = Consumer::answering(failing_at(is_bad, Answer::Value(-1)));
+    let broker = &cluster.brokers[with_letters(&cluster, &consumer)];
+    broker.run(&["set_subscriber", "q", "s", "--connections", "4", "--timeout", "60s"]).text();
+    let may_end = Arc::new(AtomicBool::new(false));
+    let ends = Arc::clone(&may_end);
+    consumer.answer_with(move |_| {
+        wait("the redrive has returned", PATIENCE, || ends.load(SeqCst));
+        Answer::Value(0)
+    });
+    let first = Http::new(broker).post("queues/q/subscribers/s/dead-letters/redrive", json!({"all": true}));
+    assert_eq!(first["accepted"], 0);
+    may_end.store(true, SeqCst);
+    wait("the brokers have removed the letters", PATIENCE, || letters(broker, "q", "s").is_empty());
 }
 
 /// As long as a letter cannot be kept its partition waits; those at the broker that has the letters go on.

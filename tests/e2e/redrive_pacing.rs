@@ -87,6 +87,23 @@ fn a_deferred_key_holds_up_no_other_and_failures_are_not_repeated() {
 }
 
 #[test]
+fn a_letter_that_is_accepted_between_two_calls_is_removed_at_once_and_still_counted() {
+    let may_end = Arc::new(AtomicBool::new(false));
+    let ends = Arc::clone(&may_end);
+    let (broker, receiver) = with_letters(1, &[key("long", 1)], move |_| {
+        wait("the first call has returned", PATIENCE, || ends.load(SeqCst));
+        status("200")
+    });
+    let http = Http::new(&broker);
+    let redrive = |query: &str| http.post(&format!("queues/q/subscribers/s/dead-letters/redrive{query}"), json!({"all": true}));
+    let first = redrive("");
+    may_end.store(true, SeqCst);
+    wait("the broker has removed the letter", PATIENCE, || letters(&broker, "q", "s").is_empty());
+    let second = redrive(&format!("?cursor={}", text(&first["cursor"])));
+    assert_eq!((&first["accepted"], &second["accepted"], receiver.bodies().len()), (&json!(0), &json!(1), 2));
+}
+
+#[test]
 fn a_key_keeps_to_its_rate() {
     let (broker, receiver) = with_letters(1, &[key("a", 5)], |_| status("200"));
     broker.run(&["set_subscriber", "q", "s", "--rate-per-key", "5/s"]).text();
