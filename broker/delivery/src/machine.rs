@@ -16,7 +16,7 @@ use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::ordinal;
 use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Rules, Timeline};
 use crate::phase::{Change, Phase};
-use crate::read::{Cursor, Floor, Intake, Restored, regroup, reload};
+use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload};
 use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report};
@@ -244,7 +244,8 @@ impl Delivery {
         let absent = self.record.as_ref().and_then(|record| record.next_due(self.lanes.rules()));
         let redriven = self.redrives.as_ref().and_then(|redrives| redrives.deadline());
         let throttle = self.retry.deadline(self.lanes.index().classes(), self.lanes.rules().now);
-        [self.lanes.next_due(), absent, redriven, throttle].into_iter().flatten().min()
+        let sorting = overflow::postponed_until(&self.lanes, self.record.as_deref());
+        [self.lanes.next_due(), absent, sorting, redriven, throttle].into_iter().flatten().min()
     }
 
     #[inline]

@@ -9,8 +9,8 @@ use super::policy::Policy;
 use super::selector::Leader;
 use crate::call::Capacity;
 use crate::lanes::{Classes, History, LANE_BYTES, Lanes, RUN_BYTES};
-use crate::read::Cursor;
 use crate::read::regroup::{self, MAX_LINKED_BYTES};
+use crate::read::{Cursor, overflow};
 use crate::record::{self, Record};
 
 /// Reading may exceed the memory by this many messages if nothing can be evicted, so that delivery never stops for lack of it.
@@ -104,6 +104,8 @@ impl Room<'_> {
             return None;
         } else if record::has_former(self.lanes, self.record) {
             return Some(u64::MAX);
+        } else if overflow::postponed_until(self.lanes, self.record).is_some() && !self.cursor.is_read_to_end() {
+            return None;
         }
         // The overflow lane is sorted while reading goes on, so it leaves reading a sixteenth of the memory. Its quiet keys may take more
         // than the half that new ones get, which could otherwise starve them.

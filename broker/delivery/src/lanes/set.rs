@@ -1,5 +1,6 @@
 //! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
@@ -23,8 +24,8 @@ pub struct Lanes {
     touched: Mark,
     /// Messages that have expired, and are not reported yet.
     expired: u64,
-    /// See [`overflow`](Self::overflow).
-    overflow: Option<LaneId>,
+    /// The overflow lane, and the times of its first and its latest append.
+    overflow: Option<(LaneId, Range<Instant>)>,
     /// Rises with every change.
     revision: u64,
 }
@@ -95,14 +96,27 @@ impl Lanes {
 
     /// The lane that takes the messages of stored keys, while it has any. `read/overflow.rs` has its rules.
     pub fn overflow(&self) -> Option<(LaneId, &Lane)> {
-        let id = self.overflow?;
+        let id = self.overflow.as_ref()?.0;
         let lane = self.get(id)?;
         (!lane.backlog.is_empty()).then_some((id, lane))
     }
 
-    /// Without this role, a lane of unsorted messages is an ordinary former lane.
-    pub const fn set_overflow(&mut self, id: Option<LaneId>) {
-        self.overflow = id;
+    pub fn overflow_growth(&self) -> Option<&Range<Instant>> {
+        self.overflow.as_ref().map(|(_, growth)| growth)
+    }
+
+    /// Notes that this is the overflow lane, and has just grown.
+    pub fn note_overflow(&mut self, id: LaneId) {
+        let now = self.rules.now;
+        match &mut self.overflow {
+            Some((current, growth)) if *current == id => growth.end = now,
+            overflow => *overflow = Some((id, now..now)),
+        }
+    }
+
+    /// Makes an ordinary former lane of the overflow lane.
+    pub const fn end_overflow(&mut self) {
+        self.overflow = None;
     }
 
     pub fn insert(&mut self, id: LaneId, lane: Lane) {

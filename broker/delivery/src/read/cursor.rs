@@ -98,6 +98,10 @@ impl Cursor {
         self.is_read_to_end = is_on;
     }
 
+    pub const fn is_read_to_end(&self) -> bool {
+        self.is_read_to_end
+    }
+
     /// Whether a new cursor at its position would behave like this one.
     pub const fn is_only_position(&self) -> bool {
         self.restored.is_none() && !self.is_read_to_end

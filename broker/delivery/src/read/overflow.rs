@@ -9,11 +9,19 @@
 //! 3. If the filter is replaced, as in a restart, the lane becomes an ordinary former lane, and reading waits until it is regrouped.
 //!    That is quick, because most of its messages only move to a new overflow lane.
 
+use std::time::Duration;
+
 use hqueue_metadata::Ordering;
+use tokio::time::Instant;
 
 use crate::ids::Run;
 use crate::lanes::{Lane, LaneId, Lanes};
 use crate::record::{self, Record};
+
+/// A burst is over once the overflow lane has taken nothing for this long.
+const BURST_GAP: Duration = Duration::from_secs(1);
+/// Bounds how much longer a key waits if the filter has mistaken it for a stored one.
+const MAX_BURST: Duration = Duration::from_secs(10);
 
 /// Decides about the messages of one chunk.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +53,7 @@ impl<'a> Overflow<'a> {
             return false;
         }
         let id = append(lanes, existing, run, is_moved);
-        lanes.set_overflow(Some(id));
+        lanes.note_overflow(id);
         true
     }
 }
@@ -71,4 +79,14 @@ pub fn append(lanes: &mut Lanes, id: Option<LaneId>, run: Run, is_moved: bool) -
 pub fn lane_for<'a>(lanes: &'a Lanes, record: Option<&Record>, key: LaneId) -> Option<&'a Lane> {
     let (_, lane) = lanes.overflow()?;
     record?.keys().may_have(key).then_some(lane)
+}
+
+/// When to sort the overflow lane, unless that is now.
+///
+/// Sorting takes a core, which the puts of a burst would have to share. So it waits for the end of the burst, as long as every key in the
+/// lane is waiting anyway.
+pub fn postponed_until(lanes: &Lanes, record: Option<&Record>) -> Option<Instant> {
+    let growth = lanes.overflow_growth()?;
+    let until = (growth.end + BURST_GAP).min(growth.start + MAX_BURST);
+    (until > lanes.rules().now && record?.keys().has_only_waiting()).then_some(until)
 }

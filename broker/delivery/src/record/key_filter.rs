@@ -4,8 +4,10 @@
 
 use crate::lanes::LaneId;
 
-/// With four bits set for each key, this makes about one lookup in 200 unnecessary.
-const KEYS_PER_WORD: usize = 4;
+/// With four bits in each of two words for a key, about one other key in 50,000 is then mistaken for a stored one.
+const KEYS_PER_WORD: usize = 2;
+/// With more, that happens to over one key in 5,000.
+const MAX_PRECISE_KEYS_PER_WORD: usize = 3;
 /// Each filter has room for this many times the keys that it starts with, so that few are built while the keys grow in number.
 const HEADROOM: usize = 4;
 const MIN_WORDS: usize = 16;
@@ -14,6 +16,8 @@ const MIN_WORDS: usize = 16;
 struct Bits {
     words: Box<[u64]>,
     keys: usize,
+    /// One of its keys has finished a message, and so may no longer be waiting.
+    has_progress: bool,
 }
 
 #[derive(Debug, Default)]
@@ -26,25 +30,27 @@ pub struct KeyFilter {
 
 impl Bits {
     fn new(words: usize) -> Self {
-        Self { words: vec![0; words].into(), keys: 0 }
+        Self { words: vec![0; words].into(), keys: 0, has_progress: false }
     }
 
-    /// A lane's name is a hash, so its parts can serve as the word's index and the positions of the bits.
-    fn locate(&self, id: LaneId) -> (usize, u64) {
-        let index = usize::try_from((id >> u64::BITS) % self.words.len() as u128).unwrap_or(0);
-        (index, id.to_le_bytes().iter().take(4).fold(0, |mask, byte| mask | 1 << (byte % 64)))
+    /// A lane's name is a hash, so each half of it can supply the index of a word and the positions of four bits.
+    fn locate(&self, id: LaneId) -> [(usize, u64); 2] {
+        [id as u64, (id >> u64::BITS) as u64].map(|half| {
+            let index = (half >> u32::BITS) as usize % self.words.len();
+            (index, half.to_le_bytes().iter().take(4).fold(0, |mask, byte| mask | 1 << (byte % 64)))
+        })
     }
 
     fn has(&self, id: LaneId) -> bool {
-        let (index, mask) = self.locate(id);
-        self.words.get(index).is_none_or(|word| word & mask == mask)
+        self.locate(id).into_iter().all(|(index, mask)| self.words.get(index).is_none_or(|word| word & mask == mask))
     }
 
     fn insert(&mut self, id: LaneId) {
         self.keys += usize::from(!self.has(id));
-        let (index, mask) = self.locate(id);
-        if let Some(word) = self.words.get_mut(index) {
-            *word |= mask;
+        for (index, mask) in self.locate(id) {
+            if let Some(word) = self.words.get_mut(index) {
+                *word |= mask;
+            }
         }
     }
 }
@@ -71,6 +77,18 @@ impl KeyFilter {
         if let Some((bits, _)) = &mut self.next {
             bits.insert(id);
         }
+    }
+
+    /// Notes that a stored lane has finished a message.
+    pub fn note_progress(&mut self, id: LaneId) {
+        for bits in self.current.iter_mut().chain(self.next.as_mut().map(|(bits, _)| bits)) {
+            bits.has_progress |= bits.has(id);
+        }
+    }
+
+    /// Whether a key that it may have is all but certain to be still waiting for its first message to finish.
+    pub fn has_only_waiting(&self) -> bool {
+        self.current.as_ref().is_some_and(|bits| !bits.has_progress && bits.keys <= MAX_PRECISE_KEYS_PER_WORD * bits.words.len())
     }
 
     pub fn bytes(&self) -> usize {

@@ -185,7 +185,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
             if next.is_none() {
                 // The new filter may lack keys that the overflow lane has messages of.
-                self.lanes.set_overflow(None);
+                self.lanes.end_overflow();
             }
             return Ok(());
         }

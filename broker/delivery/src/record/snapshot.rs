@@ -52,6 +52,12 @@ pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<
     record.end = end;
     let mut writer = Writer { token: record.token, epoch: record.epoch(), timeline: lanes.rules().timeline, changes: Vec::new() };
     for id in due {
+        if lanes
+            .get(id)
+            .is_some_and(|lane| lane.key().is_some() && lane.stored.is_some_and(|stored| stored.place != lane.place()))
+        {
+            record.keys.note_progress(id);
+        }
         lanes.adjust(id, |lane| writer.store(id, lane, end.next()));
     }
     // A lane that lies beyond the end is written whole once the end reaches it.

@@ -167,7 +167,7 @@ pub fn holds_up_delivery(record: &Record, lanes: &Lanes) -> bool {
 /// Continues without the record, whose rows are then garbage. Memory must have every unfinished message.
 pub fn forget(record: &mut Option<Box<Record>>, lanes: &mut Lanes) {
     *record = None;
-    lanes.set_overflow(None);
+    lanes.end_overflow();
     lanes.adjust_where(
         |_| true,
         |lane| {

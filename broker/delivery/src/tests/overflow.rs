@@ -55,3 +55,24 @@ fn unsorted_messages_count_as_unfinished_and_are_counted_when_they_disappear() {
     model.run(3_700_000);
     assert_eq!((model.delivery.lost, model.delivery.report().unfinished), (u64::from(4 * KEYS), 0));
 }
+
+#[test]
+fn sorting_waits_for_the_end_of_a_burst_only_while_every_stored_key_waits() {
+    for has_recovered_key in [false, true] {
+        let mut model = deferred(Ordering::Key, KEYS, 1);
+        if has_recovered_key {
+            model.declines = Box::new(|key| (key != 1000).then_some(Reply::Deferred(Duration::from_secs(3600))));
+            model.resume();
+            model.run(60_000);
+        }
+        model.disk.lookups = 0;
+        for _ in 0..3 {
+            model.put(0..KEYS);
+            model.run(500);
+        }
+        let delivered = model.log.iter().filter(|message| message.key == 1000 && !message.consumed.is_empty()).count();
+        assert_eq!((model.disk.lookups > 20, delivered), if has_recovered_key { (true, 4) } else { (false, 0) });
+        model.run(600);
+        assert!((0..KEYS).all(|key| model.delivery.details().key(&key.to_be_bytes()).unsorted_from.is_none()));
+    }
+}
