@@ -141,7 +141,7 @@ fn letters_that_are_accepted_after_their_redrive_has_ended_are_removed_by_any_br
     let cluster = Cluster::start(2);
     let consumer = Consumer::answering(failing_at(is_bad, Answer::Value(-1)));
     let broker = &cluster.brokers[with_letters(&cluster, &consumer)];
-    broker.run(&["set_subscriber", "q", "s", "--connections", "4", "--timeout", "60s"]).text();
+    broker.run(&["set_subscriber", "q", "s", "--connections", "4", "--call-timeout", "60s"]).text();
     let may_end = Arc::new(AtomicBool::new(false));
     let ends = Arc::clone(&may_end);
     consumer.answer_with(move |_| {

@@ -14,6 +14,7 @@ mod outages;
 mod rules;
 mod scaling;
 mod table;
+mod table_state;
 mod tests;
 mod waiting;
 mod world;

@@ -1,6 +1,5 @@
 //! The store's table of waiting messages, with faults, and the check of what each write calls finished.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,43 +16,10 @@ use hqueue_delivery::{Token, finished_ids, head_key, token_of};
 /// A check reads the whole record. Without random faults, a larger one is checked only when a broker starts.
 const MAX_CHECKED_ROWS: usize = 300;
 
-/// What the world knows of the table.
-#[derive(Debug)]
-pub(super) struct Table {
-    /// A copy of each partition's rows.
-    pub(super) rows: BTreeMap<i16, BTreeMap<Bytes, Bytes>>,
-    pub(super) trouble: StoreTrouble,
-    /// The longest time of a call.
-    pub(super) latency: Duration,
-    /// A planted fault: this is added to a field of every head that is written.
-    pub(super) falsify: Option<(&'static str, u64)>,
-    random: fastrand::Rng,
-}
-
 #[derive(Debug)]
 pub(super) struct FaultyTable {
     pub(super) inner: Arc<dyn DelayTable>,
     pub(super) broker: Incarnation,
-}
-
-impl Table {
-    pub(super) fn new(seed: u64, calm: bool) -> Self {
-        Self {
-            rows: BTreeMap::new(),
-            trouble: if calm { StoreTrouble::None } else { StoreTrouble::Flaky },
-            latency: Duration::from_millis(if calm { 0 } else { 20 }),
-            falsify: None,
-            random: fastrand::Rng::with_seed(seed),
-        }
-    }
-
-    /// The records that have any rows, with their partitions.
-    pub(super) fn tokens(&self) -> Vec<(i16, Token)> {
-        let all = self.rows.iter().flat_map(|(partition, rows)| rows.keys().map(|key| (*partition, token_of(key).unwrap())));
-        let mut tokens: Vec<_> = all.collect();
-        tokens.dedup();
-        tokens
-    }
 }
 
 impl FaultyTable {

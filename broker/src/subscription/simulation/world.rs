@@ -13,7 +13,8 @@ use hqueue_storage::clock::Clock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 
-use super::table::Table;
+pub(super) use super::table_state::StoreTrouble;
+use super::table_state::Table;
 use crate::subscription::{DeadLetter, DeadLetterBox, Retention};
 
 pub(super) const MAX_INSTANCES: usize = 3;
@@ -50,15 +51,6 @@ pub(super) enum Trouble {
     Hangs,
     FailsAll,
     Busy,
-}
-
-/// What is wrong with the metadata store, or with the table of waiting messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StoreTrouble {
-    None,
-    /// One call in ten fails.
-    Flaky,
-    Hangs,
 }
 
 impl StoreTrouble {
