@@ -39,12 +39,12 @@ pub async fn adopt(
         Err(Unadopted::NotYet) if named.named_at.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
         Err(_) => return drop(link.take_named(named.id)),
     };
-    let (handle, mut ticket) = (link.take_named(named.id), endpoint.scheduler().begin_adopted(batch.messages));
+    let (handle, mut active) = (link.take_named(named.id), endpoint.scheduler().begin_adopted(batch.messages));
     let (dispatcher, endpoint) = (Arc::clone(dispatcher), Arc::clone(endpoint));
     scope.spawn(async move {
         let (context, endpoint, source) = (&dispatcher.context, &endpoint, &source);
         let flight =
-            Flight { context, endpoint, source, batch: &mut batch, ticket: &mut ticket, rooms: &mut [], dispatch: &|| () };
+            Flight { context, endpoint, source, batch: &mut batch, active: &mut active, rooms: &mut [], dispatch: &|| () };
         let supervisor = Supervisor(flight);
         let (outcome, acknowledged) = match handle {
             Some(handle) => {
@@ -52,7 +52,7 @@ pub async fn adopt(
             }
             None => (Outcome::GivenBack, 0),
         };
-        conclude(context, endpoint, source, batch, &ticket, &outcome, acknowledged).await;
+        conclude(context, endpoint, source, batch, &active, &outcome, acknowledged).await;
         endpoint.scheduler().connections.take_back(None, 0);
         endpoint.sender_exited.notify_waiters();
         drop(ownership);

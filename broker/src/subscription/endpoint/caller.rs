@@ -60,7 +60,7 @@ impl<'a, 'f> Caller<'a, 'f> {
             acknowledged: 0.into(),
             exchange: Default::default(),
         };
-        self.flight.ticket.call.is_unproven = transport.is_unproven();
+        self.flight.active.measured.is_unproven = transport.is_unproven();
         let progress = transport.write_progress();
         let mut sending = transport.send(&call);
         let mut is_slow = false;
@@ -82,13 +82,13 @@ impl<'a, 'f> Caller<'a, 'f> {
             if let Some(outcome) = self.release_memory(&call, progress.as_ref()) {
                 break outcome;
             }
-            endpoint.scheduler().check_late(self.flight.ticket);
+            endpoint.scheduler().check_late(self.flight.active);
             if self.is_in_the_way() {
                 break Outcome::GivenBack;
             }
             (self.flight.dispatch)();
         };
-        turn.set_slow(self.flight.ticket.trial.started.elapsed() >= SLOW_CALL);
+        turn.set_slow(self.flight.active.trial.started.elapsed() >= SLOW_CALL);
         if self.abandoned == Some(Abandon::Stalled) {
             endpoint.scheduler().on_write_stalled();
         }
@@ -106,12 +106,12 @@ impl<'a, 'f> Caller<'a, 'f> {
         let flight = &mut *self.flight;
         let acknowledged = call.acknowledged.load(Ordering::Acquire);
         if std::mem::replace(&mut self.acknowledged, acknowledged) != acknowledged {
-            flight.ticket.call.progressed = Instant::now();
+            flight.active.measured.progressed = Instant::now();
         } else if self.may_overtake && flight.batch.messages > 1 && call.exchange.lock().single_began.is_some() {
             is_split.store(true, Ordering::Relaxed);
             flight.batch.exchange = call.exchange.lock().clone();
             flight.keep(acknowledged, 1);
-            flight.ticket.call.started = flight.ticket.call.progressed;
+            flight.active.measured.started = flight.active.measured.progressed;
         }
     }
 
@@ -123,7 +123,7 @@ impl<'a, 'f> Caller<'a, 'f> {
             return None;
         }
         if !self.is_freed && call.may_free.load(Ordering::Acquire) {
-            self.is_freed = flight.ticket.trial.started.elapsed() >= KEEP_BODIES || flight.context.budget.is_contended();
+            self.is_freed = flight.active.trial.started.elapsed() >= KEEP_BODIES || flight.context.budget.is_contended();
             if self.is_freed {
                 flight.batch.free_bodies();
             }
@@ -142,8 +142,8 @@ impl<'a, 'f> Caller<'a, 'f> {
 
     /// After a seek or a change of settings, the whole partition would wait for a hanging request to time out.
     fn is_in_the_way(&self) -> bool {
-        let Flight { context, endpoint, source, batch, ticket, .. } = &*self.flight;
-        let is_hanging = self.may_overtake && endpoint.scheduler().tuning.lateness.is_hanging(&ticket.call);
+        let Flight { context, endpoint, source, batch, active, .. } = &*self.flight;
+        let is_hanging = self.may_overtake && endpoint.scheduler().tuning.lateness.is_hanging(&active.measured);
         let is_staying = !context.gate.is_leaving(source.partition()) && !context.scope.stop.is_cancelled();
         is_hanging && is_staying && source.is_obsolete(batch)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::batch::Batch;
 use super::context::SenderContext;
 use super::inquiry::Claim;
-use super::scheduler::Ticket;
+use super::scheduler::ActiveCall;
 use super::server::Endpoint;
 use super::source::Source;
 use crate::subscription::outcome::Outcome;
@@ -16,12 +16,12 @@ pub async fn conclude(
     endpoint: &Arc<Endpoint>,
     source: &Arc<dyn Source>,
     mut batch: Batch,
-    ticket: &Ticket,
+    active: &ActiveCall,
     outcome: &Outcome,
     acknowledged: u32,
 ) {
     let (group, partition) = (&context.group, source.partition());
-    context.reporter.counters.record_call(outcome, ticket.trial.started.elapsed());
+    context.reporter.counters.record_call(outcome, active.trial.started.elapsed());
     if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
         context.reporter.trouble.on_accepted();
     }
@@ -32,12 +32,12 @@ pub async fn conclude(
     }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
     if matches!(outcome, Outcome::Consumed(_)) {
-        group.on_consumed(endpoint, ticket);
+        group.on_consumed(endpoint, active);
     } else if acknowledged > 0 {
-        group.on_consumed(endpoint, ticket);
+        group.on_consumed(endpoint, active);
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
-    group.end_call(endpoint, source, ticket, batch, outcome);
+    group.end_call(endpoint, source, active, batch, outcome);
     if outcome.is_failure() {
         group.on_failed(endpoint, source);
         context.watch_owners();

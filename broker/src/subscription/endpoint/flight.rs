@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::batch::Batch;
 use super::context::SenderContext;
-use super::scheduler::Ticket;
+use super::scheduler::ActiveCall;
 use super::server::Endpoint;
 use super::source::Source;
 use crate::subscription::flow::Room;
@@ -14,7 +14,7 @@ pub struct Flight<'a> {
     pub endpoint: &'a Arc<Endpoint>,
     pub source: &'a Arc<dyn Source>,
     pub batch: &'a mut Batch,
-    pub ticket: &'a mut Ticket,
+    pub active: &'a mut ActiveCall,
     /// What the call takes of the windows.
     pub rooms: &'a mut [Room],
     /// Starts another sender if the endpoint allows one.
@@ -27,7 +27,7 @@ impl Flight<'_> {
         let messages = self.batch.messages as usize;
         self.rooms.iter_mut().for_each(|room| room.fit(kept, room.bytes() / messages * kept as usize));
         if consumed > 0 {
-            self.context.group.on_consumed(self.endpoint, self.ticket);
+            self.context.group.on_consumed(self.endpoint, self.active);
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }
         if kept < self.batch.messages {

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::batch::Batch;
 use super::routes::Routes;
-use super::scheduler::{Shared, Ticket};
+use super::scheduler::{ActiveCall, Shared};
 use super::server::Endpoint;
 use super::sharing::SharedQueue;
 use super::source::Source;
-use crate::subscription::health::{Case, Evidence, Ledger, State, judge};
+use crate::subscription::health::{Case, Evidence, FailureStreak, State, judge};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::{EndpointSpec, Reach, Takes};
@@ -34,8 +34,8 @@ pub struct EndpointGroup {
 struct Inner {
     routes: Routes,
     shared: SharedQueue,
-    ledger: Ledger,
-    /// The partitions that may have an entry in the ledger.
+    streak: FailureStreak,
+    /// The partitions that may have an entry in the streak.
     counted: BTreeMap<i16, Weak<dyn Source>>,
     /// The log says that the subscription is failing.
     is_reported: bool,
@@ -55,7 +55,7 @@ impl EndpointGroup {
             inner: Mutex::new(Inner {
                 routes: Routes::default(),
                 shared: SharedQueue::default(),
-                ledger: Ledger::new(options.max_dead_in_a_row),
+                streak: FailureStreak::new(options.max_dead_in_a_row),
                 counted: BTreeMap::new(),
                 is_reported: false,
                 waiting_since: None,
@@ -66,13 +66,13 @@ impl EndpointGroup {
     }
 
     pub fn reconfigure(&self, options: &SubscriptionOptions) {
-        self.with_ledger(|ledger| ledger.set_limit(options.max_dead_in_a_row));
+        self.with_streak(|streak| streak.set_limit(options.max_dead_in_a_row));
     }
 
     /// Continues a streak that was stored with a partition's checkpoint.
     pub fn restore(&self, source: &Arc<dyn Source>, dead_in_a_row: u32) {
         let mut inner = self.inner.lock();
-        inner.ledger.restore(source.partition(), dead_in_a_row, Instant::now());
+        inner.streak.restore(source.partition(), dead_in_a_row, Instant::now());
         inner.counted.insert(source.partition(), Arc::downgrade(source));
         inner.waiting_since.get_or_insert_with(Instant::now);
         let endpoint = inner.routes.of(source.partition());
@@ -82,12 +82,12 @@ impl EndpointGroup {
 
     /// The number that is stored with a partition's checkpoint.
     pub fn dead_in_a_row(&self, partition: i16) -> u32 {
-        self.inner.lock().ledger.dead_in(partition)
+        self.inner.lock().streak.dead_in(partition)
     }
 
     /// Leaves a partition's count to its next owner.
     pub fn forget(&self, partition: i16) {
-        self.with_ledger(|ledger| ledger.forget(partition));
+        self.with_streak(|streak| streak.forget(partition));
         self.inner.lock().counted.remove(&partition);
     }
 
@@ -102,14 +102,14 @@ impl EndpointGroup {
 
     /// Dead-lettering is suspended.
     pub fn is_failing(&self) -> bool {
-        self.inner.lock().ledger.is_failing()
+        self.inner.lock().streak.is_failing()
     }
 
-    /// Changes the ledger, and logs if the subscription has started failing.
-    pub(super) fn with_ledger<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
+    /// Changes the streak, and logs if the subscription has started failing.
+    pub(super) fn with_streak<T>(&self, change: impl FnOnce(&mut FailureStreak) -> T) -> T {
         let mut inner = self.inner.lock();
-        let result = change(&mut inner.ledger);
-        let (is_failing, dead_letters) = (inner.ledger.is_failing(), inner.ledger.dead());
+        let result = change(&mut inner.streak);
+        let (is_failing, dead_letters) = (inner.streak.is_failing(), inner.streak.dead());
         if !std::mem::replace(&mut inner.is_reported, is_failing) && is_failing {
             let reason = self.reporter.last_logged_error();
             tracing::warn!(
@@ -124,20 +124,20 @@ impl EndpointGroup {
         result
     }
 
-    /// Frees the places in the ledger of the messages that will not be sent again.
+    /// Frees the places in the streak of the messages that will not be sent again.
     fn prune(&self, _failure: &MutexGuard<'_, ()>) {
         let inner = self.inner.lock();
         let charged: Vec<_> =
-            inner.ledger.charged().filter_map(|place| Some((place, inner.counted.get(&place.0)?.upgrade()?))).collect();
+            inner.streak.charged().filter_map(|place| Some((place, inner.counted.get(&place.0)?.upgrade()?))).collect();
         drop(inner);
         for (place, _) in charged.iter().filter(|((_, id), source)| !source.is_pending(*id)) {
-            self.inner.lock().ledger.release(*place);
+            self.inner.lock().streak.release(*place);
         }
     }
 
     /// Starts a new count of dead letters in the whole cluster, because an operator has dealt with the failures.
     pub fn end_streak(&self) {
-        self.with_ledger(|ledger| ledger.on_success(Instant::now()));
+        self.with_streak(|streak| streak.on_success(Instant::now()));
     }
 
     /// A partition's checkpoint was moved by a seek, by hand or by a pull consumer.
@@ -153,7 +153,7 @@ impl EndpointGroup {
         let shared = inner.routes.endpoints().filter(|endpoint| !matches!(endpoint.spec.reach, Reach::Attached));
         let accepted =
             shared.filter_map(|endpoint| Some((endpoint.spec.address.clone(), now - endpoint.scheduler().health.accepted()?)));
-        inner.ledger.evidence(accepted.collect(), now)
+        inner.streak.evidence(accepted.collect(), now)
     }
 
     /// Applies what the other brokers have answered to a question that was sent at `asked`.
@@ -165,8 +165,8 @@ impl EndpointGroup {
                 endpoint.scheduler().health.on_accepted(at);
             }
         }
-        inner.ledger.learn(answers, asked..Instant::now());
-        if inner.ledger.last_success() > inner.waiting_since {
+        inner.streak.learn(answers, asked..Instant::now());
+        if inner.streak.last_success() > inner.waiting_since {
             self.recover(inner);
         } else {
             store_counts(inner);
@@ -183,7 +183,7 @@ impl EndpointGroup {
         if inner.waiting_since.take().is_none() {
             return store_counts(inner);
         }
-        let has_recovered = !inner.ledger.is_failing() && std::mem::take(&mut inner.is_reported);
+        let has_recovered = !inner.streak.is_failing() && std::mem::take(&mut inner.is_reported);
         let waiting = std::mem::take(&mut inner.waiting);
         store_counts(inner);
         waiting.values().filter_map(|(source, _)| source.upgrade()).for_each(|source| source.notify(Event::Recovered));
@@ -251,13 +251,13 @@ impl EndpointGroup {
     }
 
     /// Records that a call has consumed messages, and wakes the partitions that were waiting for that.
-    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, ticket: &Ticket) {
+    pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, active: &ActiveCall) {
         let Reporter { queue, name: subscriber, .. } = &*self.reporter;
         let (mut inner, mut scheduler) = (self.inner.lock(), endpoint.scheduler());
         let was_reported = std::mem::take(&mut scheduler.is_reported);
-        scheduler.health.on_consumed(ticket.trial);
+        scheduler.health.on_consumed(active.trial);
         drop(scheduler);
-        inner.ledger.on_success(Instant::now());
+        inner.streak.on_success(Instant::now());
         self.recover(inner);
         if was_reported {
             tracing::info!(queue, subscriber, endpoint = &*endpoint.address, "endpoint recovered");
@@ -269,7 +269,7 @@ impl EndpointGroup {
         &self,
         endpoint: &Arc<Endpoint>,
         source: &Arc<dyn Source>,
-        ticket: &Ticket,
+        active: &ActiveCall,
         batch: Batch,
         outcome: &Outcome,
     ) {
@@ -280,34 +280,34 @@ impl EndpointGroup {
             endpoint.note_error(outcome.error().unwrap_or("it is busy"));
             let mut inner = self.inner.lock();
             inner.counted.insert(place.0, Arc::downgrade(source));
-            if !inner.ledger.has_room(Instant::now()) {
+            if !inner.streak.has_room(Instant::now()) {
                 drop(inner);
                 self.prune(failure);
             }
         }
-        let reply = self.judge(endpoint, place.0, ticket, &batch, outcome);
+        let reply = self.judge(endpoint, place.0, active, &batch, outcome);
         endpoint.scheduler().end_task();
         if Arc::clone(source).complete(batch, outcome, reply) {
-            self.with_ledger(|ledger| ledger.on_dead_letter(place));
+            self.with_streak(|streak| streak.on_dead_letter(place));
         }
     }
 
-    fn judge(&self, endpoint: &Arc<Endpoint>, partition: i16, ticket: &Ticket, batch: &Batch, outcome: &Outcome) -> Reply {
+    fn judge(&self, endpoint: &Arc<Endpoint>, partition: i16, active: &ActiveCall, batch: &Batch, outcome: &Outcome) -> Reply {
         let mut inner = self.inner.lock();
         let has_substitute = !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, endpoint);
         let scheduler = &mut *endpoint.scheduler();
-        scheduler.end_call(ticket, outcome, endpoint.hosts());
+        scheduler.end_call(active, outcome, endpoint.hosts());
         let case = Case {
-            trial: ticket.trial,
+            trial: active.trial,
             outcome,
             messages: batch.messages,
             first: (partition, batch.first),
             suspicion: batch.suspicion,
-            was_apart: ticket.is_apart,
+            was_apart: active.is_apart,
             has_substitute,
             waiting: scheduler.ready.len(),
         };
-        let reply = judge(case, &mut scheduler.health, &mut inner.ledger, Instant::now());
+        let reply = judge(case, &mut scheduler.health, &mut inner.streak, Instant::now());
         if matches!(outcome, Outcome::Doubtful { doubt, .. } if !doubt.has_timed_out) && endpoint.spec.registration != 0 {
             inner.serial_calls = scheduler.health.serial_calls();
         }
@@ -374,7 +374,7 @@ impl EndpointGroup {
 
 /// Releases the lock, and has the partitions whose dead letters in a row have changed write their checkpoints.
 fn store_counts(mut inner: MutexGuard<'_, Inner>) {
-    let changed = inner.ledger.take_changed();
+    let changed = inner.streak.take_changed();
     let sources: Vec<_> = changed.iter().filter_map(|partition| inner.counted.get(partition)?.upgrade()).collect();
     drop(inner);
     sources.into_iter().for_each(Source::store_checkpoint);

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group::EndpointGroup;
-use crate::subscription::health::{Evidence, Ledger, Place};
+use crate::subscription::health::{Evidence, FailureStreak, Place};
 use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
 
@@ -47,13 +47,13 @@ pub struct Inquiry {
     watch_until: Mutex<Option<Instant>>,
 }
 
-/// Keeps other brokers from taking a place in the [`Ledger`] until a failure has been judged.
+/// Keeps other brokers from taking a place in the [`FailureStreak`] until a failure has been judged.
 #[derive(Debug)]
 pub(super) struct Claim<'a>(&'a EndpointGroup);
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.with_ledger(Ledger::end_claim);
+        self.0.with_streak(FailureStreak::end_claim);
     }
 }
 
@@ -64,7 +64,7 @@ impl Inquiry {
 
     /// Collects what is needed to judge a failure of this message.
     pub(super) async fn about(&self, place: Place) -> Option<Claim<'_>> {
-        let claim = self.group.with_ledger(|ledger| ledger.claim(place)).then(|| Claim(&self.group));
+        let claim = self.group.with_streak(|streak| streak.claim(place)).then(|| Claim(&self.group));
         self.ask().await;
         claim
     }

@@ -40,20 +40,20 @@ pub enum Task {
 
 /// A call in flight.
 #[derive(Debug)]
-pub struct Ticket {
+pub struct ActiveCall {
     pub trial: Trial,
-    pub call: Measured,
+    pub measured: Measured,
     /// It runs in quarantine, and as far apart from other calls as its attempt needs.
     pub is_apart: bool,
 }
 
-impl Ticket {
+impl ActiveCall {
     /// Leaves the time until now out of the call's duration.
     pub fn restart(&mut self) {
         let now = Instant::now();
         self.trial.started = now;
-        self.call.started = now;
-        self.call.progressed = now;
+        self.measured.started = now;
+        self.measured.progressed = now;
     }
 }
 
@@ -214,26 +214,26 @@ impl Scheduler {
     }
 
     /// `None` if the endpoint has failed or was closed while the batch was being read.
-    pub fn begin_call(&mut self, messages: u32, bytes: usize) -> Option<Ticket> {
+    pub fn begin_call(&mut self, messages: u32, bytes: usize) -> Option<ActiveCall> {
         let now = Instant::now();
         let must_wait = !self.health.takes_calls(now) || (self.health.is_serial(now) && self.connections.lent() > 1);
-        (!self.is_closed && !must_wait).then(|| self.ticket(messages, bytes, now))
+        (!self.is_closed && !must_wait).then(|| self.activate(messages, bytes, now))
     }
 
     /// Starts a call for a job that is already running. The caller holds a lent connection until it ends.
-    pub fn begin_adopted(&mut self, messages: u32) -> Ticket {
+    pub fn begin_adopted(&mut self, messages: u32) -> ActiveCall {
         self.serving += 1;
         self.connections.lend();
-        self.ticket(messages, 0, Instant::now())
+        self.activate(messages, 0, Instant::now())
     }
 
-    fn ticket(&mut self, messages: u32, bytes: usize, now: Instant) -> Ticket {
-        let call = Measured::new(messages, bytes, self.health.calls(), now);
-        Ticket { trial: self.health.begin(now), call, is_apart: false }
+    fn activate(&mut self, messages: u32, bytes: usize, now: Instant) -> ActiveCall {
+        let measured = Measured::new(messages, bytes, self.health.calls(), now);
+        ActiveCall { trial: self.health.begin(now), measured, is_apart: false }
     }
 
-    pub fn check_late(&mut self, ticket: &mut Ticket) {
-        if self.tuning.check_late(&mut ticket.call) && self.tuning.lateness.is_any_starved() {
+    pub fn check_late(&mut self, active: &mut ActiveCall) {
+        if self.tuning.check_late(&mut active.measured) && self.tuning.lateness.is_any_starved() {
             self.connections.shrink_to(0);
         }
     }
@@ -261,12 +261,12 @@ impl Scheduler {
     }
 
     /// Adapts the batch size and the number of connections.
-    pub fn end_call(&mut self, ticket: &Ticket, outcome: &Outcome, hosts: u32) {
+    pub fn end_call(&mut self, active: &ActiveCall, outcome: &Outcome, hosts: u32) {
         self.tuning.hosts = hosts;
-        self.tuning.end_call(&ticket.call, outcome, self.health.calls(), self.waiting() + self.shared.waiting);
+        self.tuning.end_call(&active.measured, outcome, self.health.calls(), self.waiting() + self.shared.waiting);
         match *outcome {
             Outcome::Consumed(_) => {
-                self.write_grace = self.write_grace.min(INITIAL_WRITE_GRACE.max(ticket.call.started.elapsed() * 2))
+                self.write_grace = self.write_grace.min(INITIAL_WRITE_GRACE.max(active.measured.started.elapsed() * 2))
             }
             Outcome::Doubtful { doubt, .. } if doubt.can_ping || doubt.has_timed_out => self.connections.shrink_to(0),
             Outcome::Unsent(_) => self.connections.shrink_to(0),

@@ -53,15 +53,15 @@ impl MessageSender<'_> {
         // Delays a handover of the partition until the reply has been applied.
         let ownership =
             gate.ownership.enter_call(partition).filter(|_| gate.is_open(partition) && !settings.replaced.is_cancelled());
-        let Some(mut ticket) = ownership.as_ref().and_then(|_| endpoint.scheduler().begin_call(batch.messages, batch.bytes))
+        let Some(mut active) = ownership.as_ref().and_then(|_| endpoint.scheduler().begin_call(batch.messages, batch.bytes))
         else {
             endpoint.scheduler().end_task();
             Arc::clone(&source).cancel(batch, None);
             return source.end_turn();
         };
-        ticket.is_apart = quarantine.is_some() && (is_alone || !is_last_attempt);
+        active.is_apart = quarantine.is_some() && (is_alone || !is_last_attempt);
         Arc::clone(&source).end_turn();
-        if ticket.trial.is_probe {
+        if active.trial.is_probe {
             // Only one partition waits for the result of a probe.
             group.reroute();
         }
@@ -70,30 +70,30 @@ impl MessageSender<'_> {
         let mut can_call = true;
         if let Some(reservation) = quarantine.as_ref().filter(|_| is_alone) {
             can_call = Box::pin(reservations::settle(self.context, endpoint, partition, reservation)).await;
-            ticket.restart();
+            active.restart();
         }
 
         gate.ownership.add_traffic(partition, batch.messages.into(), batch.bytes as u64);
         trace::pushed(&reporter.queue, &reporter.name, &endpoint.address, batch.slices());
         let Self { context, dispatch, .. } = self;
         let mut flight =
-            Flight { context, endpoint, source: &source, batch: &mut batch, ticket: &mut ticket, rooms: &mut rooms, dispatch };
+            Flight { context, endpoint, source: &source, batch: &mut batch, active: &mut active, rooms: &mut rooms, dispatch };
         let may_overtake = settings.options.ordering != Ordering::Partition;
         let (mut outcome, mut acknowledged) =
             if can_call { Caller::new(&mut flight, may_overtake).call(self.connection).await } else { (Outcome::GivenBack, 0) };
         if let Some(job) = self.connection.transport.take_job() {
-            let age = flight.ticket.trial.started.elapsed();
+            let age = flight.active.trial.started.elapsed();
             (outcome, acknowledged) = Box::pin(Supervisor(flight).follow(*job, age)).await;
         }
         if outcome == Outcome::GivenBack {
             // A worker that gives back everything at once must not cause a busy loop.
-            Box::pin(sleep_until(ticket.trial.started + SLOW_CALL)).await;
+            Box::pin(sleep_until(active.trial.started + SLOW_CALL)).await;
         }
         let [window, _] = &mut rooms;
         if !matches!(outcome, Outcome::Rejected(_) | Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_)) {
             window.ended(matches!(outcome, Outcome::Consumed(_)));
         }
-        conclude(self.context, endpoint, &source, batch, &ticket, &outcome, acknowledged).await;
+        conclude(self.context, endpoint, &source, batch, &active, &outcome, acknowledged).await;
         if let Outcome::Gone(reason) = &outcome {
             Box::pin(pause(&self.context.metadata, reporter, endpoint, reason)).await;
         }

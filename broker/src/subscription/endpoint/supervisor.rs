@@ -69,7 +69,7 @@ impl Supervisor<'_> {
                 job.handle.release();
                 break (Outcome::Moved, 0);
             }
-            if endpoint.scheduler().tuning.check_late(&mut self.0.ticket.call) || dispatched.elapsed() >= DISPATCH_INTERVAL {
+            if endpoint.scheduler().tuning.check_late(&mut self.0.active.measured) || dispatched.elapsed() >= DISPATCH_INTERVAL {
                 dispatched = Instant::now();
                 (self.0.dispatch)();
             }

@@ -43,7 +43,7 @@ pub struct Sample {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Round {
+struct Measurement {
     calls: u32,
     messages: u32,
     in_flight: u32,
@@ -53,7 +53,7 @@ struct Round {
     was_saturated: bool,
 }
 
-impl Round {
+impl Measurement {
     fn concurrency(self) -> f64 {
         f64::from(self.in_flight) / f64::from(self.calls)
     }
@@ -103,7 +103,7 @@ struct Requests {
 
 impl Requests {
     /// Whether they could time out in the server's queue if there were `factor` times as many.
-    fn may_time_out(self, round: Round, factor: u32) -> bool {
+    fn may_time_out(self, round: Measurement, factor: u32) -> bool {
         let time = self.latest.max(round.time / round.messages.max(1));
         let is_queueing = time > self.fastest.saturating_add(self.fastest / 4);
         // The queue may still be growing, and the times vary.
@@ -118,10 +118,10 @@ pub struct ConcurrencyLimit {
     /// Set if each message is a request of its own.
     requests: Option<Requests>,
     limit: u32,
-    round: Round,
+    round: Measurement,
     round_started: Instant,
     /// During a trial: the previous limit and its last round.
-    baseline: Option<(u32, Round)>,
+    baseline: Option<(u32, Measurement)>,
     failed_trials: u32,
     next_trial: Instant,
     /// What the server was found to serve, and until when that is assumed.
@@ -139,7 +139,7 @@ impl ConcurrencyLimit {
             min_message_time: MIN_MESSAGE_TIME,
             requests: None,
             limit,
-            round: Round::default(),
+            round: Measurement::default(),
             round_started: now,
             baseline: None,
             failed_trials: 0,
@@ -235,7 +235,7 @@ impl ConcurrencyLimit {
         self.limit = limit;
         self.baseline = None;
         self.lowered = now;
-        self.round = Round::default();
+        self.round = Measurement::default();
         self.round_started = now;
     }
 
@@ -389,13 +389,13 @@ mod tests {
 
     #[test]
     fn a_shorter_wait_counts_although_the_rate_is_fixed() {
-        let round = |in_flight, waiting, messages| Round {
+        let round = |in_flight, waiting, messages| Measurement {
             calls: 1,
             messages,
             in_flight,
             waiting,
             time: Duration::from_micros(200),
-            ..Round::default()
+            ..Measurement::default()
         };
         assert!(round(4, 100, 1).improves_on(round(1, 200, 4)));
         assert!(!round(4, 790, 1).improves_on(round(1, 200, 4)));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::ledger::{Ledger, Place};
 use super::state::{Health, State, Trial};
+use super::streak::{FailureStreak, Place};
 use crate::subscription::outcome::{Doubt, Outcome};
 use hqueue_delivery::{Failure, Reply, Suspicion};
 
@@ -29,11 +29,11 @@ pub struct Case<'a> {
 }
 
 /// Also updates the endpoint's health.
-pub fn judge(case: Case<'_>, health: &mut Health, ledger: &mut Ledger, now: Instant) -> Reply {
+pub fn judge(case: Case<'_>, health: &mut Health, streak: &mut FailureStreak, now: Instant) -> Reply {
     let has_evidence = health.has_worked(case.suspicion.since);
     let was_failing = health.is_failing();
     let overlapped = health.end(case.trial);
-    let mut judge = Judge { case, health, ledger, has_evidence, was_failing, now };
+    let mut judge = Judge { case, health, streak, has_evidence, was_failing, now };
     match *case.outcome {
         Outcome::Consumed(count) => judge.works(if count < case.messages { Reply::First(count) } else { Reply::All }),
         Outcome::Rejected(_) => judge.works(Reply::Rejected),
@@ -56,7 +56,7 @@ pub fn judge(case: Case<'_>, health: &mut Health, ledger: &mut Ledger, now: Inst
 struct Judge<'a> {
     case: Case<'a>,
     health: &'a mut Health,
-    ledger: &'a mut Ledger,
+    streak: &'a mut FailureStreak,
     /// The endpoint has accepted another message since this one's previous failure.
     has_evidence: bool,
     was_failing: bool,
@@ -122,11 +122,11 @@ impl Judge<'_> {
         if self.health.is_worker() { self.failure(false) } else { Reply::Inconclusive }
     }
 
-    /// The failure is an attempt if there is evidence, or if it is the handler's own error and the ledger has room.
+    /// The failure is an attempt if there is evidence, or if it is the handler's own error and the streak has room.
     fn blame_message(&mut self, is_own_error: bool) -> Reply {
         // A message of another queue or broker may have caused a crash, unless this one was kept apart from all suspects.
         let may_count = self.case.was_apart || !self.case.outcome.is_crash();
-        let is_attempt = may_count && (self.has_evidence || (is_own_error && self.ledger.charge(self.case.first, self.now)));
+        let is_attempt = may_count && (self.has_evidence || (is_own_error && self.streak.charge(self.case.first, self.now)));
         self.failure(is_attempt)
     }
 
@@ -134,7 +134,7 @@ impl Judge<'_> {
         Reply::Failed(Failure {
             is_attempt,
             has_evidence: self.has_evidence,
-            is_outage: !is_attempt && self.ledger.is_failing(),
+            is_outage: !is_attempt && self.streak.is_failing(),
             is_crash: self.case.outcome.is_crash(),
         })
     }

@@ -18,7 +18,7 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-use super::ledger::Place;
+use super::streak::Place;
 use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY};
 
 /// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.

@@ -11,7 +11,7 @@ use hqueue_delivery::{Reply, Suspicion};
 /// One endpoint, whose clock advances with every step.
 struct Fixture {
     health: Health,
-    ledger: Ledger,
+    streak: FailureStreak,
     now: Instant,
     /// The circumstances of the next calls.
     losses: u8,
@@ -23,7 +23,7 @@ impl Fixture {
     fn new() -> Self {
         Self {
             health: Health::new(&SubscriptionOptions::default(), false),
-            ledger: Ledger::new(2),
+            streak: FailureStreak::new(2),
             now: Instant::now(),
             losses: 0,
             was_apart: true,
@@ -50,7 +50,7 @@ impl Fixture {
         let suspicion = Suspicion { failures: 1, since, losses };
         let case = Case { trial, outcome, messages: 1, first: place(message), suspicion, was_apart, has_substitute, waiting: 0 };
         let now = self.tick();
-        judge(case, &mut self.health, &mut self.ledger, now)
+        judge(case, &mut self.health, &mut self.streak, now)
     }
 
     fn is_attempt(&mut self, message: i64, since: Option<Instant>, outcome: &Outcome) -> bool {
@@ -147,9 +147,9 @@ fn few_messages_are_charged_without_evidence() {
     for failed in [Outcome::Failed(String::new()), Outcome::Overrun(String::new())] {
         let mut fixture = Fixture::new();
         assert_eq!([1, 2, 3, 1].map(|message| fixture.is_attempt(message, None, &failed)), [true, true, false, true]);
-        fixture.ledger.on_dead_letter(place(1));
-        fixture.ledger.release(place(2));
-        assert_eq!((fixture.ledger.dead_in(0), fixture.ledger.take_changed()), (1, [0].into()));
+        fixture.streak.on_dead_letter(place(1));
+        fixture.streak.release(place(2));
+        assert_eq!((fixture.streak.dead_in(0), fixture.streak.take_changed()), (1, [0].into()));
         assert_eq!(
             [3, 4].map(|message| fixture.is_attempt(message, None, &failed)),
             [true, false],
@@ -165,23 +165,23 @@ fn place(message: i64) -> Place {
 /// Each broker has its own clock.
 fn ask(asker: &mut Fixture, other: &mut Fixture) {
     let (now, other_now) = (asker.tick(), other.tick());
-    asker.ledger.learn(&[("other".into(), Some(other.ledger.evidence([].into(), other_now)))], now..now);
+    asker.streak.learn(&[("other".into(), Some(other.streak.evidence([].into(), other_now)))], now..now);
 }
 
 #[test]
 fn brokers_with_different_clocks_share_the_limit() {
     let (mut a, mut b) = (Fixture::new(), Fixture::new());
     b.now += Duration::from_secs(86_400);
-    assert!(a.ledger.charge(place(1), a.now) && a.ledger.claim(place(2)));
+    assert!(a.streak.charge(place(1), a.now) && a.streak.claim(place(2)));
     ask(&mut b, &mut a);
-    assert!(!b.ledger.charge(place(3), b.now), "the last place is claimed");
-    b.ledger.learn(&[("other".into(), None)], b.now..b.now);
-    assert_eq!([3, 4].map(|n| b.ledger.charge(place(n), b.now)), [true, false], "a silent broker loses only its claims");
-    a.ledger.on_dead_letter(place(1));
-    b.ledger.on_dead_letter(place(3));
+    assert!(!b.streak.charge(place(3), b.now), "the last place is claimed");
+    b.streak.learn(&[("other".into(), None)], b.now..b.now);
+    assert_eq!([3, 4].map(|n| b.streak.charge(place(n), b.now)), [true, false], "a silent broker loses only its claims");
+    a.streak.on_dead_letter(place(1));
+    b.streak.on_dead_letter(place(3));
     ask(&mut b, &mut a);
-    assert!(b.ledger.is_failing());
-    a.ledger.on_success(a.now);
+    assert!(b.streak.is_failing());
+    a.streak.on_success(a.now);
     ask(&mut b, &mut a);
-    assert_eq!(b.ledger.dead(), 0);
+    assert_eq!(b.streak.dead(), 0);
 }

@@ -39,7 +39,7 @@ pub struct StreamEndpoint {
     queue: Arc<str>,
     ordering: &'static str,
     call_timeout: Duration,
-    /// Owned by the lanes, so that a dialed stream closes with the last of them.
+    /// Owned by the pushers, so that a dialed stream closes with the last of them.
     slot: Mutex<Weak<Slot>>,
 }
 
@@ -83,7 +83,7 @@ impl Connector for StreamEndpoint {
             *shared = Arc::downgrade(&slot);
             slot
         };
-        Box::new(Lane { endpoint: self, slot, job: None, deadline: Deadline::default() })
+        Box::new(Pusher { endpoint: self, slot, job: None, deadline: Deadline::default() })
     }
 
     fn multiplexing(&self) -> Multiplexing {
@@ -97,14 +97,14 @@ impl Connector for StreamEndpoint {
 }
 
 #[derive(Debug)]
-struct Lane {
+struct Pusher {
     endpoint: Arc<StreamEndpoint>,
     slot: Arc<Slot>,
     job: Option<Box<Job>>,
     deadline: Deadline,
 }
 
-impl Lane {
+impl Pusher {
     /// Returns the outcome and the messages acknowledged before it. Fails with the outcome of a push that has no result.
     async fn push(&mut self, partition: i16, attempt: u32, call: Option<&Outgoing<'_>>) -> Result<(Outcome, u32), Outcome> {
         let StreamEndpoint { address, opener, queue, ordering, call_timeout, .. } = &*self.endpoint;
@@ -173,7 +173,7 @@ impl Lane {
     }
 }
 
-impl Transport for Lane {
+impl Transport for Pusher {
     fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             let (outcome, acknowledged) =

@@ -52,8 +52,9 @@ struct Peak {
     seen: Instant,
 }
 
+/// The messages that were charged since the last success.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct FailureStreak {
     limit: u32,
     last_success: Option<Instant>,
     last_charge: Option<Instant>,
@@ -69,7 +70,7 @@ pub struct Ledger {
     peak: Option<Peak>,
 }
 
-impl Ledger {
+impl FailureStreak {
     pub fn new(limit: u32) -> Self {
         Self { limit, ..Self::default() }
     }
