@@ -49,7 +49,7 @@ impl SenderContext {
         let endpoint =
             Arc::new(Endpoint::new(spec, connector, &options, Arc::clone(&self.budget), self.scope.stop.child_token()));
         if !endpoint.is_webhook() {
-            self.reservations.add(self, &endpoint);
+            self.reservations.add(&self.group, &self.reporter, &endpoint);
         }
         endpoint
     }

@@ -9,7 +9,6 @@ use hqueue_coordination::{CoordinationError, NodeKind, SharedCoordinator, create
 use hqueue_metadata::paths::SUSPECTS;
 use tokio::time::{sleep, timeout};
 
-use super::context::SenderContext;
 use super::server::Endpoint;
 use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
@@ -49,24 +48,32 @@ impl Quarantine {
 
     /// Returns `None` if the metadata store fails. The message is then sent anyway, and a crash does not count against it.
     ///
-    /// `is_alone`: the node also reserves the consumer.
-    pub async fn enter(context: &SenderContext, endpoint: &Endpoint, is_alone: bool) -> Result<Option<Self>, Occupied> {
-        match timeout(ENTRY_TIMEOUT, Self::try_enter(context, endpoint, is_alone)).await {
+    /// `name` comes from [`node_name`]. With `is_alone`, the node also reserves the consumer.
+    pub async fn enter(
+        name: String,
+        is_alone: bool,
+        coordinator: &SharedCoordinator,
+        scope: &TaskScope,
+    ) -> Result<Option<Self>, Occupied> {
+        let name = if is_alone { name + ALONE } else { name };
+        match timeout(ENTRY_TIMEOUT, Self::try_enter(&name, coordinator, scope)).await {
             Ok(Ok(entered)) => entered.map(Some).ok_or(Occupied),
             Ok(Err(_)) | Err(_) => Ok(None),
         }
     }
 
-    async fn try_enter(context: &SenderContext, endpoint: &Endpoint, is_alone: bool) -> Result<Option<Self>, CoordinationError> {
-        let coordinator = context.metadata.coordinator();
-        let name = node_name(&context.reporter, endpoint) + if is_alone { ALONE } else { "" };
-        let has_rival = |others: Vec<String>| others.iter().any(|other| are_rivals(&name, other));
+    async fn try_enter(
+        name: &str,
+        coordinator: &SharedCoordinator,
+        scope: &TaskScope,
+    ) -> Result<Option<Self>, CoordinationError> {
+        let has_rival = |others: Vec<String>| others.iter().any(|other| are_rivals(name, other));
         match coordinator.children(SUSPECTS).await?.map(has_rival) {
             Some(true) => return Ok(None),
             Some(false) => {}
             None => create_all(&**coordinator, SUSPECTS).await?,
         }
-        let entered = Self::named(&name, coordinator, &context.scope);
+        let entered = Self::named(name, coordinator, scope);
         coordinator.create(&entered.path, &[], NodeKind::Ephemeral).await?;
         let is_occupied = coordinator.children(SUSPECTS).await?.is_some_and(has_rival);
         Ok((!is_occupied).then_some(entered))

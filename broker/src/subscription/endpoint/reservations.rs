@@ -13,11 +13,10 @@ use hqueue_metadata::paths::SUSPECTS;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::SenderContext;
 use super::group::EndpointGroup;
 use super::quarantine::{ALONE, Quarantine, are_rivals, node_name};
 use super::server::Endpoint;
-use super::supervisor::CHECK_INTERVAL;
+use crate::subscription::gate::Gate;
 use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
 
@@ -25,6 +24,8 @@ use crate::tasks::TaskScope;
 const MIN_SETTLING: Duration = Duration::from_secs(1);
 /// The consumer's free slots are idle meanwhile. A job that has run for this long is unlikely to crash just now.
 const MAX_SETTLING: Duration = Duration::from_secs(60);
+/// The end of a call is noticed by polling, several times within [`MIN_SETTLING`].
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
 struct Member {
@@ -51,7 +52,7 @@ impl Reservations {
         reservations
     }
 
-    pub(super) fn add(&self, context: &SenderContext, endpoint: &Arc<Endpoint>) {
+    pub(super) fn add(&self, group: &Arc<EndpointGroup>, reporter: &Arc<Reporter>, endpoint: &Arc<Endpoint>) {
         let Inner { members, names } = &mut *self.0.lock();
         if members.len() == members.capacity() {
             members.retain(|member| member.endpoint.strong_count() > 0);
@@ -59,10 +60,10 @@ impl Reservations {
         }
         members.push(Member {
             endpoint: Arc::downgrade(endpoint),
-            group: Arc::downgrade(&context.group),
-            reporter: Arc::downgrade(&context.reporter),
+            group: Arc::downgrade(group),
+            reporter: Arc::downgrade(reporter),
         });
-        endpoint.scheduler().is_reserved = reservation_of(&context.reporter, endpoint, names).is_some();
+        endpoint.scheduler().is_reserved = reservation_of(reporter, endpoint, names).is_some();
     }
 
     async fn run(self: Arc<Self>, coordinator: SharedCoordinator, scope: TaskScope) {
@@ -82,8 +83,7 @@ impl Reservations {
                     answers.insert(name, answer);
                 }
             }
-            let change =
-                if names.is_empty() { Ok(nodes.changed().await) } else { timeout(CHECK_INTERVAL, nodes.changed()).await };
+            let change = if names.is_empty() { Ok(nodes.changed().await) } else { timeout(POLL_INTERVAL, nodes.changed()).await };
             if matches!(change, Ok(Err(_))) {
                 self.apply(&[]);
                 return;
@@ -135,22 +135,25 @@ fn busy_prefix(reservation: &str) -> String {
 }
 
 /// Waits for the other calls to a consumer that the caller has reserved. Returns false if its own call can no longer be made.
-pub async fn settle(context: &SenderContext, endpoint: &Endpoint, partition: i16, reservation: &Quarantine) -> bool {
+pub async fn settle(
+    gate: &Gate,
+    coordinator: &SharedCoordinator,
+    endpoint: &Endpoint,
+    partition: i16,
+    reservation: &Quarantine,
+) -> bool {
     let prefix = busy_prefix(reservation.name());
     let deadline = Instant::now() + MAX_SETTLING;
-    let can_call = || {
-        context.gate.is_open(partition)
-            && !endpoint.closed.is_cancelled()
-            && endpoint.scheduler().health.takes_calls(Instant::now())
-    };
+    let can_call =
+        || gate.is_open(partition) && !endpoint.closed.is_cancelled() && endpoint.scheduler().health.takes_calls(Instant::now());
     endpoint.scheduler().is_settling = true;
     sleep(MIN_SETTLING).await;
     while can_call() && Instant::now() < deadline {
-        let names = timeout(MIN_SETTLING, context.metadata.coordinator().children(SUSPECTS)).await;
+        let names = timeout(MIN_SETTLING, coordinator.children(SUSPECTS)).await;
         if matches!(names, Ok(Ok(names)) if !names.iter().flatten().any(|name| name.starts_with(&prefix))) {
             break;
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     endpoint.scheduler().is_settling = false;
     can_call()

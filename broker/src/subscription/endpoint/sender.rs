@@ -13,7 +13,7 @@ use super::connections::Connection;
 use super::context::{SenderContext, Settings};
 use super::flight::Flight;
 use super::pause::pause;
-use super::quarantine::Quarantine;
+use super::quarantine::{Quarantine, node_name};
 use super::reservations;
 use super::server::Endpoint;
 use super::source::Source;
@@ -35,7 +35,7 @@ pub struct MessageSender<'a> {
 impl MessageSender<'_> {
     /// Makes at most one call.
     pub async fn serve(self, source: Arc<dyn Source>, capacity: Capacity, settings: &Settings) {
-        let (SenderContext { group, gate, reporter, .. }, endpoint) = (self.context, self.endpoint);
+        let (SenderContext { group, gate, reporter, metadata, scope, .. }, endpoint) = (self.context, self.endpoint);
         let (partition, capacity) = (source.partition(), settings.limits.restrict(capacity));
         let Some((mut batch, mut rooms)) = prepare(self.context, settings, endpoint, &source, capacity).await else {
             endpoint.scheduler().end_task();
@@ -44,7 +44,11 @@ impl MessageSender<'_> {
         let is_suspect = batch.suspicion.is_kept_apart() && !endpoint.is_webhook();
         let is_last_attempt = batch.attempts.saturating_add(1) >= settings.options.max_attempts;
         let is_alone = is_last_attempt && batch.suspicion.has_crashed_apart();
-        let entered = if is_suspect { Box::pin(Quarantine::enter(self.context, endpoint, is_alone)).await } else { Ok(None) };
+        let entered = if is_suspect {
+            Box::pin(Quarantine::enter(node_name(reporter, endpoint), is_alone, metadata.coordinator(), scope)).await
+        } else {
+            Ok(None)
+        };
         let Ok(quarantine) = entered else {
             endpoint.scheduler().end_task();
             Arc::clone(&source).keep_apart(batch);
@@ -69,7 +73,7 @@ impl MessageSender<'_> {
         next.unwrap_or_else(|| Arc::clone(&source)).prefetch(capacity);
         let mut can_call = true;
         if let Some(reservation) = quarantine.as_ref().filter(|_| is_alone) {
-            can_call = Box::pin(reservations::settle(self.context, endpoint, partition, reservation)).await;
+            can_call = Box::pin(reservations::settle(gate, metadata.coordinator(), endpoint, partition, reservation)).await;
             active.restart();
         }
 
@@ -95,7 +99,7 @@ impl MessageSender<'_> {
         }
         conclude(self.context, endpoint, &source, batch, &active, &outcome, acknowledged).await;
         if let Outcome::Gone(reason) = &outcome {
-            Box::pin(pause(&self.context.metadata, reporter, endpoint, reason)).await;
+            Box::pin(pause(metadata, reporter, endpoint, reason)).await;
         }
     }
 }
