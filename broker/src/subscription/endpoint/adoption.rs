@@ -39,10 +39,14 @@ pub async fn adopt(
         Err(Unadopted::NotYet) if named.named_at.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
         Err(_) => return drop(link.take_named(named.id)),
     };
-    let (handle, mut active) = (link.take_named(named.id), endpoint.scheduler().begin_adopted(batch.messages));
-    let (dispatcher, endpoint) = (Arc::clone(dispatcher), Arc::clone(endpoint));
+    let handle = link.take_named(named.id);
+    let mut active = endpoint.scheduler().begin_adopted(batch.messages);
+    let dispatcher = Arc::clone(dispatcher);
+    let endpoint = Arc::clone(endpoint);
     scope.spawn(async move {
-        let (context, endpoint, source) = (&dispatcher.context, &endpoint, &source);
+        let context = &dispatcher.context;
+        let endpoint = &endpoint;
+        let source = &source;
         let flight =
             Flight { context, endpoint, source, batch: &mut batch, active: &mut active, rooms: &mut [], dispatch: &|| () };
         let supervisor = Supervisor(flight);

@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use crate::memory::TransitPermit;
 
-/// Fewer bytes are not progress.
+/// Fewer bytes are not progress, so that a trickle cannot hold the memory.
 const STEP_BYTES: u64 = 32 << 10;
-/// A write that still makes progress after this long is gradual.
+/// A write that still makes progress after this long is gradual. A receiver that keeps up has read any batch by then.
 const GRADUAL_AFTER: Duration = Duration::from_secs(1);
 
 /// Who is waiting for the memory of a write.
@@ -72,7 +72,8 @@ mod tests {
 
     /// Why and after how many milliseconds a write of 10 s is abandoned.
     fn abandoned(demand: Demand, written_after: impl Fn(u64) -> u64) -> Option<(Abandon, u64)> {
-        let (start, grace) = (Instant::now(), Duration::from_millis(500));
+        let start = Instant::now();
+        let grace = Duration::from_millis(500);
         let mut write = BlockedWrite::new(0, start);
         let check = |ms| Some((write.check(written_after(ms), demand, grace, start + Duration::from_millis(ms))?, ms));
         (0..10_000).step_by(100).find_map(check)

@@ -20,12 +20,15 @@ pub async fn conclude(
     outcome: &Outcome,
     acknowledged: u32,
 ) {
-    let (group, partition) = (&context.group, source.partition());
+    let group = &context.group;
+    let partition = source.partition();
     context.reporter.counters.record_call(outcome, active.trial.started.elapsed());
     if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
         context.reporter.trouble.on_accepted();
     }
-    if let Some(error) = outcome.error().filter(|_| outcome.is_trouble()) {
+    if outcome.is_trouble()
+        && let Some(error) = outcome.error()
+    {
         context.reporter.trouble.on_call_failed(error);
     } else if matches!(outcome, Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Rejected(_)) {
         context.reporter.trouble.on_answered();
@@ -57,8 +60,10 @@ async fn inquire<'a>(
         Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
         _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
     };
-    let inquiry =
-        context.inquiry.as_ref().filter(|_| may_count && !endpoint.scheduler().health.has_worked(batch.suspicion.since))?;
+    let inquiry = context.inquiry.as_ref()?;
+    if !may_count || endpoint.scheduler().health.has_worked(batch.suspicion.since) {
+        return None;
+    }
     batch.free_bodies();
     Box::pin(inquiry.about((partition, batch.first))).await
 }

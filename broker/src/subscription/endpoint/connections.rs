@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::subscription::flow::ConnectionAccount;
 use crate::subscription::transport::{Connector, Transport};
 
-/// `auto` closes extra connections that were unused for this long.
+/// `auto` closes extra connections that were unused for this long, because each may occupy a thread of the server.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// It closes the last one later, so that a single-threaded server can serve its other clients.
 const LAST_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,7 +71,9 @@ impl ConnectionSet {
     /// Ends a loan. The connection stays open if no more than `ceiling` are.
     pub fn take_back(&mut self, connection: Option<Connection>, ceiling: u32) {
         let is_kept = self.open() <= ceiling && (self.is_stream || self.memory.may_idle());
-        self.idle.extend(connection.filter(|_| is_kept).map(|connection| (connection, Instant::now())));
+        if is_kept && let Some(connection) = connection {
+            self.idle.push((connection, Instant::now()));
+        }
         self.lent -= 1;
     }
 
@@ -93,7 +95,9 @@ impl ConnectionSet {
 
     pub fn end_probe(&mut self, connection: Option<Connection>) {
         self.is_probing = false;
-        self.idle.extend(connection.map(|connection| (connection, Instant::now())));
+        if let Some(connection) = connection {
+            self.idle.push((connection, Instant::now()));
+        }
     }
 
     /// Returns true if the caller has to call [`close_idle`](Self::close_idle) periodically, until that returns false.

@@ -39,7 +39,9 @@ pub struct SenderContext {
 impl SenderContext {
     /// Makes sure that a success on another broker is noticed.
     pub fn watch_owners(&self) {
-        self.inquiry.iter().for_each(|inquiry| inquiry.watch(&self.scope));
+        if let Some(inquiry) = &self.inquiry {
+            inquiry.watch(&self.scope);
+        }
     }
 
     /// A new endpoint with the current options.

@@ -13,7 +13,7 @@ use super::server::Endpoint;
 use super::source::Source;
 use hqueue_delivery::Event;
 
-/// How often `auto` reviews its extra connections.
+/// How often `auto` reviews its extra connections. Another client of a full thread pool waits about this long for a thread.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -39,7 +39,9 @@ impl Dispatcher {
     /// Starts a sender or opens a connection, if ready sources need one.
     pub fn dispatch(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
         if endpoint.is_sharing() {
-            self.context.group.assign(endpoint).iter().for_each(|worker| self.start(worker));
+            for worker in &self.context.group.assign(endpoint) {
+                self.start(worker);
+            }
         }
         self.start(endpoint);
     }
@@ -148,7 +150,9 @@ impl Dispatcher {
         if !waiting.is_empty() {
             reporter.trouble.on_unreachable(&error.reason);
         }
-        waiting.into_iter().for_each(|source| source.notify(Event::Evict));
+        for source in waiting {
+            source.notify(Event::Evict);
+        }
         let _ = timeout(backoff, retry_now).await;
     }
 

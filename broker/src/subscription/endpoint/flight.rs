@@ -25,7 +25,9 @@ impl Flight<'_> {
     /// Finishes the first `consumed` messages, continues with the `kept` ones after them, and gives back the rest.
     pub fn keep(&mut self, consumed: u32, kept: u32) {
         let messages = self.batch.messages as usize;
-        self.rooms.iter_mut().for_each(|room| room.fit(kept, room.bytes() / messages * kept as usize));
+        for room in self.rooms.iter_mut() {
+            room.fit(kept, room.bytes() / messages * kept as usize);
+        }
         if consumed > 0 {
             self.context.group.on_consumed(self.endpoint, self.active);
             Arc::clone(self.source).acknowledge(self.batch, consumed);

@@ -109,7 +109,8 @@ impl EndpointGroup {
     pub(super) fn with_streak<T>(&self, change: impl FnOnce(&mut FailureStreak) -> T) -> T {
         let mut inner = self.inner.lock();
         let result = change(&mut inner.streak);
-        let (is_failing, dead_letters) = (inner.streak.is_failing(), inner.streak.dead());
+        let is_failing = inner.streak.is_failing();
+        let dead_letters = inner.streak.dead();
         if !std::mem::replace(&mut inner.is_reported, is_failing) && is_failing {
             let reason = self.reporter.last_logged_error();
             tracing::warn!(
@@ -186,7 +187,9 @@ impl EndpointGroup {
         let has_recovered = !inner.streak.is_failing() && std::mem::take(&mut inner.is_reported);
         let waiting = std::mem::take(&mut inner.waiting);
         store_counts(inner);
-        waiting.values().filter_map(|(source, _)| source.upgrade()).for_each(|source| source.notify(Event::Recovered));
+        for source in waiting.values().filter_map(|(source, _)| source.upgrade()) {
+            source.notify(Event::Recovered);
+        }
         if has_recovered {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
             tracing::info!(queue, subscriber, "subscription recovered: a message was consumed");
@@ -253,7 +256,8 @@ impl EndpointGroup {
     /// Records that a call has consumed messages, and wakes the partitions that were waiting for that.
     pub(super) fn on_consumed(&self, endpoint: &Arc<Endpoint>, active: &ActiveCall) {
         let Reporter { queue, name: subscriber, .. } = &*self.reporter;
-        let (mut inner, mut scheduler) = (self.inner.lock(), endpoint.scheduler());
+        let mut inner = self.inner.lock();
+        let mut scheduler = endpoint.scheduler();
         let was_reported = std::mem::take(&mut scheduler.is_reported);
         scheduler.health.on_consumed(active.trial);
         drop(scheduler);
@@ -338,9 +342,11 @@ impl EndpointGroup {
             );
         }
         // In a rolling deployment, the last healthy endpoint stops just after another has come back.
-        for other in others.iter().filter(|_| before == State::Healthy && !has_healthy) {
-            other.scheduler().health.probe_now();
-            other.retry_now.notify_waiters();
+        if before == State::Healthy && !has_healthy {
+            for other in &others {
+                other.scheduler().health.probe_now();
+                other.retry_now.notify_waiters();
+            }
         }
         if !others.is_empty() {
             self.reroute();
@@ -349,7 +355,8 @@ impl EndpointGroup {
 
     /// Moves the ready and waiting sources whose partitions now have another endpoint.
     pub(super) fn reroute(&self) {
-        let (mut ready, mut waiting) = (Vec::new(), Vec::new());
+        let mut ready = Vec::new();
+        let mut waiting = Vec::new();
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
         let route = inner.routes.snapshot();
@@ -367,8 +374,12 @@ impl EndpointGroup {
         }
         drop(route);
         drop(guard);
-        ready.into_iter().for_each(|source| source.end_turn());
-        waiting.into_iter().for_each(|source| source.notify(Event::Rerouted));
+        for source in ready {
+            source.end_turn();
+        }
+        for source in waiting {
+            source.notify(Event::Rerouted);
+        }
     }
 }
 
@@ -377,5 +388,7 @@ fn store_counts(mut inner: MutexGuard<'_, Inner>) {
     let changed = inner.streak.take_changed();
     let sources: Vec<_> = changed.iter().filter_map(|partition| inner.counted.get(partition)?.upgrade()).collect();
     drop(inner);
-    sources.into_iter().for_each(Source::store_checkpoint);
+    for source in sources {
+        source.store_checkpoint();
+    }
 }

@@ -16,7 +16,7 @@ use crate::subscription::health::{Evidence, FailureStreak, Place};
 use crate::subscription::report::Reporter;
 use crate::tasks::TaskScope;
 
-/// How long a failed call waits for the answers.
+/// How long a failed call waits for the answers. It keeps its connection meanwhile.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A broker that has timed out is left out for this long, so that it does not slow down every retry.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -96,7 +96,8 @@ impl Inquiry {
         if self.rounds.compare_exchange(seen, seen + 1, SeqCst, SeqCst).is_err() {
             return;
         }
-        let (Reporter { queue, name, .. }, asked) = (&*self.reporter, Instant::now());
+        let Reporter { queue, name, .. } = &*self.reporter;
+        let asked = Instant::now();
         silent.retain(|_, since| asked - *since < SILENCE);
         let questions = self.owners.of(queue).into_iter().map(|broker| {
             let is_silent = silent.contains_key(&broker);
@@ -106,9 +107,12 @@ impl Inquiry {
                 (broker, answer)
             }
         });
-        let (results, mut answers) = (join_all(questions).await, Vec::new());
+        let results = join_all(questions).await;
+        let mut answers = Vec::new();
         for (broker, answer) in results {
-            silent.extend(answer.is_err().then(|| (Arc::clone(&broker), asked)));
+            if answer.is_err() {
+                silent.insert(Arc::clone(&broker), asked);
+            }
             answers.push((broker, answer.ok().flatten()));
         }
         self.group.learn(&answers, asked);

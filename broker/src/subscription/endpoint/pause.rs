@@ -8,7 +8,8 @@ use crate::time::Moment;
 
 /// Pauses it on every broker, unless it has moved to another address.
 pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str) {
-    let (queue, subscriber) = (&reporter.queue, &reporter.name);
+    let queue = &reporter.queue;
+    let subscriber = &reporter.name;
     let is_ours = |address: &String| WebhookUrl::parse(address).is_ok_and(|url| url.to_string() == *endpoint.address);
     let pause = |record: &mut SubscriberRecord| {
         if !endpoint.closed.is_cancelled() && record.addresses.iter().any(is_ours) {

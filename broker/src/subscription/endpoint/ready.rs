@@ -41,13 +41,15 @@ impl ReadyQueue {
 
     /// Adds sources that have waited longer than these.
     pub fn prepend(&mut self, earlier: Self) {
-        earlier.0.into_iter().rev().for_each(|source| self.0.push_front(source));
+        for source in earlier.0.into_iter().rev() {
+            self.0.push_front(source);
+        }
     }
 
     /// Removes the sources of the matching partitions.
     pub fn take(&mut self, matches: impl Fn(i16) -> bool) -> Self {
-        let taken;
-        (taken, self.0) = self.0.drain(..).partition(|source| matches(source.partition()));
+        let (taken, kept) = self.0.drain(..).partition(|source| matches(source.partition()));
+        self.0 = kept;
         Self(taken)
     }
 }

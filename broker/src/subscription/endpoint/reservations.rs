@@ -118,7 +118,9 @@ impl Member {
             self.group.upgrade()?.review(&endpoint);
             // Each source then queues again, which starts a sender if it can.
             let ready = std::mem::take(&mut endpoint.scheduler().ready);
-            ready.into_iter().for_each(|source| source.end_turn());
+            for source in ready {
+                source.end_turn();
+            }
         }
         let scheduler = endpoint.scheduler();
         reservation.filter(|_| scheduler.health.calls() > u32::from(scheduler.is_settling))

@@ -128,7 +128,8 @@ impl Scheduler {
     /// The previous and the current state, if they differ.
     pub fn state_change(&mut self) -> Option<(State, State)> {
         let now = self.state(Instant::now());
-        Some((std::mem::replace(&mut self.reviewed_state, now), now)).filter(|(before, now)| before != now)
+        let before = std::mem::replace(&mut self.reviewed_state, now);
+        (before != now).then_some((before, now))
     }
 
     pub const fn is_busy(&self) -> bool {
@@ -285,7 +286,7 @@ impl Scheduler {
     }
 
     pub fn end_probe(&mut self, is_served: bool, connection: Option<Connection>) {
-        self.connections.end_probe(connection.filter(|_| !self.is_closed));
+        self.connections.end_probe(if self.is_closed { None } else { connection });
         if !is_served {
             let now = Instant::now();
             self.tuning.concurrency.on_probe_failed(self.connections.open(), now);

@@ -35,8 +35,10 @@ pub struct MessageSender<'a> {
 impl MessageSender<'_> {
     /// Makes at most one call.
     pub async fn serve(self, source: Arc<dyn Source>, capacity: Capacity, settings: &Settings) {
-        let (SenderContext { group, gate, reporter, metadata, scope, .. }, endpoint) = (self.context, self.endpoint);
-        let (partition, capacity) = (source.partition(), settings.limits.restrict(capacity));
+        let SenderContext { group, gate, reporter, metadata, scope, .. } = self.context;
+        let endpoint = self.endpoint;
+        let partition = source.partition();
+        let capacity = settings.limits.restrict(capacity);
         let Some((mut batch, mut rooms)) = prepare(self.context, settings, endpoint, &source, capacity).await else {
             endpoint.scheduler().end_task();
             return source.end_turn();
@@ -55,10 +57,10 @@ impl MessageSender<'_> {
             return source.end_turn();
         };
         // Delays a handover of the partition until the reply has been applied.
-        let ownership =
-            gate.ownership.enter_call(partition).filter(|_| gate.is_open(partition) && !settings.replaced.is_cancelled());
-        let Some(mut active) = ownership.as_ref().and_then(|_| endpoint.scheduler().begin_call(batch.messages, batch.bytes))
-        else {
+        let ownership = gate.ownership.enter_call(partition);
+        let may_begin = ownership.is_some() && gate.is_open(partition) && !settings.replaced.is_cancelled();
+        let active = if may_begin { endpoint.scheduler().begin_call(batch.messages, batch.bytes) } else { None };
+        let Some(mut active) = active else {
             endpoint.scheduler().end_task();
             Arc::clone(&source).cancel(batch, None);
             return source.end_turn();
@@ -72,7 +74,7 @@ impl MessageSender<'_> {
         let next = endpoint.scheduler().ready.front().cloned();
         next.unwrap_or_else(|| Arc::clone(&source)).prefetch(capacity);
         let mut can_call = true;
-        if let Some(reservation) = quarantine.as_ref().filter(|_| is_alone) {
+        if is_alone && let Some(reservation) = &quarantine {
             can_call = Box::pin(reservations::settle(gate, metadata.coordinator(), endpoint, partition, reservation)).await;
             active.restart();
         }
@@ -123,7 +125,8 @@ async fn prepare(
         };
         let (memory, mut rooms) = endpoint.closed.run_until_cancelled(acquire).await?;
         let [_, wide] = &rooms;
-        (capacity.messages, capacity.bytes) = (wide.messages(), wide.bytes());
+        capacity.messages = wide.messages();
+        capacity.bytes = wide.bytes();
         let max_bytes = memory.max_bytes();
         let allowed = Capacity { bytes: capacity.bytes.min(max_bytes), ..capacity };
         let batch = Arc::clone(source).next_batch(allowed, Arc::clone(&endpoint.address), memory).await?;
@@ -132,13 +135,17 @@ async fn prepare(
             Arc::clone(source).cancel(batch, None);
             continue;
         }
-        rooms.iter_mut().for_each(|room| room.fit(batch.messages, batch.bytes));
+        for room in &mut rooms {
+            room.fit(batch.messages, batch.bytes);
+        }
         let wait = if is_paid { Duration::ZERO } else { settings.limits.pace(batch.messages, batch.bytes) };
         if wait.is_zero() {
             return Some((batch, rooms));
         }
         // Hold no memory during the wait, and then take a batch of the size that was paid for.
-        (capacity.messages, capacity.bytes, is_paid) = (batch.messages, batch.bytes, true);
+        capacity.messages = batch.messages;
+        capacity.bytes = batch.bytes;
+        is_paid = true;
         Arc::clone(source).cancel(batch, Some(wait));
         drop(rooms);
         Box::pin(endpoint.closed.run_until_cancelled(settings.replaced.run_until_cancelled(sleep(wait)))).await??;

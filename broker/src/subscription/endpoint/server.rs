@@ -170,7 +170,9 @@ impl Endpoint {
     pub(super) fn close(&self) {
         self.closed.cancel();
         let ready = self.scheduler().close();
-        ready.into_iter().for_each(|source| source.end_turn());
+        for source in ready {
+            source.end_turn();
+        }
     }
 
     /// Whether a call may be in flight.

@@ -31,7 +31,9 @@ impl EndpointSet {
         let create = |spec| context.endpoint(spec);
         let mut draining = self.draining.lock();
         let Some(removed) = context.group.update(specs, context.gate.ownership.partitions(), create) else { return false };
-        removed.iter().for_each(|endpoint| endpoint.close());
+        for endpoint in &removed {
+            endpoint.close();
+        }
         draining.extend(removed);
         draining.retain(|endpoint| endpoint.is_busy());
         drop(draining);
@@ -79,7 +81,9 @@ impl EndpointSet {
         let context = &self.dispatcher.context;
         context.group.share(context.options().ordering != Ordering::Partition);
         context.group.reroute();
-        context.group.endpoints().iter().for_each(|endpoint| self.dispatcher.dispatch(endpoint));
+        for endpoint in &context.group.endpoints() {
+            self.dispatcher.dispatch(endpoint);
+        }
     }
 
     /// The removed endpoints that have a call in flight.

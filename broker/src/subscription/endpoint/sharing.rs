@@ -38,7 +38,8 @@ impl SharedQueue {
         self.ready.prepend(changed.scheduler().take_surplus());
         let mut workers = if self.ready.is_empty() { Vec::new() } else { candidates(routes) };
         let slots = workers.iter().map(|worker| worker.slots).sum::<u32>().div_ceil(self.ready.count().max(1));
-        let (mut assigned, mut skipped) = (Vec::new(), ReadyQueue::default());
+        let mut assigned = Vec::new();
+        let mut skipped = ReadyQueue::default();
         while workers.iter().any(|worker| worker.busy < worker.slots)
             && let Some(source) = self.ready.pop()
         {
@@ -72,7 +73,8 @@ impl SharedQueue {
 }
 
 fn candidates(routes: &Routes) -> Vec<Candidate<'_>> {
-    let (now, mut workers) = (Instant::now(), Vec::new());
+    let now = Instant::now();
+    let mut workers = Vec::new();
     for (endpoint, takes) in routes.workers() {
         let scheduler = endpoint.scheduler();
         let (busy, slots) = scheduler.load();

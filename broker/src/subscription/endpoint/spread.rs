@@ -1,24 +1,25 @@
 //! Which endpoint serves which partition: a function of the partitions and the endpoints alone, so that it comes out the same everywhere.
 //!
-//! Every partition ranks the endpoints by a hash of its number and their names, and goes to the first that has not its fair share yet. So
+//! Every partition ranks the endpoints by a hash of its number and their names, and goes to the first that does not have its fair share yet. So
 //! shares differ by one at most, and most partitions stay where they are when an endpoint comes or goes.
 
 /// The rank of an endpoint for a partition: the highest goes first.
 #[must_use]
 pub fn rank(partition: i16, endpoint: &str) -> u64 {
-    // FNV-1a, and a last mix so that neighbours part.
+    // FNV-1a, and a final mix that separates adjacent partitions.
     let bytes = endpoint.bytes().chain(partition.to_be_bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed ^ (mixed >> 29)
 }
 
-/// The endpoint of every partition, by index. `takes` tells which endpoints take a partition; nobody: `None`.
+/// The endpoint of every partition, by index. `takes` tells which endpoints take a partition. If none does, its entry is `None`.
 #[must_use]
 pub fn spread(partitions: i16, endpoints: &[&str], takes: impl Fn(usize, i16) -> bool) -> Vec<Option<usize>> {
     let total = usize::try_from(partitions).unwrap_or_default();
     // Only as many endpoints as the remainder may have one more than the smallest share.
-    let (smallest, mut larger_left) = (total / endpoints.len().max(1), total % endpoints.len().max(1));
+    let smallest = total / endpoints.len().max(1);
+    let mut larger_left = total % endpoints.len().max(1);
     let mut loads = vec![0usize; endpoints.len()];
     let mut table = Vec::with_capacity(total);
     for partition in 0..partitions {
@@ -26,8 +27,8 @@ pub fn spread(partitions: i16, endpoints: &[&str], takes: impl Fn(usize, i16) ->
         let mut takers: Vec<(u64, usize)> = ranked().filter(|(_, index)| takes(*index, partition)).collect();
         let nobody = takers.is_empty();
         if nobody {
-            // Who is registered in partitions of other brokers is not seen here. They count as if everybody were: so all brokers
-            // draw one table, and the shares are even over all of them.
+            // This broker cannot see the registrations in other brokers' partitions, and assumes that every endpoint has one. All
+            // brokers then compute the same table, and the shares are even over all of them.
             takers.extend(ranked());
         }
         takers.sort_unstable_by(|a, b| b.cmp(a));
@@ -39,7 +40,7 @@ pub fn spread(partitions: i16, endpoints: &[&str], takes: impl Fn(usize, i16) ->
             larger_left = larger_left.saturating_sub((*load == smallest).into());
             *load += 1;
         }
-        table.push(chosen.filter(|_| !nobody));
+        table.push(if nobody { None } else { chosen });
     }
     table
 }

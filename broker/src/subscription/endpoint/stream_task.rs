@@ -48,7 +48,9 @@ impl<T> StreamTask<T> {
         let was_running = std::mem::replace(&mut state.is_running, true);
         let waker = state.waker.take();
         drop(state);
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
         !was_running
     }
 
@@ -93,9 +95,11 @@ impl<T> StreamTask<T> {
                     senders.others.push(sender(start));
                 }
             }
-            let first = senders.first.as_mut().as_pin_mut().filter(|_| std::mem::take(&mut is_first_due));
-            if first.is_some_and(|first| first.poll(cx).is_ready()) {
-                senders.first.set(None);
+            if is_first_due && let Some(first) = senders.first.as_mut().as_pin_mut() {
+                is_first_due = false;
+                if first.poll(cx).is_ready() {
+                    senders.first.set(None);
+                }
             }
             while senders.others.poll_next(cx).is_ready() {}
             if !self.has_starting(cx) {

@@ -19,6 +19,7 @@ use super::flight::Flight;
 use crate::subscription::outcome::{JOB_GRACE, Outcome};
 use crate::subscription::transport::{Ending, Job, Lost, Report};
 
+/// How often a job is checked against its time limit and its partition. It bounds how late either is noticed.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Limits and backoffs lapse with time, which no other event may notice while every call is a long job.
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(3);
@@ -64,7 +65,11 @@ impl Supervisor<'_> {
                 let limit = duration::format(limit);
                 break (Outcome::Overrun(format!("{} did not finish within {limit} (--max-run-time)", endpoint.address)), 0);
             }
-            unwanted_since = self.is_unwanted().then(|| unwanted_since.unwrap_or_else(Instant::now));
+            if !self.is_unwanted() {
+                unwanted_since = None;
+            } else if unwanted_since.is_none() {
+                unwanted_since = Some(Instant::now());
+            }
             if unwanted_since.is_some_and(|at| at.elapsed() >= RELEASE_AFTER) || context.scope.abort.is_cancelled() {
                 job.handle.release();
                 break (Outcome::Moved, 0);

@@ -115,7 +115,8 @@ impl BatchSizer {
 
     /// The endpoint said that a batch of this many stored bytes is too large.
     pub fn on_size_rejected(&mut self, bytes: usize) {
-        (self.max_bytes, self.calls_since_raise) = (self.max_bytes.min(bytes / 2).max(1), 0);
+        self.max_bytes = self.max_bytes.min(bytes / 2).max(1);
+        self.calls_since_raise = 0;
     }
 
     /// A call timed out, or the server dropped it for its size.
@@ -159,7 +160,8 @@ mod tests {
     #[test]
     fn brief_calls_are_short_unless_that_would_cost_throughput() {
         for (per_call_us, per_message_us, sizes) in [(0, 100_000, 2..=2), (200, 1000, 3..=5), (50_000, 10, 1000..=1000)] {
-            let (mut sizer, mut size) = (BatchSizer::new(Duration::from_secs(30)), 1);
+            let mut sizer = BatchSizer::new(Duration::from_secs(30));
+            let mut size = 1;
             for _ in 0..30 {
                 sizer.on_success(size, Duration::from_micros(per_call_us + per_message_us * u64::from(size)));
                 size = sizer.brief_size(4, true, true).min(1000);
@@ -172,7 +174,9 @@ mod tests {
     fn one_lucky_call_does_not_keep_the_brief_calls_small() {
         let mut sizer = BatchSizer::new(Duration::from_secs(30));
         sizer.on_success(1, Duration::from_millis(8));
-        (0..30).for_each(|_| sizer.on_success(sizer.brief_size(4, true, true).min(1000), Duration::from_millis(50)));
+        for _ in 0..30 {
+            sizer.on_success(sizer.brief_size(4, true, true).min(1000), Duration::from_millis(50));
+        }
         assert!(sizer.brief_size(4, true, true) >= 1000);
     }
 

@@ -82,7 +82,8 @@ impl Measurement {
     }
 
     fn improves_on(self, earlier: Self) -> bool {
-        let (added, gain) = (self.concurrency() / earlier.concurrency() - 1.0, self.throughput() / earlier.throughput() - 1.0);
+        let added = self.concurrency() / earlier.concurrency() - 1.0;
+        let gain = self.throughput() / earlier.throughput() - 1.0;
         // Much longer calls mean that the queue has only moved into the server.
         let waits_less = self.delay() <= earlier.delay().mul_f64(MAX_DELAY_RATIO) && self.call_time() <= earlier.call_time() * 2;
         gain >= added.max(0.0) * MIN_EFFICIENCY || (waits_less && gain >= -MAX_THROUGHPUT_LOSS)
@@ -248,7 +249,8 @@ impl ConcurrencyLimit {
 
     /// Probes that failed during an outage say nothing about the server's capacity.
     pub fn on_recovered(&mut self) {
-        (self.ceiling, self.failed_probes) = (None, 0);
+        self.ceiling = None;
+        self.failed_probes = 0;
     }
 
     fn end_round(&mut self, now: Instant) {
@@ -333,7 +335,9 @@ mod tests {
             let in_flight = limit.limit().min(partitions);
             let sample = Sample { started: now, messages, in_flight, waiting: partitions - in_flight };
             now += call_time * in_flight / in_flight.min(threads);
-            (0..in_flight).for_each(|_| limit.record(sample, now));
+            for _ in 0..in_flight {
+                limit.record(sample, now);
+            }
             seen.push(in_flight);
         }
         seen.sort_unstable();
@@ -364,12 +368,17 @@ mod tests {
     /// Makes rounds of calls to a server that refuses those beyond its slots. Returns how many it refused.
     fn refused(limit: &mut ConcurrencyLimit, now: &mut Instant, slots: u32, rounds: u32) -> u32 {
         let round = |_| {
-            let (calls, started) = (limit.limit(), *now);
+            let calls = limit.limit();
+            let started = *now;
             *now += Duration::from_millis(50);
             // A refusal is quick, so its connection is used several times.
-            (0..4).flat_map(|_| slots..calls).for_each(|others| limit.on_refused(started, others, *now));
+            for others in (0..4).flat_map(|_| slots..calls) {
+                limit.on_refused(started, others, *now);
+            }
             let sample = Sample { started, messages: 1, in_flight: calls.min(slots), waiting: 1 };
-            (0..sample.in_flight).for_each(|_| limit.record(sample, *now));
+            for _ in 0..sample.in_flight {
+                limit.record(sample, *now);
+            }
             4 * calls.saturating_sub(slots)
         };
         (0..rounds).map(round).sum()

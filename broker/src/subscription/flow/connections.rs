@@ -16,7 +16,8 @@ pub struct ConnectionAccount {
 
 impl ConnectionAccount {
     pub fn new(budget: Arc<DeliveryBudget>, connection_bytes: usize) -> Self {
-        let [first, held] = [&budget.first_connections, &budget.connections].map(|budget| budget.count(Tenant::BROKER, 0));
+        let first = budget.first_connections.count(Tenant::BROKER, 0);
+        let held = budget.connections.count(Tenant::BROKER, 0);
         Self { budget, connection_bytes, first, held }
     }
 
@@ -51,7 +52,9 @@ mod tests {
             let budget = DeliveryBudget::new(32 << 20);
             let mut accounts: Vec<_> = (0..endpoints).map(|_| ConnectionAccount::new(Arc::clone(&budget), 32 << 10)).collect();
             for _ in 0..100 {
-                accounts.iter_mut().for_each(|account| account.set_open(account.limit()));
+                for account in &mut accounts {
+                    account.set_open(account.limit());
+                }
                 assert!(budget.used() <= 4 << 20);
             }
             assert!(accounts.iter().all(|account| expected.contains(&account.limit())), "{endpoints} endpoints");

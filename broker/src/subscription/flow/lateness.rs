@@ -223,7 +223,9 @@ mod tests {
             let allowed = lateness.calls(1, calls.len().try_into().unwrap(), STEP);
             calls.resize_with(calls.len().max(allowed as usize), || call(true));
             advance(STEP).await;
-            calls.iter_mut().for_each(|call| _ = lateness.check(call, STEP));
+            for call in calls.iter_mut() {
+                _ = lateness.check(call, STEP);
+            }
         }
         calls.len()
     }
@@ -264,7 +266,9 @@ mod tests {
     async fn a_slow_webhook_s_request_is_late_sooner_than_a_server_s_call() {
         for (consumer, steps) in [(Consumer::Webhook, 15), (Consumer::Server, 40)] {
             let mut lateness = Lateness::new(consumer);
-            (0..8).for_each(|_| lateness.on_success(Duration::from_secs(1), STEP));
+            for _ in 0..8 {
+                lateness.on_success(Duration::from_secs(1), STEP);
+            }
             let mut call = call(false);
             advance(STEP * (steps - 1)).await;
             assert!(!lateness.check(&mut call, STEP));

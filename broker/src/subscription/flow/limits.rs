@@ -38,7 +38,8 @@ impl Limits {
     /// Charges a batch to the rate limits, and returns how long to wait before sending it.
     pub fn pace(&self, messages: u32, bytes: usize) -> Duration {
         let Some(rates) = &self.rates else { return Duration::ZERO };
-        let (mut rates, now) = (rates.lock(), Instant::now());
+        let mut rates = rates.lock();
+        let now = Instant::now();
         rates.0.take(messages.into(), now).max(rates.1.take(bytes as u64, now))
     }
 }

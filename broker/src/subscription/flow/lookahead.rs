@@ -43,15 +43,18 @@ impl Lookahead {
 
     pub fn set_bytes(&mut self, bytes: usize) {
         let bytes = bytes.saturating_sub(FREE_BYTES);
-        if (bytes > 0) != (self.held.size() > 0) {
-            self.share.holders.fetch_add(usize::from(bytes > 0).wrapping_sub(usize::from(self.held.size() > 0)), Relaxed);
+        let was_holder = self.held.size() > 0;
+        if bytes > 0 && !was_holder {
+            self.share.holders.fetch_add(1, Relaxed);
+        } else if bytes == 0 && was_holder {
+            self.share.holders.fetch_sub(1, Relaxed);
         }
         self.held.set(bytes);
     }
 
     pub fn max_bytes(&self) -> usize {
-        let (quota, workers) =
-            (self.held.budget().capacity(), self.share.holders.load(Relaxed) + usize::from(self.held.size() == 0));
+        let quota = self.held.budget().capacity();
+        let workers = self.share.holders.load(Relaxed) + usize::from(self.held.size() == 0);
         let part_of = |capacity| self.held.left_of(capacity) / (workers + 1);
         FREE_BYTES + part_of(quota).min(self.earned).max(part_of(quota / 2))
     }
@@ -95,8 +98,11 @@ mod tests {
     #[test]
     fn stalled_workers_leave_half_to_one_that_makes_progress() {
         let budget = DeliveryBudget::new(4 * QUOTA);
-        let (mut stalled, mut healthy) = (workers(&budget, 50), workers(&budget, 1));
-        stalled.iter_mut().for_each(|worker| worker.set_bytes(worker.max_bytes().min(2000 * LANE_BYTES)));
+        let mut stalled = workers(&budget, 50);
+        let mut healthy = workers(&budget, 1);
+        for worker in &mut stalled {
+            worker.set_bytes(worker.max_bytes().min(2000 * LANE_BYTES));
+        }
         assert!(budget.used() <= QUOTA / 2);
         let smallest: Vec<usize> = (0..10).map(|_| consume(&mut healthy)).collect();
         assert!(smallest[0] == 20 && smallest[9] * LANE_BYTES > 96_000, "{smallest:?}");
@@ -108,7 +114,11 @@ mod tests {
     fn busy_workers_share_the_quota() {
         let budget = DeliveryBudget::new(4 * QUOTA);
         let mut busy = workers(&budget, 50);
-        let smallest = (0..200).map(|_| consume(&mut busy)).inspect(|_| assert!(budget.used() <= QUOTA)).last().unwrap();
+        let mut smallest = 0;
+        for _ in 0..200 {
+            smallest = consume(&mut busy);
+            assert!(budget.used() <= QUOTA);
+        }
         assert!(smallest > QUOTA / LANE_BYTES / busy.len() / 2, "{smallest}");
     }
 }

@@ -29,7 +29,9 @@ impl Overload {
 
     pub fn on_success(&mut self) {
         self.score = self.score.saturating_sub(1);
-        self.fewest_others.take_if(|_| self.score == 0);
+        if self.score == 0 {
+            self.fewest_others = None;
+        }
     }
 
     /// Returns the new limit, if it changes. During a trial, `settled` is the limit before it.
@@ -41,7 +43,8 @@ impl Overload {
             return None;
         }
         let fewest = self.fewest_others.map_or(others, |fewest| fewest.min(others));
-        (self.score, self.fewest_others) = (self.score + REFUSAL_WEIGHT, Some(fewest));
+        self.score += REFUSAL_WEIGHT;
+        self.fewest_others = Some(fewest);
         if self.score < MIN_SCORE + limit / 2 {
             return None;
         }

@@ -135,7 +135,8 @@ impl Tuning {
 
     /// `in_flight` includes this call, and `waiting` counts the sources that have no connection.
     pub fn end_call(&mut self, call: &Measured, outcome: &Outcome, in_flight: u32, waiting: u32) {
-        let (now, started) = (Instant::now(), call.started);
+        let now = Instant::now();
+        let started = call.started;
         let is_hanging = self.lateness.is_hanging(call);
         let working = (in_flight + u32::from(is_hanging)).saturating_sub(self.lateness.hanging()).max(1);
         match *outcome {

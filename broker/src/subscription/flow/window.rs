@@ -1,5 +1,7 @@
-//! How much may be on its way at a time: of a subscription, over all of its partitions and endpoints, and at each endpoint, where it begins
-//! with one batch (slow start): several connections to a consumer that has just started, or is ill, do not all call it at once.
+//! Limits the messages and bytes in flight, for a subscription and for each of its endpoints.
+//!
+//! An endpoint's window starts at one batch (slow start), so that many connections do not all call a consumer that has just started or
+//! is failing.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,12 +10,12 @@ use tokio::sync::Notify;
 /// Messages and bytes in flight, and the most that may be.
 #[derive(Debug)]
 pub struct Window {
-    now: Mutex<Now>,
+    state: Mutex<State>,
     freed: Notify,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Now {
+struct State {
     least: Amount,
     most: Amount,
     used: Amount,
@@ -27,19 +29,12 @@ struct Amount {
     bytes: usize,
 }
 
-/// A part of the window; it is given back with this value.
+/// A part of the window, which is returned on drop.
 #[derive(Debug)]
 pub struct Room {
     window: Arc<Window>,
     has: Amount,
-    ended: Option<Ended>,
-}
-
-/// How the call ended that took a room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ended {
-    Well,
-    Ill,
+    has_succeeded: Option<bool>,
 }
 
 impl Amount {
@@ -65,14 +60,14 @@ impl Amount {
 }
 
 impl Window {
-    /// `messages` 0: as many as come.
+    /// A fixed window. If `messages` is 0, only the bytes are limited.
     #[must_use]
     pub fn new(messages: u32, bytes: usize) -> Arc<Self> {
         let most = Amount::new(messages, bytes);
         Self::between(most, most)
     }
 
-    /// Begins with one batch, doubles with each call that ends well and is halved by each that ends ill. Each is messages and bytes.
+    /// Starts at one batch, doubles with each success and halves with each failure. Both arguments are messages and bytes.
     #[must_use]
     pub fn slowly(batch: (u32, usize), most: (u32, usize)) -> Arc<Self> {
         let most = Amount::new(most.0, most.1);
@@ -80,23 +75,24 @@ impl Window {
     }
 
     fn between(least: Amount, most: Amount) -> Arc<Self> {
-        let now = Now { least, most, used: Amount { messages: 0, bytes: 0 }, limit: least };
-        Arc::new(Self { now: Mutex::new(now), freed: Notify::new() })
+        let state = State { least, most, used: Amount { messages: 0, bytes: 0 }, limit: least };
+        Arc::new(Self { state: Mutex::new(state), freed: Notify::new() })
     }
 
     /// Takes the limits of another window. What is in flight still counts.
     pub fn resize_like(&self, other: &Self) {
-        let (other, mut now) = (*other.lock(), self.lock());
-        let limit = if now.used.messages == 0 { other.least } else { now.limit.max(other.least).min(other.most) };
-        *now = Now { used: now.used, limit, ..other };
+        let other = *other.lock();
+        let mut state = self.lock();
+        let limit = if state.used.messages == 0 { other.least } else { state.limit.max(other.least).min(other.most) };
+        *state = State { used: state.used, limit, ..other };
         self.freed.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// At most so much of the window; waits while nothing is left of it.
+    /// Takes up to this much of the window, and waits while it is full.
     pub async fn room(self: &Arc<Self>, messages: u32, bytes: usize) -> Room {
         if let Some(room) = self.take(messages, bytes) {
             return room;
@@ -110,30 +106,29 @@ impl Window {
         }
     }
 
-    /// Nothing is left of it.
     pub fn is_full(&self) -> bool {
-        let Now { used, limit, .. } = *self.lock();
+        let State { used, limit, .. } = *self.lock();
         used.messages >= limit.messages || used.bytes >= limit.bytes
     }
 
     fn take(self: &Arc<Self>, messages: u32, bytes: usize) -> Option<Room> {
-        let mut now = self.lock();
+        let mut state = self.lock();
         let left = Amount {
-            messages: now.limit.messages.saturating_sub(now.used.messages),
-            bytes: now.limit.bytes.saturating_sub(now.used.bytes),
+            messages: state.limit.messages.saturating_sub(state.used.messages),
+            bytes: state.limit.bytes.saturating_sub(state.used.bytes),
         };
         if left.messages == 0 || left.bytes == 0 {
             return None;
         }
         let has = Amount { messages: messages.min(left.messages), bytes: bytes.min(left.bytes) };
-        now.used.messages += has.messages;
-        now.used.bytes += has.bytes;
-        drop(now);
+        state.used.messages += has.messages;
+        state.used.bytes += has.bytes;
+        drop(state);
         if has.messages < left.messages && has.bytes < left.bytes {
             // Another may want the rest.
             self.freed.notify_one();
         }
-        Some(Room { window: Arc::clone(self), has, ended: None })
+        Some(Room { window: Arc::clone(self), has, has_succeeded: None })
     }
 }
 
@@ -148,34 +143,34 @@ impl Room {
         self.has.bytes
     }
 
-    /// This is what is sent: what is left of the room is given back. A single message may be larger than the room.
+    /// Resizes the room to what is sent. A single message may be larger than the room.
     pub fn fit(&mut self, messages: u32, bytes: usize) {
-        let mut now = self.window.lock();
-        now.used.messages = now.used.messages - self.has.messages + messages;
-        now.used.bytes = now.used.bytes - self.has.bytes + bytes;
-        drop(now);
+        let mut state = self.window.lock();
+        state.used.messages = state.used.messages - self.has.messages + messages;
+        state.used.bytes = state.used.bytes - self.has.bytes + bytes;
+        drop(state);
         self.has = Amount { messages, bytes };
         self.window.freed.notify_one();
     }
 
-    /// How the call ended that it was for: what may be in flight follows.
-    pub const fn ended(&mut self, well: bool) {
-        self.ended = Some(if well { Ended::Well } else { Ended::Ill });
+    /// Records the result of the call, which resizes the window when the room is dropped.
+    pub const fn ended(&mut self, has_succeeded: bool) {
+        self.has_succeeded = Some(has_succeeded);
     }
 }
 
 impl Drop for Room {
     fn drop(&mut self) {
-        let mut now = self.window.lock();
-        let Now { least, most, .. } = *now;
-        now.used.messages -= self.has.messages;
-        now.used.bytes -= self.has.bytes;
-        match self.ended {
-            Some(Ended::Well) => now.limit = now.limit.doubled().min(most),
-            Some(Ended::Ill) => now.limit = now.limit.halved().max(least),
+        let mut state = self.window.lock();
+        let State { least, most, .. } = *state;
+        state.used.messages -= self.has.messages;
+        state.used.bytes -= self.has.bytes;
+        match self.has_succeeded {
+            Some(true) => state.limit = state.limit.doubled().min(most),
+            Some(false) => state.limit = state.limit.halved().max(least),
             None => {}
         }
-        drop(now);
+        drop(state);
         self.window.freed.notify_one();
     }
 }
@@ -226,7 +221,8 @@ mod tests {
         let most = Arc::new(std::sync::atomic::AtomicU32::new(0));
         let tasks: Vec<_> = (0..50)
             .map(|n| {
-                let (window, most) = (Arc::clone(&window), Arc::clone(&most));
+                let window = Arc::clone(&window);
+                let most = Arc::clone(&most);
                 tokio::spawn(async move {
                     for _ in 0..20 {
                         let mut room = window.room(1 + n % 4, 1000).await;

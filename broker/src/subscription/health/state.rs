@@ -21,9 +21,9 @@ use tokio::time::Instant;
 use super::streak::Place;
 use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY};
 
-/// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.
+/// After this many consecutive failures, other endpoints are preferred. One may be the message's fault, unless it is a timeout.
 const UNHEALTHY_AFTER: u32 = 2;
-/// The longest wait between probes of an endpoint whose partitions could go elsewhere.
+/// The longest wait between probes of an endpoint whose partitions could go elsewhere, so that it is used again soon after a repair.
 const MAX_PROBE_DELAY: Duration = Duration::from_secs(30);
 
 /// Best first.
@@ -150,7 +150,8 @@ impl Health {
 
     /// Ends the backoff, because the other endpoints have failed.
     pub const fn probe_now(&mut self) {
-        (self.probe_at, self.rounds) = (None, 0);
+        self.probe_at = None;
+        self.rounds = 0;
     }
 
     /// Also ends a wait that the endpoint has asked for.
@@ -161,13 +162,15 @@ impl Health {
 
     /// `is_proof`: the handler itself answered, and not only a proxy or the operating system.
     pub fn on_ping_answered(&mut self, is_proof: bool) {
-        (self.has_answered, self.needs_ping) = (true, false);
+        self.has_answered = true;
+        self.needs_ping = false;
         self.was_alive |= is_proof;
     }
 
     /// Returns how long to wait before the next ping. `jitter` is uniform in 0..1.
     pub fn on_ping_failed(&mut self, is_sole: bool, jitter: f64) -> Duration {
-        (self.failures, self.rounds) = (self.failures.saturating_add(1), self.rounds.saturating_add(1));
+        self.failures = self.failures.saturating_add(1);
+        self.rounds = self.rounds.saturating_add(1);
         self.probe_at = None;
         self.delay(if is_sole { MAX_OUTAGE_DELAY } else { MAX_PROBE_DELAY }, jitter)
     }
@@ -192,8 +195,11 @@ impl Health {
     /// The call has consumed a message. It may still fail on a later one.
     pub fn on_consumed(&mut self, trial: Trial) {
         self.on_accepted(trial.started);
-        (self.was_alive, self.has_answered) = (true, true);
-        (self.failures, self.rounds, self.probe_at) = (0, 0, None);
+        self.was_alive = true;
+        self.has_answered = true;
+        self.failures = 0;
+        self.rounds = 0;
+        self.probe_at = None;
     }
 
     /// Ends a call, and returns whether it has overlapped others.

@@ -121,7 +121,8 @@ impl FailureStreak {
             self.changed.extend(std::mem::take(&mut self.dead).into_keys());
         }
         for other in self.others.values_mut().filter(|other| other.last_charge < Some(at)) {
-            (other.charged, other.dead) = (0, 0);
+            other.charged = 0;
+            other.dead = 0;
         }
     }
 
@@ -162,7 +163,9 @@ impl FailureStreak {
     /// Returns false if the message has its place already.
     pub fn claim(&mut self, place: Place) -> bool {
         let is_new = !self.charged.contains(&place);
-        self.claims += u32::from(is_new);
+        if is_new {
+            self.claims += 1;
+        }
         is_new
     }
 
@@ -192,7 +195,9 @@ impl FailureStreak {
             } else {
                 former.get(broker).map(|counts| Counts { claims: 0, ..*counts })
             };
-            self.others.extend(counts.map(|counts| (Arc::clone(broker), counts)));
+            if let Some(counts) = counts {
+                self.others.insert(Arc::clone(broker), counts);
+            }
         }
         if let Some(at) = self.last_success {
             self.on_success(at);

@@ -75,7 +75,8 @@ fn doubtful(has_timed_out: bool, can_ping: bool) -> Outcome {
 
 #[test]
 fn a_doubtful_failure_counts_only_after_a_success_since_the_previous_one() {
-    let (mut fixture, bad_gateway) = (Fixture::new(), doubtful(false, false));
+    let mut fixture = Fixture::new();
+    let bad_gateway = doubtful(false, false);
     fixture.consume();
     assert!(!fixture.is_attempt(1, None, &bad_gateway));
     let since = Some(fixture.now);
@@ -89,7 +90,8 @@ fn a_doubtful_failure_counts_only_after_a_success_since_the_previous_one() {
 
 #[test]
 fn calls_that_break_together_are_repeated_one_at_a_time() {
-    let (mut fixture, closed) = (Fixture::new(), doubtful(false, true));
+    let mut fixture = Fixture::new();
+    let closed = doubtful(false, true);
     let since = Some(fixture.now);
     fixture.ping(true);
     for trial in [fixture.begin(), fixture.begin(), fixture.begin()] {
@@ -164,13 +166,15 @@ fn place(message: i64) -> Place {
 
 /// Each broker has its own clock.
 fn ask(asker: &mut Fixture, other: &mut Fixture) {
-    let (now, other_now) = (asker.tick(), other.tick());
+    let now = asker.tick();
+    let other_now = other.tick();
     asker.streak.learn(&[("other".into(), Some(other.streak.evidence([].into(), other_now)))], now..now);
 }
 
 #[test]
 fn brokers_with_different_clocks_share_the_limit() {
-    let (mut a, mut b) = (Fixture::new(), Fixture::new());
+    let mut a = Fixture::new();
+    let mut b = Fixture::new();
     b.now += Duration::from_secs(86_400);
     assert!(a.streak.charge(place(1), a.now) && a.streak.claim(place(2)));
     ask(&mut b, &mut a);

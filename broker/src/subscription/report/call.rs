@@ -61,7 +61,9 @@ impl Call {
             (Outcome::Rejected(_) | Outcome::Deferred { .. }, None) => (1, began, exchange.error_status),
             (_, None) => (messages, began, exchange.error_status),
         };
-        let (number, batch_id, error) = (attempts.saturating_add(1), exchange.batch_id, outcome.error().map(short));
+        let number = attempts.saturating_add(1);
+        let batch_id = exchange.batch_id;
+        let error = outcome.error().map(short);
         let topic = exchange.topic;
         let trace = exchange.trace.map(String::from);
         let details = AttemptOutcome::of(outcome).map(|outcome| Details {

@@ -213,7 +213,9 @@ impl Calls {
 impl Drop for Calls {
     fn drop(&mut self) {
         let mut recent = self.log.recent.lock();
-        recent.events.remove(&self.life).iter().for_each(|entry| recent.release(entry));
+        for entry in &recent.events.remove(&self.life) {
+            recent.release(entry);
+        }
     }
 }
 
@@ -266,7 +268,8 @@ mod tests {
     #[test]
     fn everybody_sees_what_is_theirs() {
         let log = Arc::new(CallLog::default());
-        let (one, other) = (Calls::new(&log, SubscriberKey::default()), Calls::new(&log, SubscriberKey::default()));
+        let one = Calls::new(&log, SubscriberKey::default());
+        let other = Calls::new(&log, SubscriberKey::default());
         one.note(Some(3), call(10, 20));
         one.note(Some(3), What::Moved { by: Mover::Seek, from: id(20), to: id(12) });
         one.note(None, What::Topics { before: TopicFilter::default() });

@@ -35,7 +35,8 @@ impl FailureFile {
     pub async fn start(data: &Path, failures: Arc<Failures>, scope: &TaskScope) -> Arc<Self> {
         let file = Arc::new(Self::new(data, failures));
         file.run(Self::load).await;
-        let (writer, stop) = (Arc::clone(&file), scope.stop.clone());
+        let writer = Arc::clone(&file);
+        let stop = scope.stop.clone();
         scope.spawn(async move {
             while stop.run_until_cancelled(writer.failures.changed.notified()).await.is_some() {
                 if !writer.run(Self::save).await {
@@ -142,7 +143,8 @@ mod tests {
             fail(&file, "noisy", number);
             assert!(file.path.metadata().unwrap().len() < 2 * MAX_BYTES as u64 + 1000);
         }
-        let (kept, reopened) = (numbers(&file, "noisy"), open(data.path()));
+        let kept = numbers(&file, "noisy");
+        let reopened = open(data.path());
         assert!(kept.len() < 100 && kept[0] == 999, "{kept:?}");
         assert_eq!((numbers(&reopened, "quiet"), numbers(&reopened, "noisy")), (vec![7], kept));
     }

@@ -126,7 +126,9 @@ impl Failures {
         for failure in self.state.lock().log.newest_first(key) {
             let Attempt { partition, first, error, .. } = &failure.call.attempt;
             let message = (*partition, (*first).into());
-            if let Some(error) = error.as_ref().filter(|_| messages.contains(&message)) {
+            if let Some(error) = error
+                && messages.contains(&message)
+            {
                 errors.entry(message).or_insert_with(|| error.clone());
             }
         }
@@ -139,7 +141,8 @@ impl Failures {
         state.traced_bytes -= traced;
         let freed: usize = state.log.remove(key).iter().map(|failure| failure.bytes()).sum();
         if freed > 0 {
-            (state.bytes, state.saved) = (state.bytes - freed, None);
+            state.bytes -= freed;
+            state.saved = None;
             self.changed.notify_one();
         }
     }
@@ -147,16 +150,21 @@ impl Failures {
     /// Inserts the failures of an earlier run before those of this one.
     pub(super) fn restore(&self, earlier: impl Iterator<Item = FailedCall>) {
         let mut restored = State::default();
-        earlier.for_each(|failure| restored.push(failure, self.max_bytes));
+        for failure in earlier {
+            restored.push(failure, self.max_bytes);
+        }
         let mut state = self.state.lock();
-        state.log.since(0).for_each(|failure| restored.push(failure.to_saved(), self.max_bytes));
+        for failure in state.log.since(0) {
+            restored.push(failure.to_saved(), self.max_bytes);
+        }
         *state = restored;
     }
 
     /// Returns the failures to save, and whether they replace the saved ones.
     pub(super) fn take_unsaved(&self, must_replace: bool) -> (Vec<Arc<Kept>>, bool) {
         let state = &mut *self.state.lock();
-        let saved = state.saved.replace(state.log.pushed()).filter(|_| !must_replace);
+        let saved = if must_replace { None } else { state.saved };
+        state.saved = Some(state.log.pushed());
         (state.log.since(saved.unwrap_or(0)).cloned().collect(), saved.is_none())
     }
 }

@@ -85,7 +85,9 @@ mod tests {
     #[test]
     fn the_longest_log_is_shortened_first_and_then_the_oldest() {
         let mut log = FairLog::default();
-        "quiet busy busy busy late".split(' ').zip(0..).for_each(|(key, entry)| log.push(&key, entry));
+        for (key, entry) in "quiet busy busy busy late".split(' ').zip(0..) {
+            log.push(&key, entry);
+        }
         assert_eq!(log.since(2).collect::<Vec<_>>(), [&2, &3, &4]);
         assert_eq!(std::iter::from_fn(|| log.evict()).collect::<Vec<_>>(), [1, 2, 0, 3, 4]);
         assert!(log.logs.is_empty() && log.ranks.is_empty());

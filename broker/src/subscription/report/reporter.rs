@@ -76,7 +76,8 @@ impl Reporter {
     }
 
     pub fn log_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {
-        let (queue, subscriber) = (&self.queue, &self.name);
+        let queue = &self.queue;
+        let subscriber = &self.name;
         if expired > 0 {
             tracing::warn!(
                 queue,
@@ -108,7 +109,8 @@ impl Reporter {
 
     /// Keeps the error for `status`, and logs it at a limited rate.
     pub fn note_error(&self, text: &str) {
-        let (mut last, logged) = (self.last_error.lock(), without_excerpt(text));
+        let mut last = self.last_error.lock();
+        let logged = without_excerpt(text);
         let is_new = last.as_ref().is_none_or(|last| without_excerpt(&last.text) != logged);
         if let Some(held_back) = self.error_lines.pass_up_to(if is_new { MAX_LINES } else { 1 }) {
             tracing::warn!(queue = self.queue, subscriber = self.name, held_back, event = "call_failed", "call failed: {logged}");

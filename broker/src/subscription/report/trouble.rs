@@ -67,7 +67,7 @@ impl Trouble {
         }
         // Another broker may have ended the outage, and the earlier failures must not begin a second one.
         let has_ended = seen.stored.outage.as_ref().is_some_and(|old| stored.outage.as_ref().is_none_or(|new| new.id != old.id));
-        if let Some(streak) = seen.streak.as_mut().filter(|_| has_ended) {
+        if has_ended && let Some(streak) = &mut seen.streak {
             streak.since = now;
         }
         if stored.outage.is_some() || seen.streak.is_some() {
@@ -159,7 +159,7 @@ impl Trouble {
     /// It is shown only while there are unsent events.
     pub fn set_warning(&self, warning: Option<String>) {
         if let Some(state) = &mut *self.0.lock() {
-            state.warning = warning.filter(|_| !state.seen.stored.unsent.is_empty());
+            state.warning = if state.seen.stored.unsent.is_empty() { None } else { warning };
         }
     }
 }

@@ -96,9 +96,9 @@ impl WebhookForwarder {
     pub async fn forward(&self, messages: &[TMessage], attempt: u32) -> Result<(), NotForwarded> {
         let mut bytes = Vec::new();
         // Writing to memory cannot fail.
-        messages
-            .iter()
-            .for_each(|message| drop(message.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true))));
+        for message in messages {
+            drop(message.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)));
+        }
         let (outcome, acknowledged, _) = match StoredSlice::from_stored(bytes.into()) {
             Ok(Some(slice)) => self.send(slice, attempt).await,
             Ok(None) => return Ok(()),
@@ -122,8 +122,11 @@ impl WebhookForwarder {
             if let Some((_, outcome)) = self.deferred.lock().as_ref().filter(|(until, _)| *until > Instant::now()) {
                 return (outcome.clone(), 0, Exchange::default());
             }
-            let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
-            let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
+            let messages = slice.count;
+            let bodies = Bodies::new(vec![slice], self.budget.reserve(0).await);
+            let bodies_ref = Arc::downgrade(&bodies);
+            let may_free = false.into();
+            let acknowledged = 0.into();
             let call = Outgoing {
                 bodies: bodies_ref,
                 partition: 0,

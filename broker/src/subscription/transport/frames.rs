@@ -134,7 +134,9 @@ impl BrokerFrame {
         }
         self.encode_notices(&mut out);
         Binary::write_end(&mut out);
-        let (envelope, mut pieces, mut from) = (Bytes::from(out), Vec::with_capacity(2 * cuts.len() + 1), 0);
+        let envelope = Bytes::from(out);
+        let mut pieces = Vec::with_capacity(2 * cuts.len() + 1);
+        let mut from = 0;
         for (cut, (_, push)) in cuts.into_iter().zip(&self.pushes) {
             pieces.push(envelope.slice(std::mem::replace(&mut from, cut)..cut));
             pieces.extend(push.slices().iter().map(|slice| slice.bytes.clone()));
@@ -146,17 +148,23 @@ impl BrokerFrame {
     fn encode_notices(&self, out: &mut Vec<u8>) {
         for (field, ids) in [(2, &self.cancelled), (6, &self.moved)].into_iter().filter(|(_, ids)| !ids.is_empty()) {
             list(out, field, Kind::I64, ids.len());
-            ids.iter().for_each(|id| Binary::write_number(out, Kind::I64, *id));
+            for id in ids {
+                Binary::write_number(out, Kind::I64, *id);
+            }
         }
         if let Some(owners) = &self.owners {
             list(out, 3, Kind::String, owners.len());
-            owners.iter().for_each(|owner| Binary::write_string(out, owner.as_bytes()));
+            for owner in owners {
+                Binary::write_string(out, owner.as_bytes());
+            }
         }
         if let Some(HQueueError { code, message, reason }) = self.error.clone().map(HQueueError::from) {
             Binary::write_field(out, Kind::Struct, 4, 0);
             number(out, 1, Kind::I32, code.unwrap_or_default().into());
             string(out, 2, &message.unwrap_or_default());
-            reason.inspect(|reason| number(out, 3, Kind::I32, (*reason).into()));
+            if let Some(reason) = reason {
+                number(out, 3, Kind::I32, reason.into());
+            }
             Binary::write_end(out);
         }
         if let Some(connections) = self.connections {
@@ -167,7 +175,9 @@ impl BrokerFrame {
 
 /// Reads a `TConsumerFrame`. Its results are reported after its jobs and slots, on which they can depend.
 pub fn read_consumer_frame(frame: &[u8], mut on_notice: impl FnMut(Announcement)) -> Result<(), WireError> {
-    let (at, mut results, mut detach) = (&mut 0, None, false);
+    let at = &mut 0;
+    let mut results = None;
+    let mut detach = false;
     while let Some(field) = Binary::field(frame, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::List) => {
@@ -202,7 +212,8 @@ fn read_structs<T>(
 }
 
 fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
-    let (mut job, mut ids) = (NamedJob::empty(), Vec::new());
+    let mut job = NamedJob::empty();
+    let mut ids = Vec::new();
     while let Some(field) = Binary::field(frame, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::I64) => job.id = binary::read_i64(frame, at)?,
@@ -217,7 +228,8 @@ fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
 }
 
 fn read_id(frame: &[u8], at: &mut usize) -> Result<Option<MessageId>, WireError> {
-    let (mut timestamp, mut sequence) = (None, 0);
+    let mut timestamp = None;
+    let mut sequence = 0;
     while let Some(field) = Binary::field(frame, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::I64) => timestamp = Some(binary::read_i64(frame, at)?),
@@ -302,7 +314,8 @@ mod tests {
         );
         let mut bytes = Vec::new();
         frame.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)).unwrap();
-        let (mut notices, reason) = (Vec::new(), format!("a b {}", "c".repeat(1020)));
+        let mut notices = Vec::new();
+        let reason = format!("a b {}", "c".repeat(1020));
         read_consumer_frame(&bytes, |notice| notices.push(notice)).unwrap();
         let result = PushResult {
             id: 7,

@@ -43,7 +43,7 @@ impl Report {
             }
             (None, ..) => Outcome::Failed(reason.unwrap_or_else(|| "the subscriber failed, and gave no reason".to_owned())),
         };
-        let trace = trace.filter(|_| matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)));
+        let trace = if matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)) { trace } else { None };
         Self::Ended { outcome, acknowledged: consumed, trace }
     }
 }

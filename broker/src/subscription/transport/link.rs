@@ -92,7 +92,9 @@ impl Link {
         let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
         link.state.lock().results = Results::charged_to(memory);
         link.state.lock().last_heard = Some(Instant::now());
-        running.into_iter().for_each(|job| link.apply(Announcement::Running(NamedJob::from_wire(job))));
+        for job in running {
+            link.apply(Announcement::Running(NamedJob::from_wire(job)));
+        }
         link
     }
 
@@ -254,8 +256,11 @@ impl Link {
     fn apply(&self, notice: Announcement) {
         let is_worker = self.worker.is_some();
         match notice {
-            Announcement::Result(result) => {
-                self.state.lock().results.deliver(PushResult { kept: result.kept.filter(|_| is_worker), ..result })
+            Announcement::Result(mut result) => {
+                if !is_worker {
+                    result.kept = None;
+                }
+                self.state.lock().results.deliver(result);
             }
             Announcement::Detach => {
                 self.state.lock().is_leaving = true;
@@ -280,7 +285,9 @@ impl Link {
             let (frame, is_last) = self.next_frame();
             if is_due || is_last || !frame.is_heartbeat() {
                 writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;
-                frame.pushes.last().inspect(|(id, _)| self.state.lock().last_sent = *id);
+                if let Some((id, _)) = frame.pushes.last() {
+                    self.state.lock().last_sent = *id;
+                }
             }
             if is_last {
                 return writer.shutdown().await;
@@ -300,20 +307,26 @@ impl Link {
     }
 
     fn next_frame(&self) -> (BrokerFrame, bool) {
-        let (mut state, mut frame, mut bytes) = (self.state.lock(), BrokerFrame::default(), 0);
+        let mut state = self.state.lock();
+        let mut frame = BrokerFrame::default();
+        let mut bytes = 0;
         while bytes < FULL_FRAME_BYTES
             && let Some((id, push)) = state.queued.pop_front()
         {
             bytes += push.slices().iter().map(|slice| slice.bytes.len()).sum::<usize>();
             state.last_framed = id;
-            push.bodies.as_ref().inspect(|bodies| bodies.is_framed.store(true, Relaxed));
+            if let Some(bodies) = push.bodies.as_ref() {
+                bodies.is_framed.store(true, Relaxed);
+            }
             frame.pushes.push((id, push));
         }
         if !state.queued.is_empty() {
             self.has_output.notify_one();
         }
-        (frame.cancelled, frame.owners) = (std::mem::take(&mut state.cancelled), state.owners.take());
-        (frame.moved, frame.connections) = (std::mem::take(&mut state.moved), state.connections.take());
+        frame.cancelled = std::mem::take(&mut state.cancelled);
+        frame.owners = state.owners.take();
+        frame.moved = std::mem::take(&mut state.moved);
+        frame.connections = state.connections.take();
         frame.error = state.farewell.clone().flatten();
         (frame, state.farewell.is_some())
     }

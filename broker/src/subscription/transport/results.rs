@@ -56,10 +56,14 @@ impl Results {
             None => {}
         }
         if result.id < 0 && result.is_last() {
-            self.named.iter_mut().filter(|(job, _)| job.id == result.id).for_each(|(_, ended)| *ended = Some(Instant::now()));
+            for (_, ended) in self.named.iter_mut().filter(|(job, _)| job.id == result.id) {
+                *ended = Some(Instant::now());
+            }
         }
         awaited.result = Some(result);
-        awaited.waker.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = awaited.waker.take() {
+            waker.wake();
+        }
     }
 
     pub(super) fn poll(&mut self, id: i64, waker: &Waker) -> Poll<PushResult> {
@@ -80,7 +84,9 @@ impl Results {
     }
 
     pub(super) fn wake_all(&mut self) {
-        self.awaited.values_mut().filter_map(|awaited| awaited.waker.take()).for_each(Waker::wake);
+        for waker in self.awaited.values_mut().filter_map(|awaited| awaited.waker.take()) {
+            waker.wake();
+        }
     }
 
     pub(super) fn name(&mut self, job: NamedJob) {
@@ -126,7 +132,9 @@ mod tests {
     fn merged(results: &[(i32, Option<i32>)]) -> Poll<(i32, Option<i32>)> {
         let mut table = Results::default();
         table.expect(1);
-        results.iter().for_each(|&(consumed, kept)| table.deliver(PushResult { id: 1, consumed, kept, ..PushResult::default() }));
+        for &(consumed, kept) in results {
+            table.deliver(PushResult { id: 1, consumed, kept, ..PushResult::default() });
+        }
         table.poll(1, Waker::noop()).map(|result| (result.consumed, result.kept))
     }
 

@@ -117,20 +117,25 @@ impl Pusher {
             }
         };
         let bodies = call.and_then(|call| call.bodies.upgrade());
-        call.inspect(|call| call.may_free.store(true, Release));
+        if let Some(call) = call {
+            call.may_free.store(true, Release);
+        }
         let doubtful = |reason, has_timed_out| {
             let doubt = Doubt { has_timed_out, may_be_too_large: has_timed_out, can_ping: true };
             Outcome::Doubtful { reason, doubt }
         };
         let mut handle = link.push(Push { queue: Arc::clone(queue), ordering, partition, attempt, bodies });
-        let (is_job, mut left) = (call.is_some() && link.worker().is_some(), *call_timeout);
+        let is_job = call.is_some() && link.worker().is_some();
+        let mut left = *call_timeout;
         let unread = loop {
             let wait = if is_job { JOB_AFTER } else { left };
             left = left.saturating_sub(wait);
             match self.deadline.within(wait, handle.result()).await {
                 Some(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
                     Report::Ended { outcome, acknowledged, trace } => {
-                        if let Some(call) = call.filter(|_| trace.is_some()) {
+                        if trace.is_some()
+                            && let Some(call) = call
+                        {
                             call.exchange.lock().trace = trace;
                         }
                         return Ok((outcome, acknowledged));

@@ -53,7 +53,8 @@ impl Webhook {
     /// The request that starts at `at`, and where the next one starts. `None` at the end, or once the sender has freed the batch.
     fn request(&self, call: &Outgoing<'_>, at: Cursor) -> Option<Result<(Post, Cursor), String>> {
         let bodies = call.bodies.upgrade()?;
-        let (slice, reserve) = (bodies.slices.get(at.0)?, |bytes| Arc::clone(&bodies).reserve_for(bytes));
+        let slice = bodies.slices.get(at.0)?;
+        let reserve = |bytes| Arc::clone(&bodies).reserve_for(bytes);
         if !self.is_raw {
             return Some(self.encoder.batch(&bodies.slices, call.attempt, reserve).map(|post| (post, (usize::MAX, 0))));
         }
@@ -138,7 +139,8 @@ impl Transport for WebhookConnection {
     fn send<'a>(&'a mut self, call: &'a Outgoing<'a>) -> BoxFuture<'a, Outcome> {
         let Self { webhook, client } = self;
         Box::pin(async move {
-            let (mut at, mut consumed) = ((0, 0), 0);
+            let mut at = (0, 0);
+            let mut consumed = 0;
             let messages = if webhook.is_raw { 1 } else { call.messages };
             while consumed == 0 || (consumed < call.messages && (call.may_continue)()) {
                 let (post, next) = match webhook.request(call, at) {
@@ -161,7 +163,8 @@ impl Transport for WebhookConnection {
                 if let Some(outcome) = webhook.failure(result, messages) {
                     return outcome;
                 }
-                (at, consumed) = (next, consumed + messages);
+                at = next;
+                consumed += messages;
                 call.acknowledged.store(consumed, Ordering::Release);
             }
             if consumed == 0 { Outcome::BUSY } else { Outcome::Consumed(consumed) }
