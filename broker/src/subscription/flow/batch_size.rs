@@ -15,7 +15,6 @@ const BRIEF_CALL_SPACING: Duration = Duration::from_micros(500);
 const UNCONTENDED_CALL: Duration = Duration::from_millis(25);
 /// A brief call also takes this many times the fixed cost of a call.
 const BRIEF_CALL_EFFICIENCY: u32 = 20;
-const NOISY_CALL: Duration = Duration::from_millis(500);
 /// A learned byte limit rises by an eighth after this many successful calls, in case it was too low or the server has changed.
 const CALLS_PER_RAISE: u32 = 256;
 /// A worker's slow calls get one more message this often, in case the network is slow and not the handler.
@@ -26,8 +25,6 @@ pub struct BatchSizer {
     timeout: Duration,
     size: u32,
     short_size: u32,
-    /// Set by a call that was too large, and raised slowly.
-    ceiling: u32,
     /// The duration of the last call with a single message, which no smaller batch can improve on.
     floor: Duration,
     /// The duration of the shortest call. Unlike `floor`, it rises only slowly.
@@ -46,7 +43,6 @@ impl BatchSizer {
             timeout,
             size: INITIAL,
             short_size: INITIAL,
-            ceiling: u32::MAX,
             floor: Duration::ZERO,
             fastest: Duration::MAX,
             fastest_per_message: Duration::MAX,
@@ -75,9 +71,8 @@ impl BatchSizer {
         let fixed_cost = if has_fixed_cost { self.fastest.saturating_sub(per_message) } else { Duration::ZERO };
         let shortest = if is_contended { BRIEF_CALL } else { UNCONTENDED_CALL };
         let target = shortest.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
-        // Single messages would not show how much of the time is the fixed cost. In case noise hides it, a rare call is much larger.
-        let size = u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2);
-        size.saturating_mul(if has_fixed_cost && self.calls_since_raise == INITIAL { MAX_GROWTH } else { 1 })
+        // Single messages would not show how much of the time is the fixed cost.
+        u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2)
     }
 
     pub fn on_success(&mut self, messages: u32, took: Duration) {
@@ -96,12 +91,10 @@ impl BatchSizer {
         };
         // Round up to grow and down to shrink, so that small sizes can move in both directions.
         let size = fitting(target).saturating_sub((took > target).into());
-        // Short calls are noisy, so they take the size below the initial one only if the timeout is at risk.
+        // Rounding up must not put the timeout at risk.
         let safe = fitting(self.timeout * 3 / 4).saturating_sub(1);
-        let least = if took < NOISY_CALL { INITIAL.min(safe / 2) } else { 0 };
-        let size = size.clamp(least, safe);
-        self.ceiling = self.ceiling.saturating_add(self.ceiling / 8 + 1);
-        self.size = size.min(self.size.max(messages.saturating_mul(MAX_GROWTH))).clamp(1, self.ceiling);
+        let grown = self.size.max(messages.saturating_mul(MAX_GROWTH));
+        self.size = size.min(safe).min(grown).max(1);
         let short_size = fitting(SHORT_CALL);
         self.short_size = short_size.max(INITIAL);
         let is_raised = self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE);
@@ -122,8 +115,7 @@ impl BatchSizer {
     /// A call timed out, or the server dropped it for its size.
     pub fn on_too_large(&mut self, messages: u32) {
         if messages > 1 {
-            self.ceiling = messages / 2;
-            self.size = self.ceiling.min(INITIAL);
+            self.size = INITIAL.min(messages / 2);
         }
     }
 }

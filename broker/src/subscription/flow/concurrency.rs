@@ -89,8 +89,8 @@ impl Measurement {
         gain >= added.max(0.0) * MIN_EFFICIENCY || (waits_less && gain >= -MAX_THROUGHPUT_LOSS)
     }
 
-    fn is_worth_scaling(self, min_message_time: Duration) -> bool {
-        let is_slow = self.time >= (MIN_CALL_TIME * self.calls).max(min_message_time * self.messages);
+    fn is_worth_scaling(self) -> bool {
+        let is_slow = self.time >= (MIN_CALL_TIME * self.calls).max(MIN_MESSAGE_TIME * self.messages);
         self.was_saturated && (is_slow || (self.queueing() >= MIN_QUEUEING && !self.is_backlog()))
     }
 }
@@ -115,7 +115,6 @@ impl Requests {
 #[derive(Debug)]
 pub struct ConcurrencyLimit {
     is_auto: bool,
-    min_message_time: Duration,
     /// Set if each message is a request of its own.
     requests: Option<Requests>,
     limit: u32,
@@ -137,7 +136,6 @@ impl ConcurrencyLimit {
     pub fn new(limit: u32, is_auto: bool, now: Instant) -> Self {
         Self {
             is_auto,
-            min_message_time: MIN_MESSAGE_TIME,
             requests: None,
             limit,
             round: Measurement::default(),
@@ -152,13 +150,9 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Each message costs a round trip, so even a fast handler can gain from more connections.
+    /// Each message is a request with this timeout.
     pub const fn for_round_trips(self, timeout: Duration) -> Self {
-        Self {
-            min_message_time: Duration::ZERO,
-            requests: Some(Requests { timeout, fastest: Duration::MAX, latest: Duration::ZERO }),
-            ..self
-        }
+        Self { requests: Some(Requests { timeout, fastest: Duration::MAX, latest: Duration::ZERO }), ..self }
     }
 
     /// Starts from a number of calls that are in flight already.
@@ -257,7 +251,7 @@ impl ConcurrencyLimit {
         let round = std::mem::take(&mut self.round);
         self.round_started = now;
         match self.baseline.take() {
-            Some((_, earlier)) if round.improves_on(earlier) => self.failed_trials *= u32::from(!self.overload.is_calm()),
+            Some((_, earlier)) if round.improves_on(earlier) => self.failed_trials = 0,
             Some((limit, _)) => {
                 self.limit = limit;
                 self.failed_trials += 1;
@@ -267,7 +261,7 @@ impl ConcurrencyLimit {
         }
         let factors: &[u32] = if self.failed_trials == 0 { &[4, 2] } else { &[2] };
         let factor = factors.iter().find(|factor| !self.requests.is_some_and(|requests| requests.may_time_out(round, **factor)));
-        let is_due = round.is_worth_scaling(self.min_message_time) && now >= self.next_trial && self.limit < self.ceiling(now);
+        let is_due = round.is_worth_scaling() && now >= self.next_trial && self.limit < self.ceiling(now);
         if let Some(factor) = factor.filter(|_| is_due) {
             self.baseline = Some((self.limit, round));
             self.limit = (self.limit * factor).min(MAX_CONNECTIONS.into());

@@ -15,9 +15,6 @@ use super::tuning::Measured;
 
 /// A call is late after this many times the usual time.
 const USUAL_TIMES: u32 = 4;
-/// A webhook's request is replaced only if it has been overtaken, so it can be late sooner: after the usual time and half as
-/// much again, or after the usual time and this margin, whichever is longer.
-const WEBHOOK_MARGIN: Duration = Duration::from_millis(300);
 /// In a silence, the next request follows after this fraction of it. So a webhook that takes 5 s to answer has about 15 by then.
 const SILENCE_SHARE: u32 = 4;
 /// A new message never waits much longer than this for such a request.
@@ -178,9 +175,7 @@ impl Lateness {
     }
 
     fn patience(&self, min: Duration) -> Option<Duration> {
-        let usual = self.usual_time?;
-        let most = if self.consumer == Consumer::Webhook { usual + WEBHOOK_MARGIN.max(usual / 2) } else { Duration::MAX };
-        Some(min.max(most.min(usual * USUAL_TIMES)))
+        Some(min.max(self.usual_time? * USUAL_TIMES))
     }
 
     /// How long a request that began in a silence holds back the next one.
@@ -260,21 +255,6 @@ mod tests {
             lateness.end(call);
         }
         assert_eq!(lateness.calls(1, 0, STEP), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_slow_webhook_s_request_is_late_sooner_than_a_server_s_call() {
-        for (consumer, steps) in [(Consumer::Webhook, 15), (Consumer::Server, 40)] {
-            let mut lateness = Lateness::new(consumer);
-            for _ in 0..8 {
-                lateness.on_success(Duration::from_secs(1), STEP);
-            }
-            let mut call = call(false);
-            advance(STEP * (steps - 1)).await;
-            assert!(!lateness.check(&mut call, STEP));
-            advance(STEP).await;
-            assert!(lateness.check(&mut call, STEP));
-        }
     }
 
     #[tokio::test(start_paused = true)]

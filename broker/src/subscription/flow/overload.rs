@@ -23,10 +23,6 @@ pub struct Overload {
 }
 
 impl Overload {
-    pub const fn is_calm(self) -> bool {
-        self.score == 0
-    }
-
     pub fn on_success(&mut self) {
         self.score = self.score.saturating_sub(1);
         if self.score == 0 {
