@@ -21,7 +21,7 @@
 //! | `endpoint` | Routing, connections and calls |
 //! | `transport` | Thrift calls, streams and webhooks, behind one trait |
 //! | `checkpoint`, `records` | Stored progress: the checkpoint node, and the table of waiting messages |
-//! | `flow` | Windows, rates, batch size, concurrency and memory |
+//! | `flow` | The number and size of calls, by a policy for each kind of endpoint; windows, rates and memory |
 //! | `health` | Whether an endpoint works, and whether a failure counts against its message |
 //! | `report` | Counters, history and errors |
 //! | `gate`, `letter`, `outcome` | Types that several of these share |

@@ -1,4 +1,6 @@
 //! Decides whether a request that is still being written may keep its memory.
+//!
+//! Otherwise a few endpoints that do not read their large messages would stop those of other queues until the calls time out.
 
 use std::time::Duration;
 

@@ -101,7 +101,8 @@ impl<'a, 'f> Caller<'a, 'f> {
         }
     }
 
-    /// If each message has a request of its own, a slow request leaves the call with that message alone.
+    /// If each message has a request of its own, a slow request leaves the call with that message alone. Other keys would
+    /// otherwise wait for its timeout (`simulation::workloads`, `customers_that_hang_hold_up_nobody`).
     fn split_if_stuck(&mut self, call: &Outgoing<'_>, is_split: &AtomicBool) {
         let flight = &mut *self.flight;
         let acknowledged = call.acknowledged.load(Ordering::Acquire);
@@ -143,7 +144,7 @@ impl<'a, 'f> Caller<'a, 'f> {
     /// After a seek or a change of settings, the whole partition would wait for a hanging request to time out.
     fn is_in_the_way(&self) -> bool {
         let Flight { context, endpoint, source, batch, active, .. } = &*self.flight;
-        let is_hanging = self.may_overtake && endpoint.scheduler().tuning.lateness.is_hanging(&active.measured);
+        let is_hanging = self.may_overtake && endpoint.scheduler().flow.is_hanging(&active.measured);
         let is_staying = !context.gate.is_leaving(source.partition()) && !context.scope.stop.is_cancelled();
         is_hanging && is_staying && source.is_obsolete(batch)
     }

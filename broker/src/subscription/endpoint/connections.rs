@@ -30,8 +30,7 @@ pub struct ConnectionSet {
     /// Most recently used last.
     idle: Vec<(Connection, Instant)>,
     lent: u32,
-    /// All of them share one socket.
-    is_stream: bool,
+    shares_socket: bool,
     is_probing: bool,
     is_reviewed: bool,
     has_idle_timer: bool,
@@ -39,13 +38,13 @@ pub struct ConnectionSet {
 }
 
 impl ConnectionSet {
-    pub const fn new(is_stream: bool, memory: ConnectionAccount) -> Self {
-        Self { idle: Vec::new(), lent: 0, is_stream, is_probing: false, is_reviewed: false, has_idle_timer: false, memory }
+    pub const fn new(shares_socket: bool, memory: ConnectionAccount) -> Self {
+        Self { idle: Vec::new(), lent: 0, shares_socket, is_probing: false, is_reviewed: false, has_idle_timer: false, memory }
     }
 
     pub fn open(&self) -> u32 {
         let open = self.lent.saturating_add(u32::try_from(self.idle.len()).unwrap_or(u32::MAX));
-        if self.is_stream { open.min(1) } else { open }
+        if self.shares_socket { open.min(1) } else { open }
     }
 
     pub const fn lent(&self) -> u32 {
@@ -59,7 +58,7 @@ impl ConnectionSet {
 
     /// Whether a sender can have a connection without a probe.
     pub const fn can_lend(&self) -> bool {
-        !self.idle.is_empty() || self.is_stream || (self.lent == 0 && !self.is_probing)
+        !self.idle.is_empty() || self.shares_socket || (self.lent == 0 && !self.is_probing)
     }
 
     /// Returns `None` if the sender has to open the connection itself.
@@ -70,7 +69,7 @@ impl ConnectionSet {
 
     /// Ends a loan. The connection stays open if no more than `ceiling` are.
     pub fn take_back(&mut self, connection: Option<Connection>, ceiling: u32) {
-        let is_kept = self.open() <= ceiling && (self.is_stream || self.memory.may_idle());
+        let is_kept = self.open() <= ceiling && (self.shares_socket || self.memory.may_idle());
         if is_kept && let Some(connection) = connection {
             self.idle.push((connection, Instant::now()));
         }

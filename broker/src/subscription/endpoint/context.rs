@@ -50,7 +50,7 @@ impl SenderContext {
         let connector = self.transports.connector(&spec, &options, &self.reporter.queue, &self.reporter.name);
         let endpoint =
             Arc::new(Endpoint::new(spec, connector, &options, Arc::clone(&self.budget), self.scope.stop.child_token()));
-        if !endpoint.is_webhook() {
+        if endpoint.has_quarantine {
             self.reservations.add(&self.group, &self.reporter, &endpoint);
         }
         endpoint

@@ -33,7 +33,7 @@ impl Flight<'_> {
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }
         if kept < self.batch.messages {
-            self.endpoint.scheduler().tuning.on_split(consumed);
+            self.endpoint.scheduler().flow.on_split(consumed);
             Arc::clone(self.source).keep(self.batch, kept);
         }
     }

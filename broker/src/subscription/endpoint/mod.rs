@@ -1,5 +1,7 @@
 //! Sends the batches of ready partitions to a subscription's endpoints. It knows a partition only as a [`Source`].
 //!
+//! `policy` turns the kind of an endpoint into its rules for flow and health, which the scheduler, the sender and the judge follow.
+//!
 //! `EndpointGroup` routes partitions by the health of the endpoints. While calls fail, `inquiry` asks the queue's other owners
 //! when the endpoint last succeeded and how many messages they have counted attempts against, so that the rules for failures hold
 //! for the whole cluster.
@@ -23,6 +25,7 @@ mod flight;
 mod group;
 mod inquiry;
 mod pause;
+mod policy;
 mod quarantine;
 mod ready;
 mod reservations;

@@ -2,6 +2,9 @@
 //!
 //! One process can consume from several queues and brokers, so the suspects meet in the metadata store. Each creates an ephemeral
 //! node for its call, and then looks for a rival's. Of two that arrive together, at least one sees the other.
+//!
+//! Only a crash in quarantine counts as an attempt, so a message that kills its consumer could not become a dead letter without it
+//! (`simulation::tests::everything_is_delivered_or_dead_lettered`).
 
 use std::time::Duration;
 

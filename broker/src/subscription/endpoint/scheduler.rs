@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::SubscriptionOptions;
 use tokio::time::Instant;
 
 use super::connections::{Connection, ConnectionSet};
 use super::ready::ReadyQueue;
 use super::source::Source;
-use crate::subscription::flow::{ConnectionAccount, Measured, Tuning};
+use crate::subscription::flow::{CallEnd, FlowPolicy, Load, Measured};
 use crate::subscription::health::{Health, State, Trial};
 use crate::subscription::outcome::Outcome;
-use crate::subscription::transport::Link;
 use hqueue_delivery::Capacity;
 
 /// A receiver reopens its TCP window in steps of 64 KiB or more, so even a steady one pauses.
@@ -79,31 +77,28 @@ pub struct Scheduler {
     pub connections: ConnectionSet,
     /// Senders that are serving a source.
     serving: u32,
-    pub tuning: Tuning,
+    pub flow: Box<dyn FlowPolicy>,
     pub shared: Shared,
-    worker: Option<Arc<Link>>,
-    /// A stream is checked as soon as it is registered, so that both sides learn early if it does not work.
+    /// Its first ping does not wait for a message.
     is_greeting: bool,
     is_closed: bool,
     write_grace: Duration,
 }
 
 impl Scheduler {
-    pub fn new(options: &SubscriptionOptions, tuning: Tuning, worker: Option<Arc<Link>>, memory: ConnectionAccount) -> Self {
-        let is_stream = tuning.is_stream();
+    pub fn new(flow: Box<dyn FlowPolicy>, health: Health, connections: ConnectionSet) -> Self {
         Self {
-            health: Health::new(options, worker.is_some()).expecting_ping(is_stream),
+            health,
             is_reported: false,
             is_reserved: false,
             is_settling: false,
             reviewed_state: State::Healthy,
             ready: ReadyQueue::default(),
-            connections: ConnectionSet::new(is_stream, memory),
+            connections,
             serving: 0,
-            tuning,
+            flow,
             shared: Shared::default(),
-            worker,
-            is_greeting: is_stream,
+            is_greeting: health.needs_ping(),
             is_closed: false,
             write_grace: INITIAL_WRITE_GRACE,
         }
@@ -111,17 +106,13 @@ impl Scheduler {
 
     /// A silent or reserved consumer counts as down, although it keeps its jobs.
     pub fn state(&self, now: Instant) -> State {
-        if self.is_reserved || self.worker.as_ref().is_some_and(|link| link.is_silent()) {
-            State::Down
-        } else {
-            self.health.state(now)
-        }
+        if self.is_reserved || self.flow.is_silent() { State::Down } else { self.health.state(now) }
     }
 
-    /// Its state as a substitute. A worker without a free slot is no better than one that is failing.
+    /// Its state as a substitute. A consumer that is full is no better than one that is failing.
     pub fn state_as_substitute(&self, now: Instant) -> State {
         let (busy, slots) = self.load();
-        let best = if self.worker.is_some() && busy >= slots { State::Suspect } else { State::Healthy };
+        let best = if self.flow.is_full(busy, slots) { State::Suspect } else { State::Healthy };
         self.state(now).max(best)
     }
 
@@ -168,13 +159,13 @@ impl Scheduler {
         if self.connections.can_lend() {
             return Some(Start::Sender(self.connections.lend()));
         }
-        let may_grow = self.health.has_answered() || !self.tuning.lateness.is_empty() || !self.tuning.concurrency.is_auto();
+        let may_grow = self.health.has_answered() || self.flow.may_connect_unanswered();
         (may_grow && self.begin_probe()).then_some(Start::Probe)
     }
 
     /// Takes back the connection and returns `None` if the sender should exit.
     pub fn next_task(&mut self, mut connection: Connection) -> Option<(Task, Connection)> {
-        if self.tuning.lateness.is_any_starved() {
+        if self.flow.is_starved() {
             connection.transport.make_room();
         }
         let is_usable = !self.is_closed && self.connections.is_usable(&mut connection, self.health.needs_ping());
@@ -190,7 +181,7 @@ impl Scheduler {
 
     fn find_task(&mut self) -> Option<Task> {
         let now = Instant::now();
-        let allowed = self.limit(true, now);
+        let allowed = self.allowed_at(now);
         if self.connections.lent() > allowed {
             return None;
         }
@@ -199,14 +190,13 @@ impl Scheduler {
             let has_failed = self.health.is_failing() || self.health.state(now) == State::Down;
             return (has_failed || !self.ready.is_empty() || self.is_greeting()).then_some(Task::Recover);
         }
-        let connections = self.limit(false, now).div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
+        let parallelism = self.flow.parallelism(self.health.calls()).min(allowed);
+        let connections = parallelism.div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
         let source = self.ready.pop()?;
         self.serving += 1;
-        let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
-        let brief_messages = self.tuning.brief_batch(self.serving, allowed.saturating_sub(self.ready.count()));
-        let prefers_newest = self.tuning.is_extra(self.serving - 1);
-        let parts = self.tuning.parts();
-        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections, prefers_newest, parts } })
+        let allowed = allowed.saturating_sub(self.ready.count());
+        let load = Load { calls: self.serving, allowed, connections, keep_short: self.health.is_serial(now) };
+        Some(Task::Serve { source, capacity: self.flow.capacity(load) })
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.
@@ -234,15 +224,14 @@ impl Scheduler {
     }
 
     pub fn check_late(&mut self, active: &mut ActiveCall) {
-        if self.tuning.check_late(&mut active.measured) && self.tuning.lateness.is_any_starved() {
+        if self.flow.check_late(&mut active.measured) && self.flow.is_starved() {
             self.connections.shrink_to(0);
         }
     }
 
     /// Whether ready messages wait for one of the connections that the options or the broker allow.
     pub fn lacks_connections(&self) -> bool {
-        let concurrency = &self.tuning.concurrency;
-        let most = self.ceiling(Instant::now()).min(if concurrency.is_auto() { u32::MAX } else { concurrency.limit() });
+        let most = self.ceiling(Instant::now()).min(self.flow.fixed_limit().unwrap_or(u32::MAX));
         self.is_work_waiting() && self.connections.lent() >= most
     }
 
@@ -263,8 +252,9 @@ impl Scheduler {
 
     /// Adapts the batch size and the number of connections.
     pub fn end_call(&mut self, active: &ActiveCall, outcome: &Outcome, hosts: u32) {
-        self.tuning.hosts = hosts;
-        self.tuning.end_call(&active.measured, outcome, self.health.calls(), self.waiting() + self.shared.waiting);
+        let waiting = self.waiting() + self.shared.waiting;
+        let in_flight = self.health.calls();
+        self.flow.end_call(CallEnd { call: &active.measured, outcome, now: Instant::now(), in_flight, waiting, hosts });
         match *outcome {
             Outcome::Consumed(_) => {
                 self.write_grace = self.write_grace.min(INITIAL_WRITE_GRACE.max(active.measured.started.elapsed() * 2))
@@ -277,7 +267,7 @@ impl Scheduler {
 
     pub fn on_ping_answered(&mut self, is_proof: bool) {
         self.health.on_ping_answered(is_proof);
-        self.tuning.concurrency.on_recovered();
+        self.flow.on_recovered();
         self.is_greeting = false;
     }
 
@@ -289,26 +279,26 @@ impl Scheduler {
         self.connections.end_probe(if self.is_closed { None } else { connection });
         if !is_served {
             let now = Instant::now();
-            self.tuning.concurrency.on_probe_failed(self.connections.open(), now);
-            self.connections.shrink_to(self.tuning.concurrency.ceiling(now));
+            self.flow.on_probe_failed(self.connections.open(), now);
+            self.connections.shrink_to(self.flow.max_connections(now));
         }
     }
 
     /// See [`ConnectionSet::begin_reviews`].
     pub fn begin_reviews(&mut self) -> bool {
-        self.tuning.concurrency.is_auto() && self.connections.begin_reviews()
+        self.is_auto() && self.connections.begin_reviews()
     }
 
     /// See [`ConnectionSet::close_idle`].
     pub fn close_idle(&mut self) -> bool {
-        let has_more = self.connections.close_idle(self.tuning.concurrency.is_auto());
+        let has_more = self.connections.close_idle(self.is_auto());
         self.account();
         has_more
     }
 
     /// See [`ConnectionSet::close_last`].
     pub fn close_last(&mut self) -> Option<Instant> {
-        let next_check = self.connections.close_last(self.tuning.concurrency.is_auto());
+        let next_check = self.connections.close_last(self.is_auto());
         self.account();
         next_check
     }
@@ -326,24 +316,30 @@ impl Scheduler {
         self.is_greeting && self.health.needs_ping()
     }
 
-    fn allowed(&self) -> u32 {
-        self.limit(true, Instant::now())
+    fn is_auto(&self) -> bool {
+        self.flow.fixed_limit().is_none()
     }
 
-    fn limit(&self, may_burst: bool, now: Instant) -> u32 {
-        let calls = self.tuning.calls(may_burst, self.health.calls());
-        let limit = if calls == 1 || self.health.is_serial(now) { 1 } else { calls.min(self.ceiling(now)) };
-        match &self.worker {
-            _ if self.is_reserved && !self.health.needs_ping() => 0,
-            // A ping needs none of the worker's threads.
-            Some(link) if !self.health.needs_ping() => limit.min(calls.saturating_sub(link.adopted())).min(link.slots()),
-            _ => limit,
+    fn allowed(&self) -> u32 {
+        self.allowed_at(Instant::now())
+    }
+
+    /// How many senders may run: the policy's number, as far as the endpoint's health and the connections allow.
+    fn allowed_at(&self, now: Instant) -> u32 {
+        // A ping needs none of the consumer's slots.
+        if self.health.needs_ping() {
+            return 1;
         }
+        if self.is_reserved {
+            return 0;
+        }
+        let calls = self.flow.calls(self.health.calls());
+        if calls <= 1 || self.health.is_serial(now) { calls.min(1) } else { calls.min(self.ceiling(now)) }
     }
 
     /// The most connections that both the server and the broker's memory allow.
     fn ceiling(&self, now: Instant) -> u32 {
-        self.tuning.concurrency.ceiling(now).min(self.connections.memory_limit())
+        self.flow.max_connections(now).min(self.connections.memory_limit())
     }
 
     fn account(&mut self) {

@@ -43,7 +43,7 @@ impl MessageSender<'_> {
             endpoint.scheduler().end_task();
             return source.end_turn();
         };
-        let is_suspect = batch.suspicion.is_kept_apart() && !endpoint.is_webhook();
+        let is_suspect = batch.suspicion.is_kept_apart() && endpoint.has_quarantine;
         let is_last_attempt = batch.attempts.saturating_add(1) >= settings.options.max_attempts;
         let is_alone = is_last_attempt && batch.suspicion.has_crashed_apart();
         let entered = if is_suspect {

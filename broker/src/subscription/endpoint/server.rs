@@ -4,19 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use hqueue_metadata::{Connections, Ordering, SubscriptionConfig};
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::client::Deadline;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::connections::Connection;
+use super::connections::{Connection, ConnectionSet};
+use super::policy::EndpointPolicy;
 use super::scheduler::Scheduler;
 use super::stream_task::StreamTask;
-use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, Consumer, DeliveryBudget, Multiplexing, Tuning, Window};
-use crate::subscription::health::State;
-use crate::subscription::transport::{Connector, EndpointSpec, Link, Reach};
+use crate::subscription::flow::{ConnectionAccount, DeliveryBudget, FlowOptions, Window};
+use crate::subscription::health::{Health, State};
+use crate::subscription::transport::{Connector, EndpointSpec, Link};
 use crate::webhook::without_excerpt;
 
 /// An endpoint that stays idle runs no task.
@@ -24,8 +25,10 @@ use crate::webhook::without_excerpt;
 pub struct Endpoint {
     pub spec: EndpointSpec,
     pub address: Arc<str>,
-    /// Slow start: limits what is in flight to this endpoint.
+    /// Limits what is in flight to this endpoint.
     pub(super) window: Arc<Window>,
+    starts_slowly: bool,
+    pub(super) has_quarantine: bool,
     pub(super) closed: CancellationToken,
     /// Its stream, if it is a worker.
     pub worker: Option<Arc<Link>>,
@@ -51,12 +54,18 @@ impl Endpoint {
         closed: CancellationToken,
     ) -> Self {
         let memory = ConnectionAccount::new(budget, connector.connection_bytes());
+        let EndpointPolicy { flow, health, shares_socket, starts_slowly, has_quarantine, worker } =
+            EndpointPolicy::choose(connector.kind(), FlowOptions::new(spec.connections, options));
+        // A stream is checked as soon as it is registered, so that both sides learn early if it does not work.
+        let health = Health::new(options, health).expecting_ping(shares_socket);
         Self {
-            window: window(&*connector, options),
-            scheduler: Mutex::new(Scheduler::new(options, tuning(&spec, &*connector, options), connector.worker(), memory)),
-            worker: connector.worker(),
+            window: window(starts_slowly, options),
+            starts_slowly,
+            has_quarantine,
+            scheduler: Mutex::new(Scheduler::new(flow, health, ConnectionSet::new(shares_socket, memory))),
+            worker,
             is_sharing: false.into(),
-            stream_task: (connector.multiplexing() == Multiplexing::Stream).then(StreamTask::new),
+            stream_task: shares_socket.then(StreamTask::new),
             address: spec.address.as_str().into(),
             retry_now: Notify::new(),
             sender_exited: Notify::new(),
@@ -85,9 +94,9 @@ impl Endpoint {
 
     /// Applies new options to the calls that start from now on.
     pub(super) fn reconfigure(&self, connector: Arc<dyn Connector>, options: &SubscriptionConfig) {
-        self.window.resize_like(&window(&*connector, options));
+        self.window.resize_like(&window(self.starts_slowly, options));
         let mut scheduler = self.scheduler();
-        scheduler.tuning.restart(tuning(&self.spec, &*connector, options));
+        scheduler.flow.reconfigure(FlowOptions::new(self.spec.connections, options));
         scheduler.health.reconfigure(options);
         scheduler.connections.shrink_to(0);
         *self.connector.lock() = connector;
@@ -112,11 +121,6 @@ impl Endpoint {
 
     pub(super) fn state_as_substitute(&self) -> State {
         self.scheduler().state_as_substitute(Instant::now())
-    }
-
-    /// A webhook's broken connection may be a proxy's, so it is never taken for a crash.
-    pub(super) const fn is_webhook(&self) -> bool {
-        matches!(self.spec.reach, Reach::Webhook(_))
     }
 
     /// It has failed, and has to answer a ping before it gets more messages.
@@ -156,8 +160,8 @@ impl Endpoint {
     /// How many webhook requests have been open for `age`, and the limit for which other messages wait, if there is one.
     pub fn hanging_at_limit(&self, age: Duration) -> Option<(usize, &'static str)> {
         let scheduler = self.scheduler();
-        let hanging = scheduler.tuning.lateness.older_than(age);
-        if !self.is_webhook() || hanging == 0 {
+        let hanging = scheduler.flow.unanswered_for(age);
+        if hanging == 0 {
             None
         } else if scheduler.is_preparing() && self.window.is_full() {
             Some((hanging, "the window (--window-bytes, --window-messages)"))
@@ -197,26 +201,8 @@ impl Endpoint {
     }
 }
 
-/// A worker needs no slow start, since it says how much it can take.
-fn window(connector: &dyn Connector, options: &SubscriptionConfig) -> Arc<Window> {
+fn window(starts_slowly: bool, options: &SubscriptionConfig) -> Arc<Window> {
     let most = (options.window_messages, options.window_bytes as usize);
-    Window::slowly(if connector.worker().is_some() { most } else { (options.batch_messages, options.batch_bytes as usize) }, most)
-}
-
-fn tuning(spec: &EndpointSpec, connector: &dyn Connector, options: &SubscriptionConfig) -> Tuning {
-    let calls = if options.ordering == Ordering::None { options.calls } else { 1 };
-    let (limit, is_auto) = match spec.connections.or(options.connections) {
-        Some(Connections::Auto) => (calls, true),
-        Some(Connections::Fixed(n)) if options.connections.is_some() => (n.into(), false),
-        // A subscription that is stored without the option gets at least `--calls` connections.
-        Some(Connections::Fixed(n)) => (calls.max(n.into()), false),
-        None => (calls, options.ordering == Ordering::Key),
-    };
-    let concurrency = ConcurrencyLimit::new(limit, is_auto, Instant::now());
-    let consumer = match spec.reach {
-        Reach::Webhook(_) => Consumer::Webhook,
-        _ if connector.worker().is_some() => Consumer::Worker,
-        _ => Consumer::Server,
-    };
-    Tuning::new(concurrency, connector.multiplexing(), options.call_timeout, consumer)
+    let batch = (options.batch_messages, options.batch_bytes as usize);
+    Window::slowly(if starts_slowly { batch } else { most }, most)
 }

@@ -68,7 +68,7 @@ impl EndpointSet {
     /// Reacts to a change in how many pushes a worker takes, which is none while it is silent.
     pub fn review(&self, endpoint: &Arc<Endpoint>) {
         let context = &self.dispatcher.context;
-        if endpoint.worker.as_ref().is_some_and(|link| link.is_silent()) {
+        if endpoint.scheduler().flow.is_silent() {
             let error = format!("{} is silent, and keeps its jobs until --worker-timeout", endpoint.address);
             endpoint.note_error(&error);
             context.reporter.note_error(&error);

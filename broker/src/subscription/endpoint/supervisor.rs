@@ -74,7 +74,7 @@ impl Supervisor<'_> {
                 job.handle.release();
                 break (Outcome::Moved, 0);
             }
-            if endpoint.scheduler().tuning.check_late(&mut self.0.active.measured) || dispatched.elapsed() >= DISPATCH_INTERVAL {
+            if endpoint.scheduler().flow.check_late(&mut self.0.active.measured) || dispatched.elapsed() >= DISPATCH_INTERVAL {
                 dispatched = Instant::now();
                 (self.0.dispatch)();
             }

@@ -1,10 +1,21 @@
 //! Adapts the batch size to the measured handler time, and to the largest request that the endpoint takes.
+//!
+//! | Rule | Without it |
+//! |---|---|
+//! | Calls take a fraction of the timeout, and grow in steps | A handler that slows down times out (`a_handler_that_slows_down_rarely_times_out`) |
+//! | That time stays above a call's fixed cost | A bulk loader gets single messages (`a_high_cost_per_call_still_gets_large_batches`) |
+//! | A key's backlog goes in *brief* calls | Quiet keys wait for a connection (`quiet_keys_pass_a_flood`) |
+//! | Brief calls last longer with a fixed cost, or with many or free connections | A flood takes several times the calls (`a_flood_is_sent_in_few_calls`) |
+//! | A batch that was partly given back makes the next ones smaller | Workers with jobs of 30 ms give back most of each batch, and are less busy |
+//! | A status of 413 halves the bytes | A proxy's body limit stops delivery (`the_body_limit_is_learned_at_no_attempt` in `tests/e2e`) |
 
 use std::time::Duration;
 
+/// The first batch fits into the default timeout unless a message takes 3 s.
 const INITIAL: u32 = 10;
+/// One quick call says little about a much larger one. This still reaches the default of 1,000 messages on the fourth call.
 const MAX_GROWTH: u32 = 8;
-/// Calls aim to take the call timeout divided by this.
+/// Calls aim to take the call timeout divided by this, so that a handler can get several times slower without a timeout.
 const TIMEOUT_DIVISOR: u32 = 10;
 /// The target while quick feedback matters more than efficiency.
 const SHORT_CALL: Duration = Duration::from_millis(100);
@@ -13,7 +24,7 @@ const BRIEF_CALL: Duration = Duration::from_millis(5);
 const BRIEF_CALL_SPACING: Duration = Duration::from_micros(500);
 /// While connections are free, other keys do not wait for a brief call, and longer ones cost less.
 const UNCONTENDED_CALL: Duration = Duration::from_millis(25);
-/// A brief call also takes this many times the fixed cost of a call.
+/// A brief call also takes this many times the fixed cost of a call, which limits the overhead to 5%.
 const BRIEF_CALL_EFFICIENCY: u32 = 20;
 /// A learned byte limit rises by an eighth after this many successful calls, in case it was too low or the server has changed.
 const CALLS_PER_RAISE: u32 = 256;
@@ -60,8 +71,9 @@ impl BatchSizer {
         self.unsplit.min(if keep_short { self.size.min(self.short_size) } else { self.size })
     }
 
-    /// The size of the shortest call that is still efficient. `has_fixed_cost` is false if batching saves the consumer nothing.
-    pub fn brief_size(&self, calls: u32, is_contended: bool, has_fixed_cost: bool) -> u32 {
+    /// The size of the shortest call that is still efficient, while `calls` of the `allowed` ones are in flight.
+    /// `has_fixed_cost` is false if batching saves the consumer nothing.
+    pub fn brief_size(&self, calls: u32, allowed: u32, has_fixed_cost: bool) -> u32 {
         // The first two calls measure a single message and a batch.
         let per_message = match (self.fastest, self.fastest_per_message) {
             (Duration::MAX, _) => return 1,
@@ -69,6 +81,7 @@ impl BatchSizer {
             (_, time) => time,
         };
         let fixed_cost = if has_fixed_cost { self.fastest.saturating_sub(per_message) } else { Duration::ZERO };
+        let is_contended = 4 * calls > 3 * allowed;
         let shortest = if is_contended { BRIEF_CALL } else { UNCONTENDED_CALL };
         let target = shortest.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
         // Single messages would not show how much of the time is the fixed cost.
@@ -97,8 +110,10 @@ impl BatchSizer {
         self.size = size.min(safe).min(grown).max(1);
         let short_size = fitting(SHORT_CALL);
         self.short_size = short_size.max(INITIAL);
-        let is_raised = self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE);
-        self.unsplit = self.unsplit.max(short_size).saturating_add(is_raised.into());
+        self.unsplit = self.unsplit.max(short_size);
+        if self.calls_since_raise.is_multiple_of(CALLS_PER_SPLIT_RAISE) {
+            self.unsplit = self.unsplit.saturating_add(1);
+        }
     }
 
     /// A worker gave back the end of a batch after it had consumed this many messages.
@@ -156,7 +171,7 @@ mod tests {
             let mut size = 1;
             for _ in 0..30 {
                 sizer.on_success(size, Duration::from_micros(per_call_us + per_message_us * u64::from(size)));
-                size = sizer.brief_size(4, true, true).min(1000);
+                size = sizer.brief_size(4, 4, true).min(1000);
             }
             assert!(sizes.contains(&size), "{size} is not in {sizes:?}");
         }
@@ -167,9 +182,9 @@ mod tests {
         let mut sizer = BatchSizer::new(Duration::from_secs(30));
         sizer.on_success(1, Duration::from_millis(8));
         for _ in 0..30 {
-            sizer.on_success(sizer.brief_size(4, true, true).min(1000), Duration::from_millis(50));
+            sizer.on_success(sizer.brief_size(4, 4, true).min(1000), Duration::from_millis(50));
         }
-        assert!(sizer.brief_size(4, true, true) >= 1000);
+        assert!(sizer.brief_size(4, 4, true) >= 1000);
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! How many pushes a stream may have in flight while its consumer answers quickly.
 //!
 //! Another push costs a stream nothing, and a quick answer shows that no work is piling up in the consumer. So partitions do not wait for
-//! each other unless the handlers are slow, in which case the concurrency limit measures what helps.
+//! each other unless the handlers are slow, in which case the search measures what helps.
+//!
+//! The search alone leaves partitions waiting for a few round trips (`a_commit_to_many_partitions_is_pushed_at_once`).
 
 use std::time::Duration;
 
 use hqueue_metadata::MAX_CONNECTIONS;
 
+/// Longer than a round trip within a region, and short enough that little work can pile up in the consumer.
 const QUICK: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, Default)]

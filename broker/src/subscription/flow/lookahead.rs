@@ -2,6 +2,7 @@
 //!
 //! A subscription may hold as much as it leaves free, divided among its workers. Only finishing messages, or a write of the record,
 //! frees their memory. So the second half of the quota is open only to workers whose consumer makes progress, and in proportion to it.
+//! Otherwise stalled subscribers would leave a healthy one only small batches (`stalled_subscribers_leave_memory_for_large_batches`).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -2,6 +2,9 @@
 //!
 //! The limit is lowered while more than a third of the calls are refused. If the server refuses a call even though it has no other,
 //! concurrency was not the cause, and the limit is restored.
+//!
+//! Without the first rule, a receiver with a few slots keeps answering 429 (`a_receiver_that_refuses_gets_few_requests_too_many`).
+//! Without the threshold or the second rule, a quota or an outage would leave few calls (`other_refusals_leave_the_limit_alone`).
 
 use std::time::Duration;
 
@@ -9,7 +12,9 @@ use tokio::time::Instant;
 
 /// A refusal adds this much to the score, and a success takes away one.
 const REFUSAL_WEIGHT: u32 = 2;
+/// Three refusals in a row, since fewer may be chance. A higher limit needs more.
 const MIN_SCORE: u32 = 6;
+/// After a call was refused alone, further refusals are assumed to have the same cause for this long.
 const IGNORE_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Default)]

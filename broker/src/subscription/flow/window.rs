@@ -1,7 +1,7 @@
 //! Limits the messages and bytes in flight, for a subscription and for each of its endpoints.
 //!
 //! An endpoint's window starts at one batch (slow start), so that many connections do not all call a consumer that has just started or
-//! is failing.
+//! is failing. Otherwise an instance that hangs would get a call on every connection (`an_instance_that_hangs_gets_few_calls`).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

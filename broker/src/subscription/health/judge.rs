@@ -79,7 +79,7 @@ impl Judge<'_> {
             self.health.defer(self.now + wait);
         }
         self.health.on_error(self.case.trial, self.case.first, self.has_evidence, self.now);
-        if self.is_excused() && !self.health.is_worker() {
+        if self.is_excused() && self.health.fails_over() {
             return Reply::Inconclusive;
         }
         Reply::Busy { has_evidence: self.has_evidence }
@@ -117,9 +117,9 @@ impl Judge<'_> {
         self.case.has_substitute && self.was_failing && !self.has_evidence && self.health.state(self.now) >= State::Suspect
     }
 
-    /// A worker keeps getting messages while the others are full, so those that it fails have to back off.
+    /// The messages back off if they could otherwise return to this endpoint at once.
     fn blame_endpoint(&self) -> Reply {
-        if self.health.is_worker() { self.failure(false) } else { Reply::Inconclusive }
+        if self.health.fails_over() { Reply::Inconclusive } else { self.failure(false) }
     }
 
     /// The failure is an attempt if there is evidence, or if it is the handler's own error and the streak has room.

@@ -1,11 +1,13 @@
 //! Decides whether an endpoint works, and whether a failure counts against its message. There is no I/O or clock in here.
 
 mod judge;
+mod policy;
 mod state;
 mod streak;
 #[cfg(test)]
 mod tests;
 
 pub use judge::{Case, judge};
+pub use policy::HealthPolicy;
 pub use state::{Health, State, Trial};
 pub use streak::{Evidence, FailureStreak, Place};

@@ -18,6 +18,7 @@ use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
+use super::policy::HealthPolicy;
 use super::streak::Place;
 use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY};
 
@@ -48,8 +49,7 @@ pub struct Trial {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Health {
     retry: (Duration, Duration),
-    /// It runs jobs, and says which of them has failed.
-    is_worker: bool,
+    policy: HealthPolicy,
     /// Consecutive failures that no message is blamed for.
     failures: u32,
     /// The start of the latest call that consumed something.
@@ -68,21 +68,21 @@ pub struct Health {
     /// Calls have overlapped since the last time that none was in flight.
     overlapped: bool,
     serial_calls_left: u32,
-    /// The message of a worker's latest failure.
+    /// The message of the latest failure without evidence.
     last_failed: Option<Place>,
 }
 
 impl Health {
-    pub fn new(options: &SubscriptionOptions, is_worker: bool) -> Self {
-        Self { retry: (options.retry_min, options.retry_max), is_worker, ..Self::default() }
+    pub fn new(options: &SubscriptionOptions, policy: HealthPolicy) -> Self {
+        Self { retry: (options.retry_min, options.retry_max), policy, ..Self::default() }
     }
 
     pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
         self.retry = (options.retry_min, options.retry_max);
     }
 
-    pub(super) const fn is_worker(&self) -> bool {
-        self.is_worker
+    pub(super) const fn fails_over(&self) -> bool {
+        self.policy.fails_over
     }
 
     pub const fn expecting_ping(self, needs_ping: bool) -> Self {
@@ -96,7 +96,7 @@ impl Health {
 
     /// Continues that search for a consumer that has registered anew after its crash.
     pub fn continue_serial(&mut self, calls: u32) {
-        if !self.is_worker {
+        if self.policy.has_serial_mode {
             self.serial_calls_left = self.serial_calls_left.max(calls);
         }
     }
@@ -239,9 +239,8 @@ impl Health {
         if has_evidence {
             return;
         }
-        // The same job failing again says nothing new about a worker.
         let is_repeated = self.last_failed.replace(first) == Some(first);
-        if !(self.is_worker && is_repeated) {
+        if self.policy.counts_repeats || !is_repeated {
             self.fail(trial, 1, now);
         }
     }
@@ -267,7 +266,7 @@ impl Health {
     /// Makes one call at a time, until each call in flight and each of the `waiting` sources has had its turn.
     pub(super) fn begin_serial(&mut self, waiting: usize) {
         let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
-        self.serial_calls_left = self.serial_calls_left.max(candidates);
+        self.continue_serial(candidates);
     }
 
     pub(super) const fn end_serial(&mut self) {

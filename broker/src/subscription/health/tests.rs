@@ -22,7 +22,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         Self {
-            health: Health::new(&SubscriptionOptions::default(), false),
+            health: Health::new(&SubscriptionOptions::default(), HealthPolicy::LISTENER),
             streak: FailureStreak::new(2),
             now: Instant::now(),
             losses: 0,
@@ -32,7 +32,7 @@ impl Fixture {
     }
 
     fn worker() -> Self {
-        Self { health: Health::new(&SubscriptionOptions::default(), true), ..Self::new() }
+        Self { health: Health::new(&SubscriptionOptions::default(), HealthPolicy::WORKER), ..Self::new() }
     }
 
     fn tick(&mut self) -> Instant {

@@ -14,7 +14,6 @@ use super::bodies::Bodies;
 use super::job::Job;
 use super::link::Link;
 use super::spec::EndpointSpec;
-use crate::subscription::flow::Multiplexing;
 use crate::subscription::outcome::{Exchange, Outcome};
 
 /// How long an empty call may take when detecting the dialect or testing an extra connection.
@@ -84,17 +83,24 @@ pub trait Transport: Debug + Send {
     fn make_room(&mut self) {}
 }
 
+/// What is at the other end. `endpoint::policy` derives every difference in treatment from this.
+#[derive(Clone, Debug)]
+pub enum EndpointKind {
+    /// A Thrift server, with a connection for each call.
+    Server,
+    /// A consumer that gets all calls on one stream.
+    Stream,
+    /// A consumer that runs jobs, with its stream.
+    Worker(Arc<Link>),
+    Webhook,
+}
+
 /// What the connections to one endpoint share.
 pub trait Connector: Debug + Send + Sync {
     fn transport(self: Arc<Self>) -> Box<dyn Transport>;
 
-    fn multiplexing(&self) -> Multiplexing {
-        Multiplexing::None
-    }
-
-    /// The endpoint's stream, if it is a worker.
-    fn worker(&self) -> Option<Arc<Link>> {
-        None
+    fn kind(&self) -> EndpointKind {
+        EndpointKind::Server
     }
 
     /// The approximate memory of one connection with a call in flight, without the messages.

@@ -21,6 +21,7 @@ use super::results::Results;
 use super::worker::Worker;
 use crate::memory::Reservation;
 use crate::refusal::Refusal;
+use crate::subscription::flow::Slots;
 
 const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
 /// A frame takes no further push once it is this large.
@@ -55,7 +56,9 @@ pub enum Ending {
 pub struct Link {
     /// Set if the consumer is a worker.
     worker: Option<Worker>,
+    /// The most pushes that the worker takes at the moment.
     slots: AtomicU32,
+    /// The named jobs that have been taken and are still running.
     adopted: AtomicU32,
     state: Mutex<State>,
     has_news: Notify,
@@ -110,24 +113,9 @@ impl Link {
         self.worker.as_ref()
     }
 
-    /// The worker has missed several heartbeats.
-    pub fn is_silent(&self) -> bool {
-        self.worker.as_ref().is_some_and(Worker::is_silent)
-    }
-
     /// The consumer has sent its latest heartbeat, so it has probably named its jobs.
     pub fn is_responsive(&self) -> bool {
         self.state.lock().last_heard.is_some_and(|at| at.elapsed() < SILENT_STALL)
-    }
-
-    /// The most pushes that the worker takes at the moment.
-    pub fn slots(&self) -> u32 {
-        if self.is_silent() { 0 } else { self.slots.load(Relaxed) }
-    }
-
-    /// The named jobs that have been taken and are still running.
-    pub fn adopted(&self) -> u32 {
-        self.adopted.load(Relaxed)
     }
 
     /// Waits until the worker names a job, ends a named one, changes its slots, or begins or ends a silence.
@@ -329,6 +317,19 @@ impl Link {
         frame.connections = state.connections.take();
         frame.error = state.farewell.clone().flatten();
         (frame, state.farewell.is_some())
+    }
+}
+
+impl Slots for Link {
+    fn available(&self, limit: u32) -> u32 {
+        if self.is_silent() {
+            return 0;
+        }
+        limit.saturating_sub(self.adopted.load(Relaxed)).min(self.slots.load(Relaxed))
+    }
+
+    fn is_silent(&self) -> bool {
+        self.worker.as_ref().is_some_and(Worker::is_silent)
     }
 }
 

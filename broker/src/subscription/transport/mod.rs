@@ -25,7 +25,7 @@ pub use attached::{AttachedConsumers, ConsumerName};
 pub use bodies::Bodies;
 #[cfg(test)]
 pub use contract::PingError;
-pub use contract::{Connector, Outgoing, Transport, Transports};
+pub use contract::{Connector, EndpointKind, Outgoing, Transport, Transports};
 pub use forward::{NotForwarded, WebhookForwarder};
 pub use frames::NamedJob;
 pub use job::{Job, Report};

@@ -17,7 +17,7 @@ pub struct EndpointSpec {
     pub reach: Reach,
 }
 
-/// How messages get to an endpoint.
+/// How to connect to an endpoint. Its connector then says what kind of consumer is there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
     /// Calls of `consumeMessages`.

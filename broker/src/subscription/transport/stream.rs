@@ -13,11 +13,10 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::contract::{Connector, Outgoing, PingError, Transport};
+use super::contract::{Connector, EndpointKind, Outgoing, PingError, Transport};
 use super::frames::Push;
 use super::job::{Job, Report};
 use super::link::{Link, Lost};
-use crate::subscription::flow::Multiplexing;
 use crate::subscription::outcome::{Doubt, Outcome};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -86,13 +85,11 @@ impl Connector for StreamEndpoint {
         Box::new(Pusher { endpoint: self, slot, job: None, deadline: Deadline::default() })
     }
 
-    fn multiplexing(&self) -> Multiplexing {
-        Multiplexing::Stream
-    }
-
-    fn worker(&self) -> Option<Arc<Link>> {
-        let Opener::Attached(link) = &self.opener else { return None };
-        link.clone().filter(|link| link.worker().is_some())
+    fn kind(&self) -> EndpointKind {
+        match &self.opener {
+            Opener::Attached(Some(link)) if link.worker().is_some() => EndpointKind::Worker(Arc::clone(link)),
+            _ => EndpointKind::Stream,
+        }
     }
 }
 

@@ -11,8 +11,7 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
-use super::contract::{CONNECTION_BYTES, Connector, Outgoing, PingError, TLS_BYTES, Transport};
-use crate::subscription::flow::Multiplexing;
+use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingError, TLS_BYTES, Transport};
 use crate::subscription::outcome::{Doubt, Outcome};
 use crate::time::Moment;
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
@@ -123,8 +122,8 @@ impl Connector for Webhook {
         CONNECTION_BYTES + HTTP_BYTES + if self.dialer.is_tls() { TLS_BYTES } else { 0 }
     }
 
-    fn multiplexing(&self) -> Multiplexing {
-        if self.is_raw { Multiplexing::Sequential } else { Multiplexing::None }
+    fn kind(&self) -> EndpointKind {
+        EndpointKind::Webhook
     }
 }
 
