@@ -92,6 +92,29 @@ fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
 }
 
 #[test]
+fn endpoints_that_do_not_read_give_up_their_memory_to_another_queue() {
+    // More than the buffers of a socket take.
+    const BYTES: usize = 4_190_000;
+    let broker = Broker::with_flags(&["--memory-limit", "128MiB"]);
+    let put = |queue| put_for_ids(&mut broker.gateway(), queue, 0, vec![to_put("t", vec![0; BYTES])]).unwrap();
+    broker.create("stalled", 1);
+    broker.create("healthy", 1);
+    let healthy = Consumer::start();
+    broker.subscribe("healthy", "s", &healthy.address(), &[]);
+    let stalled: Vec<_> = (0..10).map(|_| NeverReads::listen()).collect();
+    let options = [("transport", "buffered"), ("protocol", "binary"), ("call-timeout", "10m")];
+    for (n, endpoint) in stalled.iter().enumerate() {
+        broker.subscribe("stalled", &format!("s{n}"), &endpoint.address(), &options);
+    }
+    put("stalled");
+    wait("stalled calls hold memory", PATIENCE, || used(&broker, "deliveries") >= (2 * BYTES) as f64);
+    for count in 1..=5 {
+        put("healthy");
+        wait("the healthy subscriber gets its message", PATIENCE, || healthy.count() == count);
+    }
+}
+
+#[test]
 fn all_kinds_of_load_at_once_stay_within_128_mib() {
     let broker = &Broker::with_flags(&["--memory-limit", "128MiB", "--durability", "async"]);
     broker.create("q", 8);

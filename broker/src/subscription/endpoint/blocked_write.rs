@@ -1,6 +1,7 @@
 //! Decides whether a request that is still being written may keep its memory.
 //!
-//! Otherwise a few endpoints that do not read their large messages would stop those of other queues until the calls time out.
+//! Otherwise a few endpoints that do not read their large messages would stop those of other queues until the calls time out
+//! (`endpoints_that_do_not_read_give_up_their_memory_to_another_queue` in `tests/e2e`).
 
 use std::time::Duration;
 

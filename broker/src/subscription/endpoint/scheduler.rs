@@ -195,6 +195,8 @@ impl Scheduler {
         let source = self.ready.pop()?;
         self.serving += 1;
         let allowed = allowed.saturating_sub(self.ready.count());
+        // In serial mode, each partition waits for a call of every other one (`simulation::workloads`,
+        // `serial_mode_ends_soon_after_calls_have_timed_out_together`).
         let load = Load { calls: self.serving, allowed, connections, keep_short: self.health.is_serial(now) };
         Some(Task::Serve { source, capacity: self.flow.capacity(load) })
     }

@@ -1,7 +1,7 @@
 //! Which endpoint serves which partition: a function of the partitions and the endpoints alone, so that it comes out the same everywhere.
 //!
-//! Every partition ranks the endpoints by a hash of its number and their names, and goes to the first that does not have its fair share yet. So
-//! shares differ by one at most, and most partitions stay where they are when an endpoint comes or goes.
+//! Every partition ranks the endpoints by a hash of its number and their names, and goes to the first that does not have its fair share
+//! yet. So shares differ by one at most, and most partitions stay where they are when an endpoint comes or goes.
 
 /// The rank of an endpoint for a partition: the highest goes first.
 #[must_use]

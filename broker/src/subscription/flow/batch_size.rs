@@ -6,7 +6,7 @@
 //! | That time stays above a call's fixed cost | A bulk loader gets single messages (`a_high_cost_per_call_still_gets_large_batches`) |
 //! | A key's backlog goes in *brief* calls | Quiet keys wait for a connection (`quiet_keys_pass_a_flood`) |
 //! | Brief calls last longer with a fixed cost, or with many or free connections | A flood takes several times the calls (`a_flood_is_sent_in_few_calls`) |
-//! | A batch that was partly given back makes the next ones smaller | Workers with jobs of 30 ms give back most of each batch, and are less busy |
+//! | A batch that was partly given back makes the next ones smaller | Workers with jobs of 30 ms are less busy, and cost the broker more CPU |
 //! | A status of 413 halves the bytes | A proxy's body limit stops delivery (`the_body_limit_is_learned_at_no_attempt` in `tests/e2e`) |
 
 use std::time::Duration;

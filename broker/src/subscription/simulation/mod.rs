@@ -17,6 +17,7 @@ mod table;
 mod table_state;
 mod tests;
 mod waiting;
+mod workloads;
 mod world;
 
 use std::sync::Arc;
@@ -82,6 +83,8 @@ struct Simulation {
     filter: TopicFilter,
     /// Replaces the consumer that follows the world's fates.
     jobs: Option<SharedJobs>,
+    /// Also replaces it, unless `jobs` is set.
+    transports: Option<Arc<dyn super::transport::Transports>>,
     broker: Option<Broker>,
 }
 
@@ -101,6 +104,7 @@ impl Simulation {
             instances: 1,
             filter: TopicFilter::default(),
             jobs: None,
+            transports: None,
             broker: None,
         }
     }
@@ -150,7 +154,7 @@ impl Simulation {
             calls: Arc::default(),
             transports: match &self.jobs {
                 Some(jobs) => jobs.consumer_for(&incarnation),
-                None => Arc::new(incarnation.clone()),
+                None => self.transports.clone().unwrap_or_else(|| Arc::new(incarnation.clone())),
             },
             attached: Arc::default(),
             reservations: super::Reservations::start(Arc::new(incarnation.clone()), &scope),
