@@ -13,7 +13,7 @@ PATTERNS = {
     ),
     "Memory copies": re.compile(r"^_*mem(cpy|move|set)"),
     "Broker puts": re.compile(r"hqueue_broker::(api|gateway|catalog|peer)::(?!members|consume)"),
-    "Broker delivery": re.compile(r"hqueue_broker::(subscription|partition|api::members|api::consume)::"),
+    "Broker delivery": re.compile(r"hqueue_delivery::|hqueue_broker::(subscription|partition|api::members|api::consume)::"),
     "Storage": re.compile(r"hqueue_storage::|crc32c::"),
     "Protocol": re.compile(r"hqueue_protocol::|thrift::"),
     "Tokio": re.compile(r"\b(tokio|tokio_util|mio)::"),
