@@ -196,7 +196,7 @@ fn messages_that_expire_between_attempts_are_counted_and_not_retried() {
         let mut fixture = Fixture::new(ordering, 500, 100);
         fixture.drain(|_| FAILED);
         fixture.stored = 491..=510;
-        fixture.now = fixture.now + Duration::from_secs(100);
+        fixture.now += Duration::from_secs(100);
         let mut delivered = 0;
         fixture.drain(|ids| {
             delivered += ids.len();

@@ -321,7 +321,7 @@ impl Simulation {
                     |id| matches!(self.world.lock().fates[&(worker.partition(), id)], Fate::Poison(_) | Fate::Flaky(1.., _));
                 if let Some(obstacle) = worker.summary(false).obstacles.iter().find(|o| o.uncounted > 2 && is_poison(o.id)) {
                     self.world.lock().blamed.insert((worker.partition(), obstacle.id));
-                    let _ = Commands(&worker).skip(Some(obstacle.id)).await;
+                    let _ = Commands(worker).skip(Some(obstacle.id)).await;
                 }
             }
         }

@@ -102,7 +102,7 @@ fn a_commit_writes_its_own_checkpoint() {
         let workers = partitions.map(|p| simulation.broker().subscription.worker(p).unwrap());
         let last = partitions.map(|p| simulation.broker().store.committed(p).unwrap().last.unwrap());
         simulation.world.lock().accept_all();
-        let commits: Vec<_> = workers.iter().zip(last).map(|(worker, last)| PullCursor(&worker).commit(last)).collect();
+        let commits: Vec<_> = workers.iter().zip(last).map(|(worker, last)| PullCursor(worker).commit(last)).collect();
         let versions = || partitions.map(|p| simulation.node(p).version);
         let before = versions();
         let updater = Arc::clone(&simulation.broker().parts.checkpoints);
