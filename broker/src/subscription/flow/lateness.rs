@@ -50,6 +50,12 @@ impl Lateness {
         self.usual_time.map_or(Duration::MAX, |usual| self.min_patience.max(usual * USUAL_TIMES))
     }
 
+    /// A shorter patience: at most the usual time plus half of it, or plus `margin` if that is more.
+    pub fn short_patience(&self, margin: Duration) -> Duration {
+        let most = self.usual_time.map_or(Duration::MAX, |usual| usual + margin.max(usual / 2));
+        self.patience().min(most).max(self.min_patience)
+    }
+
     pub fn count(&self) -> u32 {
         u32::try_from(self.late.len()).unwrap_or(u32::MAX)
     }
@@ -64,7 +70,12 @@ impl Lateness {
 
     /// Returns true if the call has just become late.
     pub fn check(&mut self, call: &mut Measured) -> bool {
-        if call.late.is_some() || call.progressed.elapsed() < self.patience() {
+        self.check_with(call, self.patience())
+    }
+
+    /// The same with another patience.
+    pub fn check_with(&mut self, call: &mut Measured, patience: Duration) -> bool {
+        if call.late.is_some() || call.progressed.elapsed() < patience {
             return false;
         }
         self.next_id += 1;

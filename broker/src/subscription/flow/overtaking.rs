@@ -11,6 +11,7 @@
 //! | Each request that hangs adds a spare connection | Slow customers delay the others (`slow_customers_do_not_delay_the_others`) |
 //! | Spare connections are limited, and a refusal ends a silence | A receiver keeps answering 429 (`a_receiver_that_refuses_gets_few_requests_too_many`) |
 //! | Used connections are closed for a new one that waits | It waits until its timeout (`a_webhook_with_a_thread_per_connection_serves_every_request`) |
+//! | A request is late soon after the usual time | Each such wait raises the usual time, and the next wait is longer (the same test) |
 
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 use super::call::Measured;
 use super::lateness::{Late, Lateness};
 
+/// A request is replaced only once it has been overtaken, so it can safely be late this soon after the usual time.
+const MARGIN: Duration = Duration::from_millis(300);
 /// In a silence, the next request follows after this fraction of it. So a webhook that takes 5 s to answer has about 15 by then.
 const SILENCE_SHARE: u32 = 4;
 /// A new message never waits much longer than this for such a request.
@@ -90,8 +93,9 @@ impl Overtaking {
         let spare = self.hanging.min(limit.max(MIN_SPARE_LIMIT));
         let calls = limit + self.hanging + spare;
         let late = self.lateness.count();
-        let is_silent =
-            late > 0 && late >= in_flight && self.last_answer.is_none_or(|at| at.elapsed() >= self.lateness.patience());
+        let is_silent = late > 0
+            && late >= in_flight
+            && self.last_answer.is_none_or(|at| at.elapsed() >= self.lateness.short_patience(MARGIN));
         if is_silent { calls.max(late + 1) } else { calls }
     }
 
@@ -102,10 +106,11 @@ impl Overtaking {
 
     /// Returns true if the call has just become late.
     pub fn check(&mut self, call: &mut Measured) -> bool {
-        if call.late.is_some() || call.progressed.elapsed() < self.pace(call) {
+        if call.late.is_some() {
             return false;
         }
-        let is_late = self.lateness.check(call);
+        let patience = self.lateness.short_patience(MARGIN).max(self.pace(call));
+        let is_late = self.lateness.check_with(call, patience);
         if is_late {
             self.recount();
         }
