@@ -94,8 +94,8 @@ fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
 #[test]
 fn endpoints_that_do_not_read_give_up_their_memory_to_another_queue() {
     // More than the buffers of a socket take.
-    const BYTES: usize = 4_190_000;
-    let broker = Broker::with_flags(&["--memory-limit", "128MiB"]);
+    const BYTES: usize = 8_000_000;
+    let broker = Broker::with_flags(&["--memory-limit", "256MiB", "--max-message-bytes", "8MiB"]);
     let put = |queue| put_for_ids(&mut broker.gateway(), queue, 0, vec![to_put("t", vec![0; BYTES])]).unwrap();
     broker.create("stalled", 1);
     broker.create("healthy", 1);

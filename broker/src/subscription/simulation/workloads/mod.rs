@@ -26,7 +26,8 @@ fn run(workload: Workload) -> Figures {
         let mut expected = if workload.is_backlog_hanging { 0 } else { workload.backlog };
         let mut live = 1..=workload.live;
         while !live.is_empty() || receiver.figures.lock().accepted < expected {
-            assert!(receiver.now_ms() < 1_200_000, "it does not end: {workload:?}");
+            let summary = || simulation.broker().subscription.worker(0).unwrap().summary();
+            assert!(Duration::from_millis(receiver.now_ms()) < PATIENCE, "it does not end: {:?}", summary());
             sleep(Duration::from_millis(workload.interval_ms)).await;
             let mut burst = Vec::new();
             for number in live.by_ref().take(workload.burst as usize) {

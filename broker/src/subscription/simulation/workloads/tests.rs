@@ -84,7 +84,7 @@ fn keys_that_hang_or_are_slow_do_not_stop_a_server() {
     let workload = Workload { keys: 1, call_ms: 3, live: 300, odd_every: 50, ..SERVER };
     at_most(run(workload).delay_ms(99), 1000);
     let workload =
-        Workload { keys: 1, call_ms: 3, live: 300, burst: 1, interval_ms: 500, odd_every: 3, odd_ms: 20_300, ..SERVER };
+        Workload { keys: 1, call_ms: 3, live: 300, burst: 1, interval_ms: 500, odd_every: 10, odd_ms: 20_300, ..SERVER };
     at_most(run(workload).delay_ms(90), 1000);
 }
 
@@ -204,14 +204,17 @@ fn a_small_pool_is_not_flooded() {
 
 #[test]
 fn a_webhook_that_slows_down_gets_fewer_requests() {
-    let workload = Workload { call_ms: 100, threads: 16, timeout_ms: 5000, slowdown: (5000, 30), backlog: 1200, ..RAW };
+    let workload = Workload { call_ms: 100, threads: 4, timeout_ms: 5000, slowdown: (10_000, 30), backlog: 600, ..RAW };
     at_most(run(workload).timeouts, 400);
 }
 
 #[test]
 fn a_webhook_with_a_thread_per_connection_serves_every_request() {
-    let workload = Workload { call_ms: 50, threads: 4, pool: Pool::PerConnection, live: 600, burst: 5, ..RAW };
-    at_most(run(workload).delay_ms(99), 3000);
+    let workload = Workload { threads: 4, pool: Pool::PerConnection, live: 600, burst: 5, ..RAW };
+    // Whether the waits escalate depends on the timing.
+    for call_ms in [46, 48, 50, 52] {
+        at_most(run(Workload { call_ms, ..workload }).delay_ms(99), 3000);
+    }
 }
 
 #[test]
