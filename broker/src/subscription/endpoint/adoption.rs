@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Unadopted;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +18,6 @@ use super::supervisor::{CHECK_INTERVAL, Supervisor};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{EndpointSpec, Job, Link, NamedJob};
 use crate::time::Moment;
-use hqueue_delivery::Unadopted;
 
 /// How long another call may be in the way of a job. That may be the job's own call on a broken stream, which then takes it over.
 const PATIENCE: Duration = Duration::from_secs(2);

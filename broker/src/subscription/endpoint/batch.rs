@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use hqueue_delivery::{CallId, Request, Suspicion};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
@@ -9,7 +10,6 @@ use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Exchange;
 use crate::subscription::report::listed_topic;
 use crate::subscription::transport::Bodies;
-use hqueue_delivery::{CallId, Request, Suspicion};
 
 #[derive(Debug)]
 pub struct Batch {

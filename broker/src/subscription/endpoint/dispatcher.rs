@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Event;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::connections::Connection;
@@ -11,7 +12,6 @@ use super::scheduler::{Start, Task};
 use super::sender::MessageSender;
 use super::server::Endpoint;
 use super::source::Source;
-use hqueue_delivery::Event;
 
 /// How often `auto` reviews its extra connections. Another client of a full thread pool waits about this long for a thread.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use hqueue_delivery::{Event, Reply};
 use hqueue_metadata::SubscriptionOptions;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -20,7 +21,6 @@ use crate::subscription::health::{Case, Evidence, FailureStreak, State, judge};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::{EndpointSpec, Reach, Takes};
-use hqueue_delivery::{Event, Reply};
 
 #[derive(Debug)]
 pub struct EndpointGroup {

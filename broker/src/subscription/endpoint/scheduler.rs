@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use tokio::time::Instant;
 
 use super::connections::{Connection, ConnectionSet};
@@ -11,7 +12,6 @@ use super::source::Source;
 use crate::subscription::flow::{CallEnd, FlowPolicy, Load, Measured};
 use crate::subscription::health::{Health, State, Trial};
 use crate::subscription::outcome::Outcome;
-use hqueue_delivery::Capacity;
 
 /// A receiver reopens its TCP window in steps of 64 KiB or more, so even a steady one pauses.
 const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(500);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::Ordering;
 use tokio::time::{sleep, sleep_until};
 
@@ -21,7 +22,6 @@ use super::supervisor::Supervisor;
 use crate::subscription::flow::Room;
 use crate::subscription::outcome::Outcome;
 use crate::trace;
-use hqueue_delivery::Capacity;
 
 /// A connection, lent to one source for one call.
 pub struct MessageSender<'a> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::{Capacity, Event, Reply, Unadopted};
 use hqueue_protocol::id::MessageId;
 
 use super::batch::Batch;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Outcome;
 use crate::time::Moment;
-use hqueue_delivery::{Capacity, Event, Reply, Unadopted};
 
 /// One partition of a subscription. It is in at most one ready queue, and whoever takes it from there has its turn.
 pub trait Source: Debug + Send + Sync {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::SubscriptionConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::rate::Bucket;
-use hqueue_delivery::Capacity;
 
 #[derive(Debug)]
 pub struct Limits {

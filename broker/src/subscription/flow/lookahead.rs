@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::memory::{DeliveryBudget, Reservation, Tenant};
 use hqueue_delivery::LANE_BYTES;
+
+use crate::memory::{DeliveryBudget, Reservation, Tenant};
 
 /// Every worker may have this much without counting it, so that calls of 8 messages continue when the quota is used up.
 const FREE_BYTES: usize = 20 * LANE_BYTES;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::{Connections, Ordering, SubscriptionConfig, WebhookFormat};
 use tokio::time::Instant;
 
@@ -9,7 +10,6 @@ use super::batch_size::BatchSizer;
 use super::call::CallEnd;
 use super::search::{LimitSearch, Raise, Sample};
 use crate::subscription::outcome::Outcome;
-use hqueue_delivery::Capacity;
 
 /// The options that a policy follows.
 #[derive(Clone, Copy, Debug)]

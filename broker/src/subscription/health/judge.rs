@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::{Failure, Reply, Suspicion};
 use tokio::time::Instant;
 
 use super::state::{Health, State, Trial};
 use super::streak::{FailureStreak, Place};
 use crate::subscription::outcome::{Doubt, Outcome};
-use hqueue_delivery::{Failure, Reply, Suspicion};
 
 /// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
 const PAUSE_DELAY: Duration = Duration::from_secs(10);

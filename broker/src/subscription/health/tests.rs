@@ -1,12 +1,12 @@
 use std::time::Duration;
 
+use hqueue_delivery::{Reply, Suspicion};
 use hqueue_metadata::SubscriptionOptions;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::*;
 use crate::subscription::outcome::{Doubt, Outcome};
-use hqueue_delivery::{Reply, Suspicion};
 
 /// One endpoint, whose clock advances with every step.
 struct Fixture {

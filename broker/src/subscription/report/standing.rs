@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Obstacle;
 use hqueue_protocol::id::MessageId;
 
 use crate::time::Moment;
-use hqueue_delivery::Obstacle;
 
 #[derive(Clone, Debug)]
 pub struct InFlightCall {

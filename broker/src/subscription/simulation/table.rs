@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::{Token, finished_ids, head_key, token_of};
 use hqueue_storage::delayed::{Change, DelayTable, Row, Value};
 use hqueue_storage::store::{IdRuns, StoreError};
 use tokio::time::sleep;
 
 use super::world::{Incarnation, State, StoreTrouble};
-use hqueue_delivery::{Token, finished_ids, head_key, token_of};
 
 /// A check reads the whole record. Without random faults, a larger one is checked only when a broker starts.
 const MAX_CHECKED_ROWS: usize = 300;

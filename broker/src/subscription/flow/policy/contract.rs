@@ -3,12 +3,12 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::MAX_CONNECTIONS;
 use tokio::time::Instant;
 
 use crate::subscription::flow::call::{CallEnd, Measured};
 use crate::subscription::flow::tuning::{FlowOptions, Load};
-use hqueue_delivery::Capacity;
 
 /// Decides how many calls an endpoint gets at a time, and how large they are.
 pub trait FlowPolicy: Debug + Send {

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
@@ -15,7 +16,6 @@ use crate::subscription::flow::call::{CallEnd, Measured};
 use crate::subscription::flow::lateness::Lateness;
 use crate::subscription::flow::tuning::{FlowOptions, Load, Tuning};
 use crate::subscription::outcome::Outcome;
-use hqueue_delivery::Capacity;
 
 /// How long a failed probe caps the connections. Pools rarely grow, and each probe leaves a socket in the server's backlog.
 const CEILING_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));

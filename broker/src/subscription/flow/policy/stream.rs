@@ -7,13 +7,14 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use hqueue_delivery::Capacity;
+
 use super::contract::FlowPolicy;
 use crate::subscription::flow::burst::Burst;
 use crate::subscription::flow::call::{CallEnd, Measured};
 use crate::subscription::flow::lateness::Lateness;
 use crate::subscription::flow::tuning::{FlowOptions, Load, Tuning};
 use crate::subscription::outcome::Outcome;
-use hqueue_delivery::Capacity;
 
 /// Enough for a few slow partitions, and few enough for a handler with a small pool of its own.
 const INITIAL_CALLS: u32 = 8;

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::Capacity;
 use hqueue_metadata::WebhookFormat;
 
 use super::contract::FlowPolicy;
@@ -18,7 +19,6 @@ use crate::subscription::flow::overtaking::Overtaking;
 use crate::subscription::flow::queue_time::QueueTime;
 use crate::subscription::flow::tuning::{FlowOptions, Load, Tuning};
 use crate::subscription::outcome::Outcome;
-use hqueue_delivery::Capacity;
 
 /// A request with a single message has no batch to work through, so it can be late after this long.
 const MIN_RAW_PATIENCE: Duration = Duration::from_millis(100);
