@@ -123,7 +123,7 @@ impl Member {
             }
         }
         let scheduler = endpoint.scheduler();
-        reservation.filter(|_| scheduler.health.calls() > u32::from(scheduler.is_settling))
+        if scheduler.health.calls() > u32::from(scheduler.is_settling) { reservation } else { None }
     }
 }
 
