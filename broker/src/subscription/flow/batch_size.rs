@@ -85,7 +85,9 @@ impl BatchSizer {
         let shortest = if is_contended { BRIEF_CALL } else { UNCONTENDED_CALL };
         let target = shortest.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
         // Single messages would not show how much of the time is the fixed cost.
-        u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2)
+        let size = u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2);
+        // A rare call is much larger. Otherwise a flood takes up to three times as long if its first call was unusually quick.
+        if has_fixed_cost && self.calls_since_raise == INITIAL { size.saturating_mul(MAX_GROWTH) } else { size }
     }
 
     pub fn on_success(&mut self, messages: u32, took: Duration) {

@@ -26,7 +26,7 @@ fn run(workload: Workload) -> Figures {
         let mut expected = if workload.is_backlog_hanging { 0 } else { workload.backlog };
         let mut live = 1..=workload.live;
         while !live.is_empty() || receiver.figures.lock().accepted < expected {
-            let summary = || simulation.broker().subscription.worker(0).unwrap().summary();
+            let summary = || simulation.broker().subscription.worker(0).unwrap().summary(false);
             assert!(Duration::from_millis(receiver.now_ms()) < PATIENCE, "it does not end: {:?}", summary());
             sleep(Duration::from_millis(workload.interval_ms)).await;
             let mut burst = Vec::new();
