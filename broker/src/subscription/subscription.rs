@@ -168,11 +168,15 @@ impl Subscription {
     }
 
     pub fn wake_all(&self) {
-        self.workers().iter().for_each(SubscriptionWorker::wake);
+        for worker in self.workers() {
+            worker.wake();
+        }
     }
 
     pub fn wake(&self, partition: i16) {
-        self.worker(partition).iter().for_each(SubscriptionWorker::wake);
+        if let Some(worker) = self.worker(partition) {
+            worker.wake();
+        }
     }
 
     pub fn set_paused(&self, paused: bool) {
@@ -240,7 +244,9 @@ impl Subscription {
         }
         self.set_endpoints(Vec::new());
         let _ = tokio::time::timeout(at_most, self.endpoints.drained()).await;
-        workers.iter().for_each(SubscriptionWorker::close);
+        for worker in &workers {
+            worker.close();
+        }
         self.store_records().await;
     }
 
@@ -283,7 +289,9 @@ impl Subscription {
     /// Takes over the jobs that a consumer has named on its stream, as far as their partitions are here.
     pub async fn adopt_jobs(&self, spec: EndpointSpec, link: &Arc<Link>) {
         for job in link.named() {
-            if let Some(worker) = self.worker(job.partition).filter(|_| !self.gate().is_leaving(job.partition)) {
+            if let Some(worker) = self.worker(job.partition)
+                && !self.gate().is_leaving(job.partition)
+            {
                 self.endpoints.adopt(spec.clone(), link, worker, job).await;
             }
         }
@@ -291,7 +299,9 @@ impl Subscription {
 
     /// Reacts to a change in how many pushes a consumer takes.
     pub fn use_slots(&self, registration: i64) {
-        self.endpoint_of(registration).inspect(|endpoint| self.endpoints.review(endpoint));
+        if let Some(endpoint) = self.endpoint_of(registration) {
+            self.endpoints.review(&endpoint);
+        }
     }
 
     fn group(&self) -> &EndpointGroup {

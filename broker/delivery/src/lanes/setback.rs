@@ -157,7 +157,7 @@ impl Setback {
     pub fn reconfigure(&mut self, backoff: impl FnOnce(u32) -> Duration, blocks: bool, now: Instant) {
         self.is_blocked &= blocks;
         let Trouble { suspicion, deferrals, is_postponed, .. } = self.trouble.unwrap_or_default();
-        if let Some(wait) = self.wait.as_mut().filter(|_| !is_postponed) {
+        if !is_postponed && let Some(wait) = &mut self.wait {
             wait.until = wait.until.min(now + backoff(suspicion.failures.max(deferrals)));
         }
     }

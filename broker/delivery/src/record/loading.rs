@@ -180,7 +180,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         };
         let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
         let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
-        let next = cursors.last().filter(|_| rows.len() >= query.limit).map(|(order, id)| (*order, id.saturating_add(1)));
+        let next = if rows.len() < query.limit { None } else { cursors.last().map(|(order, id)| (*order, id.saturating_add(1))) };
         if query.purpose == Purpose::Keys {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
             if next.is_none() {

@@ -36,9 +36,10 @@ impl<F: Fn(&str, i16) -> Option<Token>> Janitor<'_, F> {
             let lease = self.table.acquire(partition).await?;
             let mut from = head_key(Token::MIN);
             while let Some((key, value)) = self.table.scan(lease, from..rows_of(Token::MAX).end, 1).await?.pop()
-                && let Some(token) = token_of(&key).filter(|_| pages > 0)
+                && let Some(token) = token_of(&key)
+                && pages > 0
             {
-                let subscriber = Some(&value).filter(|_| key == head_key(token)).and_then(|head| subscriber_of(head));
+                let subscriber = if key == head_key(token) { subscriber_of(&value) } else { None };
                 if !self.is_used(subscriber.as_deref(), partition, token).await? {
                     self.delete(lease, token, &mut pages).await?;
                 }

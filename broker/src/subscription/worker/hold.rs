@@ -49,9 +49,11 @@ impl Hold {
     pub(super) fn new(is_stored: bool, jobs: &Jobs, has_unfinished: bool) -> Self {
         let is_due = is_stored && has_unfinished;
         let mut awaited = Vec::new();
-        for (&worker, ids) in jobs.iter().filter(|_| is_due) {
-            awaited.extend(ids.iter().map(|id| Job { worker, message: Some(*id) }));
-            awaited.extend(ids.is_empty().then_some(Job { worker, message: None }));
+        if is_due {
+            for (&worker, ids) in jobs {
+                awaited.extend(ids.iter().map(|id| Job { worker, message: Some(*id) }));
+                awaited.extend(ids.is_empty().then_some(Job { worker, message: None }));
+            }
         }
         Self { is_stored, has_workers: is_stored, is_due, awaited, ..Self::default() }
     }
@@ -66,7 +68,9 @@ impl Hold {
         let job = self.running.remove(&call);
         self.is_due |= continues;
         self.has_new_jobs |= job.is_some();
-        self.awaited.extend(job.filter(|_| continues));
+        if continues {
+            self.awaited.extend(job);
+        }
     }
 
     /// The wait begins only once workers can name their jobs.
