@@ -149,6 +149,8 @@ pub enum Demand<'a> {
     /// Make a call of a job that a worker is already running. This gives [`Action::Read`] or [`Action::Scan`] until the job is found,
     /// and then [`Action::Refuse`] or an [`Action::Send`] without bodies.
     Adoption { ids: &'a [MessageId], can_read: bool },
+    /// The same for the message of a dead letter, which the partition's previous owner has redriven. It needs no read or scan.
+    LetterAdoption(&'a StoredSlice),
     /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
     ReadAhead { can_read: bool },
     /// Load from the record. This gives [`Action::Scan`].

@@ -197,6 +197,12 @@ impl Delivery {
         match demand {
             Demand::Call { capacity, can_read } => self.next_call(capacity, can_read),
             Demand::Adoption { ids, can_read } => Some(self.adopt(ids, can_read).unwrap_or_else(Action::Refuse)),
+            Demand::LetterAdoption(_) if !self.phase.sends() => Some(Action::Refuse(Unadopted::NotYet)),
+            Demand::LetterAdoption(slice) => {
+                let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.pacer.as_deref() };
+                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
+                Some(redrives.adopt(slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send))
+            }
             Demand::ReadAhead { can_read } => match self.wanted_ahead(can_read) {
                 0 => regroup::range(&self.lanes, self.record.as_deref(), self.regroup_depth()?).map(Action::Regroup),
                 messages => Some(Action::Read(messages)),
@@ -406,7 +412,7 @@ impl Delivery {
         if !self.phase.sends() {
             return Err(Unadopted::NotYet);
         }
-        match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after) {
+        match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after, false) {
             Ok(Adoption::Done(request)) => Ok(Action::Send(request)),
             Ok(Adoption::Load) => Ok(Action::Scan(self.queries(Rows::Needed))),
             _ if !self.phase.reads() => Err(Unadopted::NotYet),

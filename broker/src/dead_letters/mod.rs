@@ -159,6 +159,20 @@ impl DeadLetterBox for DeadLetters {
         })
     }
 
+    fn has<'a>(
+        &'a self,
+        queue: &'a str,
+        subscriber: &'a str,
+        partition: i16,
+        id: MessageId,
+    ) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async move {
+            let queue = self.registry.find(queue.as_bytes()).await.map_err(|refusal| refusal.message)?;
+            let letters = self.find(&queue, partition, id).await.map_err(|refusal| refusal.message)?;
+            Ok(letters.iter().any(|letter| letter.subscriber.as_deref() == Some(subscriber.as_bytes())))
+        })
+    }
+
     fn remove<'a>(
         &'a self,
         queue: &'a str,

@@ -28,6 +28,15 @@ pub trait DeadLetterBox: Debug + Send + Sync + 'static {
     /// Durably stores letters of one subscriber and partition, in this order. Those that are stored already are left out.
     fn keep(&self, letters: Vec<DeadLetter>) -> BoxFuture<'_, Result<(), String>>;
 
+    /// Whether the subscriber has a letter of this message.
+    fn has<'a>(
+        &'a self,
+        queue: &'a str,
+        subscriber: &'a str,
+        partition: i16,
+        id: MessageId,
+    ) -> BoxFuture<'a, Result<bool, String>>;
+
     /// Durably removes the letters of these messages, which the subscriber has accepted. Those that do not exist are left out.
     fn remove<'a>(
         &'a self,

@@ -37,7 +37,13 @@ pub enum Adoption {
 }
 
 /// The next step toward a call for messages that a worker already holds. Their lanes must have been loaded.
-pub fn adopt(lanes: &mut Lanes, calls: &mut Calls, ids: &[MessageId], read_to: Ordinal) -> Result<Adoption, Unadopted> {
+pub fn adopt(
+    lanes: &mut Lanes,
+    calls: &mut Calls,
+    ids: &[MessageId],
+    read_to: Ordinal,
+    is_redelivery: bool,
+) -> Result<Adoption, Unadopted> {
     if !ids.is_sorted_by(|a, b| a < b) {
         return Err(Unadopted::Never);
     }
@@ -48,7 +54,7 @@ pub fn adopt(lanes: &mut Lanes, calls: &mut Calls, ids: &[MessageId], read_to: O
     for id in ids.iter().copied().map(ordinal).take_while(|id| *id <= read_to) {
         let lane_id = match expected.remove(&id) {
             Some(lane) => lane,
-            None => lane_beginning_with(lanes, calls, id)?,
+            None => lane_beginning_with(lanes, calls, id, is_redelivery)?,
         };
         let lane = lanes.get(lane_id).ok_or(Unadopted::Never)?;
         if !lane.is_resolved || lane.backlog.gap().is_some_and(|gap| gap.gap_start.first <= last) {
@@ -61,7 +67,7 @@ pub fn adopt(lanes: &mut Lanes, calls: &mut Calls, ids: &[MessageId], read_to: O
     if last > read_to {
         return Ok(Adoption::Unread(taken.len()));
     }
-    begin_call(lanes, calls, &taken).map(Adoption::Done).ok_or(Unadopted::Never)
+    begin_call(lanes, calls, &taken, is_redelivery).map(Adoption::Done).ok_or(Unadopted::Never)
 }
 
 /// How many messages to read in search of a job, of which `found` have been read. `None` if the search is pointless.
@@ -72,9 +78,9 @@ pub fn next_read(room: Room<'_>, found: usize) -> Option<u32> {
     (is_near && !is_overtaking && messages > 0).then_some(messages)
 }
 
-fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal) -> Result<LaneId, Unadopted> {
+fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redelivery: bool) -> Result<LaneId, Unadopted> {
     let is_ahead = |(lane, _): &(LaneId, Ordinal)| lanes.get(*lane).is_some_and(|lane| lane.backlog.may_hold(id));
-    if calls.iter().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
+    if calls.iter().filter(|call| call.is_redelivery == is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
         return Err(Unadopted::NotYet);
     }
     let unsorted = lanes.overflow().filter(|(_, lane)| lane.backlog.may_hold(id));
@@ -88,11 +94,12 @@ fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal) -> Result<
     }
 }
 
-fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)]) -> Option<Request> {
+fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_redelivery: bool) -> Option<Request> {
     let leader = taken.first()?.0;
     let trouble = lanes.get(leader)?.trouble().unwrap_or_default();
     let id = calls.next_id();
-    let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+    let mut request =
+        Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, is_redelivery, ..Request::default() };
     for ((_, earlier), (_, later)) in taken.iter().zip(taken.iter().skip(1)) {
         if later.start.after > earlier.first {
             request.gaps.push(id_of(earlier.first + 1)..=id_of(later.start.after));
@@ -100,7 +107,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)]) -> 
     }
     let ends: BTreeMap<LaneId, Ordinal> = taken.iter().map(|(lane, message)| (*lane, message.end())).collect();
     let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
-    let call = OpenCall { id, began: lanes.rules().now, parts, lanes: ends.into_iter().collect(), leader, is_redelivery: false };
+    let call = OpenCall { id, began: lanes.rules().now, parts, lanes: ends.into_iter().collect(), leader, is_redelivery };
     calls.begin(call, lanes);
     Some(request)
 }

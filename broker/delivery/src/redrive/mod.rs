@@ -19,10 +19,11 @@ use tokio::time::Instant;
 use self::results::{LEASE, Results};
 pub use self::results::{MAX_OFFERS, Unaccepted};
 use crate::call::Request;
+use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Selector};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
-use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, Rules};
+use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, Rules, key_of};
 use crate::read::{Intake, split};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
@@ -109,11 +110,7 @@ impl Redrives {
 
     /// Renews the offers that exist, and adds the messages that fit. The command offers the others again.
     pub fn offer(&mut self, slice: StoredSlice, is_letter: bool, refusal: Option<&str>, mut ordinary: Intake<'_>) {
-        if self.offers.is_empty() {
-            self.lanes = lanes_like(ordinary.lanes);
-            self.settled = (0, 0);
-            self.retry.reset();
-        }
+        self.refresh_if_idle(ordinary.lanes);
         let now = self.lanes.rules().now;
         // A lane takes only ascending ids. Once it has turned a message away, later ones must not overtake that.
         let mut closed = BTreeSet::new();
@@ -132,7 +129,7 @@ impl Redrives {
                 } else if name.is_some_and(is_late) || self.offers.len() >= MAX_OFFERS || self.body_bytes >= MAX_BYTES {
                     closed.extend(name);
                 } else if self.has_rules_of(ordinary.lanes) {
-                    self.add(name, slice, is_letter, &mut ordinary);
+                    self.add(name, slice, is_letter, now + LEASE, &mut ordinary);
                 }
             }
         }
@@ -168,6 +165,27 @@ impl Redrives {
         Some(request)
     }
 
+    /// Makes a call of a letter that a worker is running, because the partition's previous owner has redriven it.
+    pub fn adopt(&mut self, slice: &StoredSlice, calls: &mut Calls, mut ordinary: Intake<'_>) -> Result<Request, Unadopted> {
+        self.refresh_if_idle(ordinary.lanes);
+        let id = ordinal(slice.first);
+        let name = self.lanes.rules().lane_of(slice.messages().flatten().next().map(|message| key_of(&message)));
+        if !self.offers.contains_key(&id) {
+            if !self.has_rules_of(ordinary.lanes) || name.is_some_and(|name| self.shared.contains(&name)) {
+                return Err(Unadopted::Never);
+            }
+            // No command has offered it, so it is withdrawn as soon as it is not in this call.
+            self.add(name, slice.clone(), true, self.lanes.rules().now, &mut ordinary);
+        }
+        if name.and_then(|name| ordinary.lanes.get(name)).is_some_and(|lane| lane.flight.is_some()) {
+            return Err(Unadopted::NotYet);
+        }
+        match adoption::adopt(&mut self.lanes, calls, &[slice.first], Ordinal::MAX, true)? {
+            Adoption::Done(request) => Ok(request),
+            Adoption::Load | Adoption::Unread(_) => Err(Unadopted::Never),
+        }
+    }
+
     pub const fn replies<'a>(&'a mut self, calls: &'a mut Calls, pacer: Option<&'a mut Pacer>) -> Replies<'a> {
         let Self { lanes, bodies, retry, .. } = self;
         Replies { lanes, bodies, calls, retry, pacer, poison: Poison::ONE_ATTEMPT }
@@ -190,6 +208,8 @@ impl Redrives {
         if self.lanes.revision() != self.settled.1 || now >= self.expiry || is_outdated {
             self.collect_results();
             self.withdraw(|offer| offer.until <= now || is_outdated);
+        }
+        if now >= self.expiry {
             let times = self.offers.values().map(|offer| offer.until).chain(self.results.expire(now));
             self.expiry = times.filter(|time| *time > now).min().unwrap_or(now + LEASE);
         }
@@ -214,13 +234,22 @@ impl Redrives {
         }
     }
 
+    /// Without offers, it can take the current names, and forget earlier failures.
+    fn refresh_if_idle(&mut self, ordinary: &Lanes) {
+        if self.offers.is_empty() {
+            self.lanes = lanes_like(ordinary);
+            self.settled = (0, 0);
+            self.retry.reset();
+        }
+    }
+
     /// Whether both sets still give a key's lane the same name.
     fn has_rules_of(&self, ordinary: &Lanes) -> bool {
         let naming = |lanes: &Lanes| (lanes.rules().ordering, lanes.rules().naming.generation);
         naming(&self.lanes) == naming(ordinary)
     }
 
-    fn add(&mut self, name: Option<LaneId>, slice: StoredSlice, is_letter: bool, ordinary: &mut Intake<'_>) {
+    fn add(&mut self, name: Option<LaneId>, slice: StoredSlice, is_letter: bool, until: Instant, ordinary: &mut Intake<'_>) {
         let id = ordinal(slice.first);
         let run = Run { start: Mark { after: id.saturating_sub(1), offset: id }, first: id, count: 1 };
         Intake { lanes: &mut self.lanes, record: None, pacer: None }.add(name, &slice, |lane| lane.backlog.push(run));
@@ -234,7 +263,7 @@ impl Redrives {
         let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
         self.body_bytes += slice.bytes.len();
         self.bodies.insert(slice.clone());
-        self.offers.insert(id, Offer { slice, lane, is_letter, until: self.lanes.rules().now + LEASE });
+        self.offers.insert(id, Offer { slice, lane, is_letter, until });
     }
 
     fn remove(&mut self, id: Ordinal) -> Option<Offer> {
@@ -251,7 +280,11 @@ impl Redrives {
             let Some(offer) = self.remove(ordinal(letter.id)) else { continue };
             poison::finish_letter(&mut self.lanes, letter.id);
             self.retry.reset();
-            self.results.add(letter.id, Err(Unaccepted::Failed(sanitized(&letter.error, MAX_ERROR_BYTES))), offer.is_letter, now);
+            // If no command is waiting for the error, the next one has to try the message.
+            if offer.until > now {
+                let error = sanitized(&letter.error, MAX_ERROR_BYTES);
+                self.results.add(letter.id, Err(Unaccepted::Failed(error)), offer.is_letter, now);
+            }
         }
         let count = self.offers.len().saturating_sub(self.lanes.index().tally().messages.try_into().unwrap_or(usize::MAX));
         let has_left =

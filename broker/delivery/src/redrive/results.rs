@@ -10,8 +10,8 @@ use tokio::time::Instant;
 pub const LEASE: Duration = Duration::from_secs(10);
 /// Enough to keep the largest pool of handlers busy. Further messages are taken when the command offers them again.
 pub const MAX_OFFERS: usize = 1000;
-/// Those of a running command and of an interrupted one. A command offers more only after it has removed its accepted letters itself.
-const MAX_RESULTS: usize = 2 * MAX_OFFERS;
+/// Enough for a few commands at once. Each offers more only after it has removed its accepted letters itself.
+const MAX_RESULTS: usize = 4 * MAX_OFFERS;
 
 /// Why a redriven message was not consumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,11 +48,18 @@ impl Results {
     }
 
     /// Forgets results that a command has taken. It stops at an untried message, and the next command has to try all of those.
+    ///
+    /// An accepted letter is remembered until its result expires, because another command may have read it too.
     pub fn take(&mut self, ids: &[MessageId]) {
         let is_untried = |ending: &Ending| matches!(ending.result, Err(Unaccepted::Untried(_)));
         let mut has_stopped = false;
         for id in ids {
-            has_stopped |= self.endings.remove(id).is_some_and(|ending| is_untried(&ending));
+            if let Some(ending) = self.endings.get(id)
+                && !(ending.is_letter && ending.result.is_ok())
+            {
+                has_stopped |= is_untried(ending);
+                self.endings.remove(id);
+            }
         }
         if has_stopped {
             self.endings.retain(|_, ending| !is_untried(ending));
@@ -96,10 +103,12 @@ impl Results {
             }
             self.unremoved.push_back(id);
         }
-        if self.endings.len() == MAX_RESULTS
-            && let Some((&oldest, _)) = self.endings.iter().min_by_key(|(_, ending)| ending.at)
-        {
-            self.endings.remove(&oldest);
+        if self.endings.len() == MAX_RESULTS {
+            let mut by_age: Vec<_> = self.endings.iter().map(|(id, ending)| (ending.at, *id)).collect();
+            let (oldest, ..) = by_age.select_nth_unstable(MAX_OFFERS);
+            for (_, id) in oldest {
+                self.endings.remove(id);
+            }
         }
         self.endings.insert(id, Ending { expires: result.is_err(), result, is_letter, at: now });
     }

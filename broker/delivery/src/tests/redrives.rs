@@ -130,3 +130,28 @@ fn an_older_letter_that_is_offered_late_is_not_overtaken_by_further_ones() {
     }
     assert_eq!(sent, [4, 5, 1, 2, 3, 6, 7, 8]);
 }
+
+#[test]
+fn an_accepted_letter_is_not_sent_again_for_a_second_command() {
+    let mut fixture = redriving(Ordering::Key, 2);
+    fixture.drain(|_| Reply::All);
+    fixture.delivery.handle_with((1..=8).map(id).collect::<Vec<_>>(), |ids| Event::ResultsTaken(ids), fixture.now);
+    fixture.offer();
+    assert_eq!((fixture.next_call(), fixture.results()), (None, vec![Some(true); 8]));
+}
+
+#[test]
+fn an_adopted_letter_holds_its_key_and_is_removed_only_if_it_succeeds() {
+    for reply in [Reply::All, Reply::Inconclusive, FAILED] {
+        let mut fixture = Fixture::new(Ordering::Key, 8, 1);
+        fixture.drain(|_| Reply::All);
+        let slice = &fixture.chunk(id(3), 3).slices.leak()[0];
+        let Some(Action::Send(request)) = fixture.delivery.poll(Demand::LetterAdoption(slice), fixture.now) else { panic!() };
+        fixture.stored = 1..=9;
+        assert_eq!(fixture.next_call(), None);
+        fixture.complete(request.call, reply);
+        assert_eq!(fixture.next_call().unwrap().1, [id(9)], "{reply:?}");
+        assert_eq!(fixture.delivery.needs(Need::Removals), reply == Reply::All);
+        assert_eq!(fixture.results()[2], (reply == Reply::All).then_some(true));
+    }
+}

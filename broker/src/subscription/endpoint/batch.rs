@@ -54,7 +54,7 @@ impl Batch {
 
     /// The batch of a job that is already running.
     pub fn adopted(request: &Request, ids: &[MessageId]) -> Self {
-        let Request { call, attempts, suspicion, .. } = *request;
+        let Request { call, attempts, suspicion, is_redelivery, .. } = *request;
         let (messages, first) = (ids.len().try_into().unwrap_or(u32::MAX), ids.first().copied().unwrap_or(MessageId::MIN));
         Self {
             call,
@@ -63,7 +63,7 @@ impl Batch {
             first,
             attempts,
             suspicion,
-            is_redelivery: false,
+            is_redelivery,
             exchange: Exchange::default(),
             bodies: None,
             ids: ids.to_vec(),

@@ -350,6 +350,11 @@ impl DeadLetterBox for Incarnation {
         })
     }
 
+    /// Nothing is redriven here, so no running job is a letter's.
+    fn has<'a>(&'a self, _: &'a str, _: &'a str, _: i16, _: MessageId) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async { Ok(false) })
+    }
+
     fn remove<'a>(&'a self, _: &'a str, _: &'a str, _: i16, _: &'a [MessageId]) -> BoxFuture<'a, Result<(), String>> {
         unreachable!("nothing is redriven")
     }

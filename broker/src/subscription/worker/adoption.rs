@@ -1,10 +1,11 @@
 //! Finds the messages of a running job in the record or the log, and starts a call for them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Rows, Unadopted};
 use hqueue_protocol::id::MessageId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::hold::Jobs;
 use super::host::Host;
@@ -15,6 +16,9 @@ use crate::partition::{Found, look_up};
 use crate::subscription::endpoint::{Batch, await_workers};
 use crate::subscription::outcome::JOB_GRACE;
 use crate::time::Moment;
+
+/// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
+const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a, W: Host>(&'a Arc<W>);
@@ -45,7 +49,11 @@ pub(super) async fn adopt(
     began: Moment,
 ) -> Result<Batch, Unadopted> {
     let topic = topic_of_first(&**worker, ids).await;
-    let mut batch = start_call(worker, ids, endpoint, began).await?;
+    let mut batch = match (start_call(worker, ids, Arc::clone(&endpoint), began).await, ids) {
+        // A job that runs for long is alone in its call.
+        (Err(Unadopted::Never), &[id]) => start_redriven_call(worker, id, endpoint, began).await?,
+        (result, _) => result?,
+    };
     if let Some(topic) = topic {
         batch.note_topic(batch.first, &topic);
     }
@@ -90,6 +98,30 @@ async fn start_call(worker: &Arc<impl Host>, ids: &[MessageId], endpoint: Arc<st
             _ => return Err(Unadopted::NotYet),
         }
     }
+}
+
+/// Adopts a finished message if it has a dead letter, so that the letter is removed if the job succeeds.
+async fn start_redriven_call(
+    worker: &Arc<impl Host>,
+    id: MessageId,
+    endpoint: Arc<str>,
+    began: Moment,
+) -> Result<Batch, Unadopted> {
+    let context = worker.context();
+    let search = context.letters.has(&context.reporter.queue, &context.reporter.name, worker.partition(), id);
+    match timeout(LETTER_TIMEOUT, search).await {
+        Ok(Ok(true)) => {}
+        Ok(Ok(false)) => return Err(Unadopted::Never),
+        _ => return Err(Unadopted::NotYet),
+    }
+    let _one_at_a_time = context.adopting.lock().await;
+    let found = look_up(&*context.store, worker.partition(), id).await.map_err(|_| Unadopted::NotYet)?;
+    let Found::Stored(slice) = found else { return Err(Unadopted::Never) };
+    worker.update(|state| match state.poll(Demand::LetterAdoption(&slice)) {
+        Some(Action::Send(request)) => Ok(state.start_adopted(request, &[id], endpoint, began)),
+        Some(Action::Refuse(why)) => Err(why),
+        _ => Err(Unadopted::Never),
+    })
 }
 
 /// Gives the workers of these jobs time to report, and then keeps the jobs of those that have not.

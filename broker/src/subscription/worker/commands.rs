@@ -61,7 +61,7 @@ pub struct SkippedKey {
 /// What has become of the messages of an [offer](Commands::offer).
 #[derive(Debug)]
 pub struct Offered {
-    /// The messages that have a result. Each is reported once.
+    /// The messages that have a result. A failure is reported only once.
     pub results: Vec<(MessageId, Result<(), Unaccepted>)>,
     /// The others are in a call, or wait for a time or for their turn at a working endpoint.
     pub is_moving: bool,

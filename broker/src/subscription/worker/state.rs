@@ -294,10 +294,10 @@ impl WorkerState {
 
     pub(super) fn start_adopted(&mut self, request: Request, ids: &[MessageId], endpoint: Arc<str>, began: Moment) -> Batch {
         let batch = Batch::adopted(&request, ids);
-        let Batch { call, first, messages, attempts, .. } = batch;
+        let Batch { call, first, messages, attempts, is_redelivery, .. } = batch;
         let last = ids.last().copied().unwrap_or(first);
         let gaps = request.gaps;
-        self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery: false }));
+        self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
         batch
     }
 
