@@ -41,6 +41,8 @@ pub struct SubscriptionConfig {
     pub(crate) max_run_time_ms: Option<u64>,
     #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
     pub(crate) worker_timeout_ms: Option<u64>,
+    #[serde(rename = "give-up-after", skip_serializing_if = "Option::is_none")]
+    pub(crate) give_up_after: Option<GiveUpAfter>,
     #[serde(rename = "rate-per-key", skip_serializing_if = "Option::is_none")]
     pub(crate) rate_per_key: Option<Rate>,
     /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
@@ -60,6 +62,20 @@ pub enum WebhookFormat {
     Raw,
     /// A batch of messages.
     Json,
+}
+
+/// When an unfinished message becomes a dead letter because of its age. Stored as the text of the option.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+#[non_exhaustive]
+pub enum GiveUpAfter {
+    /// The message waits until it expires.
+    #[default]
+    Never,
+    /// Shortly before the message expires.
+    Ttl,
+    /// At this age, or like `Ttl` if that is sooner.
+    Age(Duration),
 }
 
 /// The addresses that a subscription's endpoints may have.
@@ -106,6 +122,12 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn worker_timeout(&self) -> Duration {
         self.worker_timeout_ms.map_or(DEFAULT_WORKER_TIMEOUT, Duration::from_millis)
+    }
+
+    /// The age at which an unfinished message becomes a dead letter: the `give-up-after` option.
+    #[must_use]
+    pub fn give_up_after(&self) -> GiveUpAfter {
+        self.give_up_after.unwrap_or_default()
     }
 
     /// The time between two messages of a key, if the `rate-per-key` option sets a limit.

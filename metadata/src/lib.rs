@@ -35,7 +35,7 @@ pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
 pub use cluster::{BrokerRecord, LoadRecord, MarkRecord, MemberRecord, OwnerRecord, StoreKind, VersionRecord, is_balancer_on};
 pub use compression::Compression;
-pub use config::{Connections, SubscriptionConfig, WebhookFormat};
+pub use config::{Connections, GiveUpAfter, SubscriptionConfig, WebhookFormat};
 pub use error::{FORMAT_VERSION, MetadataError};
 pub use notifications::{Notification, Notifications, Outage};
 pub use option_table::{OPTION_NAMES, OPTIONS, OptionError, OptionSpec};

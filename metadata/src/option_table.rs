@@ -10,7 +10,7 @@ use hqueue_protocol::{duration, size};
 use serde_json::Value;
 
 use crate::address::MAX_CONNECTIONS;
-use crate::config::{Connections, Destinations, SubscriptionConfig, WebhookFormat};
+use crate::config::{Connections, Destinations, GiveUpAfter, SubscriptionConfig, WebhookFormat};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
 use crate::rate::{self, Rate};
 
@@ -136,6 +136,10 @@ table! {
     "max-attempts" N: number!(max_attempts, 1, 1_000_000),
         "Give up on a message after this many failed attempts. --on-poison says what happens then. With the default settings, \
          that takes about ten minutes. Busy replies and refused connections do not count.";
+    "give-up-after" AGE: GIVE_UP_AFTER,
+        "Make a dead letter of a message that is still unfinished at this age. That also happens while the subscriber is paused \
+         or has no consumer. With ttl, it happens shortly before the message would expire. With never, the message is lost when \
+         it expires.";
     "on-poison" WHAT: keywords!(on_poison, "dead-letter" => OnPoison::DeadLetter; "block" => OnPoison::Block),
         "Choose what happens to a message that is out of attempts. With dead-letter, it is set aside for `hqueue dlq`, and \
          delivery continues. With block, the messages ordered after it wait for `hqueue resume` or `hqueue skip`.";
@@ -229,6 +233,17 @@ const WORKER_TIMEOUT: Values = Values {
         time.as_millis().try_into().ok().map(|ms| config.worker_timeout_ms = Some(ms))
     },
     get: |config| Some(duration::format(config.worker_timeout())),
+};
+
+const GIVE_UP_AFTER: Values = Values {
+    wanted: "never, ttl or a duration from 1s to 3650d",
+    keywords: &[],
+    set: |config, text| {
+        let age = GiveUpAfter::try_from(text.to_owned()).ok()?;
+        config.give_up_after = (age != GiveUpAfter::Never).then_some(age);
+        Some(())
+    },
+    get: |config| Some(config.give_up_after().into()),
 };
 
 const RATE_MESSAGES: Values = Values {
@@ -346,7 +361,7 @@ impl SubscriptionOptions {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut config = self.to_config();
         // The other options that only `SubscriptionConfig` has are unset.
-        let newer = ["max-run-time", "worker-timeout", "rate-per-key", "notify", "notify-after"];
+        let newer = ["max-run-time", "worker-timeout", "rate-per-key", "notify", "notify-after", "give-up-after"];
         let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
             return Err(OptionError::Unknown(name.to_owned()));
@@ -392,6 +407,28 @@ impl TryFrom<Value> for Connections {
     }
 }
 
+impl TryFrom<String> for GiveUpAfter {
+    type Error = OptionError;
+
+    fn try_from(text: String) -> Result<Self, OptionError> {
+        let age = millis(&text).filter(|age| (millis("1s")..=millis("3650d")).contains(&Some(*age)));
+        match keyword(&text, &[("never", Self::Never), ("ttl", Self::Ttl)]).or(age.map(Self::Age)) {
+            Some(parsed) => Ok(parsed),
+            None => Err(OptionError::BadValue { name: "give-up-after".to_owned(), value: text, wanted: GIVE_UP_AFTER.wanted }),
+        }
+    }
+}
+
+impl From<GiveUpAfter> for String {
+    fn from(age: GiveUpAfter) -> Self {
+        match age {
+            GiveUpAfter::Never => "never".to_owned(),
+            GiveUpAfter::Ttl => "ttl".to_owned(),
+            GiveUpAfter::Age(age) => duration::format(age),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -406,6 +443,7 @@ mod tests {
             notify_after_ms: Some(1000),
             max_run_time_ms: Some(1000),
             worker_timeout_ms: Some(5000),
+            give_up_after: Some(GiveUpAfter::Ttl),
             rate_per_key: Rate::parse("1"),
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
@@ -431,6 +469,18 @@ mod tests {
             assert_eq!((stored.connections, stored.calls), (Some(expected), 2));
         }
         assert!(["0", "257", "-1", "many", ""].iter().all(|text| record.options.set("connections", text).is_err()));
+    }
+
+    #[test]
+    fn the_age_to_give_up_at_is_stored_unless_it_is_never() {
+        let mut record = SubscriptionRecord::default();
+        let three_days = GiveUpAfter::Age(Duration::from_secs(3 * 86_400));
+        for (text, expected) in [(" TTL", GiveUpAfter::Ttl), ("3d", three_days), ("never", GiveUpAfter::Never)] {
+            record.options.set("give-up-after", text).unwrap();
+            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.give_up_after(), expected);
+        }
+        assert!(!String::from_utf8(record.to_payload()).unwrap().contains("give-up-after"));
+        assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
     }
 
     #[test]
