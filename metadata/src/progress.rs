@@ -35,6 +35,40 @@ pub struct Progress {
     pub jobs: BTreeMap<u64, Vec<MessageId>>,
     /// The token of the subscriber's record of waiting messages, which the message store has. Only [`from_node`](Self::from_node) sets it.
     pub record: Option<u64>,
+    /// The node names a record, but was written by hand since. Only [`from_node`](Self::from_node) sets it.
+    pub has_void_record: bool,
+    pub discards: Discards,
+    pub replayed: Option<Replayed>,
+}
+
+/// The messages that a subscriber has passed in a partition without finishing them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Discards {
+    /// Deleted by the TTL or the size limit.
+    pub expired: u64,
+    /// When the last of those was counted, in milliseconds since 1970.
+    pub expired_at: i64,
+    /// Passed by a seek, or excluded by a new filter.
+    pub skipped: u64,
+}
+
+/// The messages whose age counts from a seek. Both times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// The timestamp of the position.
+    pub from: i64,
+    /// The time of the seek.
+    pub at: i64,
+}
+
+impl Replayed {
+    #[must_use]
+    pub const fn new(from: i64, at: i64) -> Self {
+        Self { from, at }
+    }
 }
 
 /// The unfinished messages of one key.
@@ -66,6 +100,10 @@ struct Fields {
     jobs: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record: Option<Record>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    discarded: Option<Discards>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replayed: Option<Replayed>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -108,6 +146,8 @@ impl Progress {
                 record: self
                     .record
                     .map(|token| Record { token: format!("{token:x}"), version: checkpoint.version.wrapping_add(1) }),
+                discarded: Some(self.discards).filter(|discards| *discards != Discards::default()),
+                replayed: self.replayed,
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -127,6 +167,8 @@ impl Progress {
             dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(),
             has_workers: fields.workers == Some(true),
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
+            discards: fields.discarded.unwrap_or_default(),
+            replayed: fields.replayed,
             ..progress
         }
     }
@@ -135,8 +177,10 @@ impl Progress {
     #[must_use]
     pub fn from_node(payload: &[u8], checkpoint: Checkpoint) -> Self {
         let fields: Fields = from_json(payload).unwrap_or_default();
+        let has_record = fields.record.is_some();
         let record = fields.record.filter(|record| record.version == checkpoint.version);
         Self {
+            has_void_record: has_record && record.is_none(),
             record: record.and_then(|record| u64::from_str_radix(&record.token, 16).ok()),
             ..Self::from_payload(payload, checkpoint.id)
         }
@@ -222,7 +266,7 @@ mod tests {
             dead: vec![id(1)],
             topics: 0xf,
             dead_in_a_row: 3,
-            record: None,
+            ..Progress::default()
         }
     }
 
@@ -242,6 +286,15 @@ mod tests {
         let (payload, _) = Progress { record: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
         assert!(payload.ends_with(br#""record":{"token":"abc","version":7}}"#));
         assert_eq!([6, 7, 8].map(|version| Progress::from_node(&payload, at(version)).record), [None, Some(0xabc), None]);
+    }
+
+    #[test]
+    fn counts_and_replays_are_stored_as_documented() {
+        let discards = Discards { expired: 20, expired_at: 5, skipped: 3 };
+        let progress = Progress { discards, replayed: Some(Replayed::new(1, 2)), ..Progress::default() };
+        let (payload, _) = progress.to_payload(Checkpoint::at(id(0)), 1000);
+        assert!(payload.ends_with(br#""discarded":{"expired":20,"expired_at":5,"skipped":3},"replayed":{"from":1,"at":2}}"#));
+        assert_eq!(Progress::from_payload(&payload, id(9)), progress);
     }
 
     #[test]

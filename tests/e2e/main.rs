@@ -89,6 +89,7 @@ mod topics;
 mod traces;
 mod ttl;
 mod typed_input;
+mod unfinished_ends;
 mod untrusted_text;
 mod update_subscriber;
 mod waiting_table;

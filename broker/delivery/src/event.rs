@@ -57,6 +57,8 @@ pub enum Event<'a> {
     },
     /// Every message below this id has expired.
     Expired(MessageId),
+    /// The unfinished messages below this id are too old, and become dead letters unless a call in flight consumes them.
+    GiveUp(MessageId),
     /// The running number of the message after the read position has changed.
     Renumbered(Option<u64>),
 
@@ -96,8 +98,9 @@ pub enum Event<'a> {
         occasion: Occasion,
         is_stored: bool,
     },
-    /// The record cannot be used any more.
+    /// The record was deleted or replaced. If memory has all of it, a new one is written.
     RecordLost,
+    RecordDamaged,
     /// A checkpoint at this id is durable.
     CheckpointStored(MessageId),
 
@@ -121,6 +124,9 @@ pub enum Event<'a> {
 
     /// The checkpoint was moved. Calls in flight no longer affect it.
     Seek(Checkpoint),
+    /// Everything after this position is delivered again, and what is before it stays as it is. The phase has to
+    /// [use the record](crate::Phase::uses_record).
+    Replay(Checkpoint),
     /// The filter has this fingerprint now, or the queue was truncated. With `may_exclude`, some messages that were read may no longer
     /// be stored or wanted.
     Rescan {
@@ -132,6 +138,8 @@ pub enum Event<'a> {
     KeyInterval(Option<Duration>),
     /// An operator asked at this time to retry everything from the first attempt.
     Resume(i64),
+    /// The same for the lane of this key, which has to be in memory.
+    ResumeKey(&'a [u8]),
     /// The first message of a lane becomes a dead letter, unless a call in flight consumes it.
     Skip(MessageId),
     /// The same for all messages in the lane of this key.
@@ -153,6 +161,8 @@ pub enum Demand<'a> {
     LetterAdoption(&'a StoredSlice),
     /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
     ReadAhead { can_read: bool },
+    /// Read the messages that have been given up unread. This gives [`Action::Read`].
+    GivenUp,
     /// Load from the record. This gives [`Action::Scan`].
     Scan(Rows<'a>),
     /// Store the record. This gives [`Action::Write`]. No scan may be running, since its rows could be older than what is evicted.
@@ -185,6 +195,7 @@ pub enum Need {
     ReadAhead {
         can_read: bool,
     },
+    GivenUp,
     /// A scan of [`Rows::Needed`].
     Scan,
     /// The same, and new messages wait for it.
@@ -223,8 +234,10 @@ pub struct Losses {
     pub expired: u64,
     /// Unfinished messages that were not in the log when they were read again.
     pub missing: u64,
+    /// Unfinished messages that a new filter excludes, or that were truncated.
+    pub excluded: u64,
     /// The rows of a scan are unusable.
     pub damage: Option<Damaged>,
-    /// A write has failed, and delivery stands still until one succeeds or the record is given up.
-    pub is_stuck: bool,
+    /// The checkpoint names a record that does not exist or has another format, so delivery starts at the checkpoint.
+    pub is_record_missing: bool,
 }

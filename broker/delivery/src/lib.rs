@@ -15,7 +15,7 @@
 //!                v                          |
 //! log --read--> ready ---send---> in a call +---------------------------------------> finished
 //!                ^                          |          accepted                          ^
-//!                |                          | rejected, or out of attempts               | the letter is stored
+//!                |                          | rejected, out of attempts, or too old      | the letter is stored
 //!                +--resume--- blocked <-----+----> dead ---------------------------------+
 //! ```
 //!
@@ -36,16 +36,16 @@
 //! # Phases
 //!
 //! ```text
-//!           head read            new filter or ordering            calls have ended
+//!           head read          new filter, ordering or replay       calls have ended
 //! Opening ------------> Running ------------------------> Draining ------------------> Regrouping
 //!                        ^ | ^                                                             |
 //!       calls have ended | | +------------------ no former lane is left -------------------+
-//!                        | v the record is lost
+//!                        | v the record was deleted
 //!                      Abandoning
 //! ```
 //!
-//! [`Phase`] says what each allows. A seek leads from any phase to `Running`. `Regrouping` also follows when the record has former lanes, or
-//! when the overflow lane of `read/overflow.rs` becomes one.
+//! [`Phase`] says what each allows. A damaged record leads from any phase to `Stopped`, and a seek to `Running`. `Regrouping` also follows
+//! when the record has former lanes, or when the overflow lane of `read/overflow.rs` becomes one.
 //!
 //! # Modules
 //!
@@ -87,8 +87,8 @@ pub use fail::{Letter, MAX_OUTAGE_DELAY};
 pub use lanes::{LANE_BYTES, key_of};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
-pub use record::{Damaged, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of};
-pub use redrive::{MAX_OFFERS, Unaccepted};
-pub use report::{
-    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Split,
+pub use record::{
+    Census, Damaged, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
 };
+pub use redrive::{MAX_OFFERS, Unaccepted};
+pub use report::{Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report};

@@ -16,7 +16,7 @@ use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::ordinal;
 use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Rules, Timeline};
 use crate::phase::{Change, Phase};
-use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload};
+use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report};
@@ -66,6 +66,7 @@ impl Delivery {
             timeline: Timeline { instant: now, time: 0 },
             finished_below: 0,
             expired_below: 0,
+            given_up_below: 0,
         };
         let floor = Floor::new(checkpoint);
         let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
@@ -108,11 +109,16 @@ impl Delivery {
             Event::Reloaded { from, chunk } => {
                 losses.missing = reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
             }
-            Event::Regrouped { from, chunk } => losses.missing = regroup::apply(intake, from, chunk, self.allowance),
+            Event::Regrouped { from, chunk } => {
+                let dropped = regroup::apply(intake, from, chunk, self.allowance, self.cursor.replay_mut());
+                losses.missing = dropped.missing;
+                losses.excluded = dropped.excluded;
+            }
             Event::Expired(below) => {
                 self.lanes.expire(ordinal(below));
                 self.bodies.forget_below(ordinal(below));
             }
+            Event::GiveUp(below) => self.lanes.give_up(ordinal(below)),
             Event::Renumbered(number) => {
                 self.cursor.renumber(number);
                 if let Some(record) = &mut self.record {
@@ -128,11 +134,18 @@ impl Delivery {
             Event::Rerouted => self.wake(Cause::Reroute),
             Event::Recovered => self.wake(Cause::Recovery),
 
-            Event::Scanned { query, rows, wall_ms } if query.is_head() => self.open(query.token, rows, wall_ms),
+            Event::Scanned { query, rows, wall_ms } if query.is_head() => match self.open(query.token, rows, wall_ms) {
+                Ok(is_found) => losses.is_record_missing = !is_found,
+                Err(damage) => losses.damage = Some(damage),
+            },
             Event::Scanned { query, rows, .. } => losses.damage = self.load(query, rows).err(),
-            Event::Written { token, occasion, is_stored } => losses.is_stuck = self.end_write(token, occasion, is_stored),
-            Event::RecordLost if self.record.is_some() => self.phase = Phase::Abandoning,
-            Event::RecordLost => self.phase = self.phase.opened(),
+            Event::Written { token, occasion, is_stored } => self.end_write(token, occasion, is_stored),
+            Event::RecordLost => match self.usable_record() {
+                Some(record) if record.is_in_memory(&self.lanes) => record::forget(&mut self.record, &mut self.lanes),
+                Some(_) => self.phase = Phase::Abandoning,
+                None => {}
+            },
+            Event::RecordDamaged => self.stop(),
             Event::CheckpointStored(id) => {
                 let passed = ordinal(id).min(self.floor.mark().after);
                 if self.usable_record().is_some_and(|record| record.end().after <= passed && record.absent().is_empty()) {
@@ -170,6 +183,7 @@ impl Delivery {
             }
 
             Event::Seek(to) => self.restart(to),
+            Event::Replay(to) => self.replay(to),
             Event::Rescan { filter, may_exclude } => {
                 self.cursor.set_next_filter(filter);
                 self.phase = self.phase.with(if may_exclude { Change::Regroup } else { Change::Rewind });
@@ -180,12 +194,17 @@ impl Delivery {
                 self.last_resume = time;
                 self.wake(Cause::Resume);
             }
+            Event::ResumeKey(key) => {
+                let id = self.lanes.rules().naming.of_key(key);
+                self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
+            }
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
             Event::SkipKey(key) => poison::skip_key(&mut self.lanes, key, self.cursor.mark()),
             Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
-        // The checkpoint must not follow a record that is loaded only in part.
-        if !is_tick && losses.damage.is_none() {
+        if losses.damage.is_some() {
+            self.stop();
+        } else if !is_tick {
             self.settle();
         }
         losses.expired = self.lanes.take_expired();
@@ -207,6 +226,7 @@ impl Delivery {
                 0 => regroup::range(&self.lanes, self.record.as_deref(), self.regroup_depth()?).map(Action::Regroup),
                 messages => Some(Action::Read(messages)),
             },
+            Demand::GivenUp => self.needs(Need::GivenUp).then(|| Action::Read(self.room().wanted_to_give_up())),
             Demand::Scan(rows) => {
                 let queries = self.queries(rows);
                 (!queries.is_empty()).then_some(Action::Scan(queries))
@@ -233,6 +253,7 @@ impl Delivery {
                         || self.redrives.as_ref().is_some_and(|redrives| redrives.is_ready()))
             }
             Need::ReadAhead { can_read } => self.wanted_ahead(can_read) > 0 || self.regroup_depth().is_some(),
+            Need::GivenUp => self.phase.reads() && self.room().wanted_to_give_up() > 0,
             Need::Scan => match self.usable_record() {
                 Some(record) => record::queries(record, &self.lanes, self.allowance, !self.room().is_cramped()).next().is_some(),
                 None => matches!(self.phase, Phase::Opening { .. }),
@@ -259,13 +280,14 @@ impl Delivery {
         let unfinished = record::unfinished(&self.lanes, self.record.as_deref());
         let finished_unread = self.cursor.restored().map_or(0, Restored::count);
         let token = match self.phase {
-            Phase::Opening { token, .. } => Some(token),
+            Phase::Opening { token, .. } | Phase::Stopped { token } => Some(token),
             _ => self.record.as_ref().map(|record| record.token()),
         };
         Report {
             phase: self.phase,
             checkpoint: self.floor.checkpoint(),
             token,
+            stored_token: if self.record.as_deref().is_none_or(Record::is_stored) { token } else { None },
             read_position: self.cursor.end(),
             oldest: self.floor.oldest(),
             unfinished,
@@ -363,8 +385,17 @@ impl Delivery {
         if self.phase.sends() {
             self.phase = if record::has_former(&self.lanes, self.record.as_deref()) { Phase::Regrouping } else { Phase::Running };
         }
+        if let Some(pending) = self.cursor.replay()
+            && self.phase.reads()
+        {
+            replay::finish(pending, &mut self.lanes, self.record.as_deref_mut(), &mut self.cursor);
+        }
         if self.phase.uses_record() {
             self.floor.advance(&mut self.lanes, self.record.as_deref(), &self.cursor);
+            // Once nothing waits before its position, a replay is a seek.
+            if let Some(pending) = self.cursor.replay().filter(|pending| pending.after <= self.floor.mark().after) {
+                self.restart(replay::position(pending));
+            }
         }
         if self.floor.oldest().is_none() {
             self.retry.reset();
@@ -475,16 +506,20 @@ impl Delivery {
         }
     }
 
-    /// Continues from a record, unless it is missing, has another format, or the checkpoint has passed it.
-    fn open(&mut self, token: Token, rows: &[Row], wall_ms: i64) {
+    /// Continues from a record, unless the checkpoint has passed it. Returns false if it is missing or has another format.
+    fn open(&mut self, token: Token, rows: &[Row], wall_ms: i64) -> Result<bool, Damaged> {
         if !matches!(self.phase, Phase::Opening { token: awaited, .. } if awaited == token) {
-            return;
+            return Ok(true);
         }
+        let head = rows.first().map_or(Ok(None), |(_, value)| Head::decode(value))?;
+        let is_found = head.is_some();
+        let Some(head) = head.filter(|head| head.complete_to() > self.floor.mark().after) else {
+            self.phase = self.phase.opened();
+            return Ok(is_found);
+        };
+        let opened = Record::open(token, &head).zip(head.rules(*self.lanes.rules(), wall_ms));
+        let (record, rules) = opened.ok_or(Damaged("its head is invalid"))?;
         self.phase = self.phase.opened();
-        let head = rows.first().and_then(|(_, value)| Head::decode(value));
-        let Some(head) = head.filter(|head| head.end > self.floor.mark().after) else { return };
-        let Some(record) = Record::open(token, &head) else { return };
-        let Some(rules) = head.rules(*self.lanes.rules(), wall_ms) else { return };
         if rules.ordering != self.policy.ordering || head.filter != self.cursor.filter().next {
             self.phase = self.phase.with(Change::Regroup);
         }
@@ -497,6 +532,16 @@ impl Delivery {
             self.wake(Cause::Resume);
         }
         self.last_resume = self.last_resume.max(head.last_resume);
+        if let Some(pending) = head.replay {
+            self.replay(replay::position(pending));
+        }
+        Ok(true)
+    }
+
+    fn stop(&mut self) {
+        if let Some(token) = self.report().stored_token {
+            self.phase = Phase::Stopped { token };
+        }
     }
 
     fn load(&mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
@@ -524,6 +569,7 @@ impl Delivery {
                 filter: self.cursor.filter().fingerprint,
                 filter_offset: self.cursor.filter().since,
                 last_resume: self.last_resume,
+                replay: self.cursor.replay(),
             };
             let record = self.record.get_or_insert_with(|| Box::new(Record::new(self.random.u64(..), extent.checkpoint)));
             write = record::begin_write(record, &mut self.lanes, target, context, |end| self.cursor.position_at(end).number);
@@ -534,26 +580,17 @@ impl Delivery {
         write.map(Action::Write)
     }
 
-    /// Returns true if delivery is [stuck](Losses::is_stuck).
-    fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) -> bool {
-        let Some(record) = self.record.as_mut().filter(|record| record.token() == token) else { return false };
+    fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) {
+        let Some(record) = self.record.as_mut().filter(|record| record.token() == token) else { return };
         if is_stored {
             record::confirm(record, &mut self.lanes);
+        } else if !record.is_stored() {
+            // No checkpoint names it, so it would only keep finished lanes in memory. Any other write is repeated until it succeeds.
+            record::forget(&mut self.record, &mut self.lanes);
         }
         if occasion == Occasion::Memory {
             self.evict(false);
         }
-        if is_stored {
-            return false;
-        }
-        let Some(record) = self.usable_record() else { return false };
-        let is_cramped = self.room().is_cramped();
-        if record::is_expendable(record, &self.lanes, is_cramped) {
-            record::forget(&mut self.record, &mut self.lanes);
-            return false;
-        }
-        let is_idle = self.calls.count() == 0 && choose::ready(&self.lanes, &self.retry).is_empty();
-        is_idle && is_cramped && record::holds_up_delivery(record, &self.lanes)
     }
 
     fn evict(&mut self, is_complete: bool) {
@@ -618,8 +655,16 @@ impl Delivery {
         self.phase = Phase::Running;
     }
 
+    fn replay(&mut self, to: Checkpoint) {
+        if to.id <= self.floor.checkpoint().id {
+            self.restart(to);
+        } else if replay::begin(to, &mut self.lanes, self.record.as_deref_mut(), &mut self.cursor) {
+            self.phase = self.phase.with(Change::Regroup);
+        }
+    }
+
     fn restart(&mut self, to: Checkpoint) {
-        let rules = Rules { ordering: self.policy.ordering, finished_below: 0, expired_below: 0, ..*self.lanes.rules() };
+        let rules = Rules { ordering: self.policy.ordering, ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;
         self.floor = Floor::new(to);
         self.lanes = Lanes::new(rules, self.floor.mark());

@@ -11,11 +11,13 @@ pub enum Phase {
     Draining(Change),
     /// The messages of former lanes are being moved into new ones, from which they are sent. No new messages are read.
     Regrouping,
-    /// The record is unusable. Once the calls in flight have ended, delivery starts again at the checkpoint.
+    /// The record was deleted or replaced. Once the calls in flight have ended, delivery starts again at the checkpoint.
     Abandoning,
+    /// The record with this token is damaged, so it is unknown what is finished. Nothing is read or sent until a seek.
+    Stopped { token: u64 },
 }
 
-/// What a new filter or ordering requires. The second includes the first.
+/// What a new filter, a new ordering or a replay requires. The second includes the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Change {
@@ -35,8 +37,8 @@ impl Phase {
     }
 
     /// Whether lanes are loaded and stored, and the checkpoint follows them.
-    pub(crate) const fn uses_record(self) -> bool {
-        !matches!(self, Self::Opening { .. } | Self::Abandoning)
+    pub const fn uses_record(self) -> bool {
+        !matches!(self, Self::Opening { .. } | Self::Abandoning | Self::Stopped { .. })
     }
 
     /// The phase after a change was asked for.
@@ -46,11 +48,11 @@ impl Phase {
             Self::Running | Self::Regrouping => Self::Draining(next),
             Self::Draining(change) => Self::Draining(change.max(next)),
             // Starting again applies every change.
-            Self::Abandoning => self,
+            Self::Abandoning | Self::Stopped { .. } => self,
         }
     }
 
-    /// The phase after the record's head was read, or found unusable.
+    /// The phase after the record's head was read, or found missing.
     pub(crate) fn opened(self) -> Self {
         match self {
             Self::Opening { change, .. } => change.map_or(Self::Running, Self::Draining),

@@ -37,8 +37,11 @@ pub async fn drain(subscription: Arc<Subscription>) {
 
 impl Retention for Weak<Queue> {
     fn time_left(&self, id: MessageId) -> Duration {
-        let ttl_ms = self.upgrade().map_or(i64::MAX, |queue| queue.record().0.ttl_seconds.saturating_mul(1000));
-        Duration::from_millis(id.timestamp.saturating_add(ttl_ms).saturating_sub(Moment::now().0).max(0).unsigned_abs())
+        Duration::from_millis(id.timestamp.saturating_add(self.ttl_ms()).saturating_sub(Moment::now().0).max(0).unsigned_abs())
+    }
+
+    fn ttl_ms(&self) -> i64 {
+        self.upgrade().map_or(i64::MAX, |queue| queue.record().0.ttl_seconds.saturating_mul(1000))
     }
 }
 

@@ -7,7 +7,7 @@ use hqueue_metadata::MetadataStore;
 
 use super::letter_expiry::LetterExpiry;
 use crate::catalog::{Queue, QueueRegistry};
-use crate::subscription::{Janitor, Subscription, SubscriptionWorker, lag};
+use crate::subscription::{Janitor, Subscription, SubscriptionWorker, clear_damaged_records, lag};
 use crate::time::Moment;
 
 /// A worker that is idle in two consecutive checks although it has work is restarted.
@@ -20,6 +20,7 @@ pub(super) async fn sweep_records(registry: Arc<QueueRegistry>, metadata: Metada
     loop {
         tokio::time::sleep(INTERVAL).await;
         for queue in registry.queues() {
+            clear_damaged_records(&queue.records, &queue.subscriptions()).await;
             let token_in_use = |subscriber: &str, partition| queue.worker(subscriber, partition)?.token();
             let janitor = Janitor { table: &queue.records, metadata: &metadata, queue: queue.name.as_str(), token_in_use };
             if let Err(refusal) = janitor.sweep().await {

@@ -15,6 +15,7 @@
 //!
 //! | Module | Owns |
 //! |---|---|
+//! | `repair` | Replacing a damaged table of waiting messages |
 //! | `subscription`, `parts` | Construction, reconfiguration and shutdown |
 //! | `status`, `warnings` | What operators are told |
 //! | `worker` | Reading, scheduling and dead-lettering of one partition |
@@ -38,6 +39,7 @@ mod letter;
 mod outcome;
 mod parts;
 mod records;
+mod repair;
 mod report;
 mod resumes;
 #[cfg(test)]
@@ -59,6 +61,7 @@ pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
+pub use repair::clear_damaged_records;
 pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, Job, Jobs, LogEntry, Mover,
     Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
@@ -71,6 +74,6 @@ pub use transport::{
 };
 pub use warnings::{hide_warned_key, warned_key};
 pub use worker::{
-    Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unskippable,
-    lag, list_jobs,
+    Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unfinished,
+    Unreplayable, Unskippable, lag, list_jobs,
 };

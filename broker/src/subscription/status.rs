@@ -31,7 +31,7 @@ pub enum SubscriptionState {
     Paused,
     /// The broker was started with `--hold-delivery`.
     Held,
-    /// One of its znodes is invalid.
+    /// One of its znodes is invalid, or one of its records of waiting messages is damaged.
     Broken,
 }
 
@@ -99,8 +99,13 @@ impl Status<'_> {
         let partitions = self.summaries();
         let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, partitions);
         let reporter = &self.context.reporter;
-        let notices =
-            [reporter.stored_notice.get(), reporter.passed_notice.get(), reporter.pull_notice.get(), reporter.trouble.warning()];
+        let notices = [
+            reporter.stored_notice.get(),
+            reporter.passed_notice.get(),
+            reporter.pull_notice.get(),
+            reporter.record_notice.get(),
+            reporter.trouble.warning(),
+        ];
         let notices = notices.into_iter().flatten();
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
@@ -206,7 +211,7 @@ impl Status<'_> {
         let has_unserved = || self.unserved(partitions).next().is_some();
         if self.context.gate.is_disabled() || self.context.gate.is_paused() {
             SubscriptionState::Paused
-        } else if self.has_faults() {
+        } else if self.has_faults() || workers().any(|worker| worker.damage.is_some()) {
             SubscriptionState::Broken
         } else if self.context.gate.is_held() {
             SubscriptionState::Held

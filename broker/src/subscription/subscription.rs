@@ -20,7 +20,7 @@ use super::report::{Calls, Reporter, What};
 use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
-use super::worker::{SubscriptionWorker, WorkerContext};
+use super::worker::{SubscriptionWorker, WorkerContext, count_excluded};
 use crate::partition::TopicFilter;
 
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
@@ -207,6 +207,9 @@ impl Subscription {
     pub fn set_filter(&self, next: TopicFilter) {
         let before = self.filter();
         if before != next {
+            if !next.includes(&before) {
+                count_excluded(&self.workers(), before.clone(), next.clone());
+            }
             for worker in &self.workers() {
                 self.queue.waiters.add(worker.partition(), worker, &next);
             }

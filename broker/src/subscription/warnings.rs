@@ -10,8 +10,9 @@ use hqueue_protocol::text::{escaped, trim};
 
 use super::endpoint::Endpoint;
 use super::health::State;
-use super::report::Reporter;
-use super::worker::Summary;
+use super::report::{LOSS_SHOWN_MS, Reporter};
+use super::worker::{RecordDamage, Summary};
+use crate::time::Moment;
 
 /// A message is named after this many failures in a row that were not attempts.
 const UNCOUNTED_FAILURES: u32 = 2;
@@ -110,8 +111,9 @@ pub fn of_partitions(reporter: &Reporter, max_span: u32, partitions: &[(i16, Sum
         ),
         of_outlasting(reporter, partitions),
         of_records(partitions),
+        of_expired(partitions),
     ];
-    lines.into_iter().flatten().collect()
+    lines.into_iter().flatten().chain(of_damage(reporter, partitions)).collect()
 }
 
 /// A wait that ends after its message has expired, as when a receiver puts a Unix time into `Retry-After`.
@@ -126,6 +128,32 @@ fn of_outlasting(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Option<S
         "in partition {partition}{others}, message {id}{key} is due in {wait}, but expires before then; \
          `resume {queue} {name}` ends the wait, and `skip` makes it a dead letter"
     ))
+}
+
+fn of_expired(partitions: &[(i16, Summary)]) -> Option<String> {
+    let since = Moment::now().0 - LOSS_SHOWN_MS;
+    let recent = partitions.iter().filter(|(_, summary)| summary.discards.expired > 0 && summary.discards.expired_at > since);
+    let (partition, latest) = recent.clone().max_by_key(|(_, summary)| summary.discards.expired_at)?;
+    let total = recent.clone().map(|(_, summary)| summary.discards.expired).fold(0, u64::saturating_add);
+    let others = and_more(recent.count() - 1);
+    let at = Moment(latest.discards.expired_at);
+    Some(format!(
+        "in partition {partition}{others}, messages expired or were evicted unfinished: {total} in all, the latest at {at}"
+    ))
+}
+
+/// One line for each partition, since each needs its own seek.
+fn of_damage(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Vec<String> {
+    let Reporter { queue, name, .. } = reporter;
+    let line = |(partition, summary): &(i16, Summary)| {
+        let RecordDamage { reason, first, messages } = summary.damage.as_ref()?;
+        let messages = messages.map_or_else(|| "any".to_owned(), |messages| format!("up to {messages}"));
+        Some(format!(
+            "partition {partition} is stopped, because its record of waiting messages is damaged; \
+             `seek {queue} {name} {first} --partition {partition}` skips nothing and repeats {messages} finished messages: {reason}"
+        ))
+    };
+    partitions.iter().filter_map(line).collect()
 }
 
 fn of_records(partitions: &[(i16, Summary)]) -> Option<String> {

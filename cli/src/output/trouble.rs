@@ -105,7 +105,7 @@ pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
         "retrying" if attempts > 0 => format!("retrying, attempt {attempts}, {backlog}"),
         "retrying" if lag > 0 => format!("retrying, {backlog}"),
         "retrying" => "an endpoint does not answer".to_owned(),
-        "broken" => "broken: its registration or checkpoint is missing or invalid".to_owned(),
+        "broken" => "broken: its registration, checkpoint or record of waiting messages is missing or invalid".to_owned(),
         "waiting" if lag > 0 && s.endpoints.is_empty() => return Some(format!("no endpoint, {backlog}")),
         "waiting" if lag > 0 => return Some(format!("no endpoint for some partitions, {backlog}")),
         _ if s.expired_messages > 0 && s.delivered == 0 => {
@@ -150,7 +150,7 @@ mod tests {
             ("blocked", "blocked by a message after 16 attempts, 7 messages wait"),
             ("failing", "failing on every message, attempt 16, 7 messages wait"),
             ("retrying", "retrying, attempt 16, 7 messages wait"),
-            ("broken", "broken: its registration or checkpoint is missing or invalid"),
+            ("broken", "broken: its registration, checkpoint or record of waiting messages is missing or invalid"),
         ] {
             let lines = of_subscribers(&[subscriber(state, Some("not\ntoday"))], " of queue q");
             assert!(lines[0].starts_with(&format!("subscriber s of queue q: {says}")), "{lines:?}");

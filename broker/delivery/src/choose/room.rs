@@ -8,15 +8,15 @@ use hqueue_metadata::Ordering;
 use super::policy::Policy;
 use super::selector::Leader;
 use crate::call::Capacity;
-use crate::lanes::{Classes, History, LANE_BYTES, Lanes, RUN_BYTES};
+use crate::lanes::{Class, Classes, History, LANE_BYTES, Lanes, RUN_BYTES};
 use crate::read::regroup::{self, MAX_LINKED_BYTES};
 use crate::read::{Cursor, overflow};
 use crate::record::{self, Record};
 
 /// Reading may exceed the memory by this many messages if nothing can be evicted, so that delivery never stops for lack of it.
 const MIN_READ: usize = 8;
-/// Finished messages are skipped in reads of at least this size, however small the batches are.
-const RESTORE_READ: u32 = 1000;
+/// Messages that are skipped or given up are read this many at a time, however small the batches are.
+const BULK_READ: u32 = 1000;
 
 /// What limits reading.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +74,7 @@ impl Room<'_> {
             && lanes.get(lanes.rules().naming.of_key(&[])).is_some_and(|lane| !lane.backlog.is_empty());
         let wanted = match leader.map(|leader| leader.lane) {
             None if is_held || quiet > 0 => 0,
-            None if self.cursor.restored().is_some() => capacity.messages.max(RESTORE_READ),
+            None if self.cursor.restored().is_some() => capacity.messages.max(BULK_READ),
             None => capacity.messages,
             // A new message goes before a retry, unless it has to wait for it.
             Some(lane) if Classes::RETRIES.has(lane.class) && !is_held && quiet == 0 => capacity.messages,
@@ -94,6 +94,12 @@ impl Room<'_> {
         let wanted = wanted.min(self.left(is_flood));
         let window = u32::try_from(self.allowance / 2 / LANE_BYTES).unwrap_or(u32::MAX).min(self.policy.window);
         if can_send && wanted < window / 8 { 0 } else { wanted }
+    }
+
+    /// How many messages to read because they have been given up. Each read waits for the letters of the previous one.
+    pub fn wanted_to_give_up(&self) -> u32 {
+        let is_behind = self.cursor.mark().next() < self.lanes.rules().given_up_below;
+        if is_behind && self.lanes.index().count(Class::DEAD) == 0 { self.left(true).min(BULK_READ) } else { 0 }
     }
 
     /// How many messages of each former lane the next step of regrouping may take, if there is such a step.

@@ -41,9 +41,16 @@ pub struct Rules {
     /// Messages with lower ids were finished before the record was loaded.
     pub finished_below: Ordinal,
     pub expired_below: Ordinal,
+    /// Messages with lower ids are older than `--give-up-after`.
+    pub given_up_below: Ordinal,
 }
 
 impl Rules {
+    /// The same names and clock, with no message counting as finished, expired or given up.
+    pub const fn afresh(self) -> Self {
+        Self { finished_below: 0, expired_below: 0, given_up_below: 0, ..self }
+    }
+
     /// The lane of a message with this key. It is `None` if the message has a loose lane, or its key is needed and unknown.
     pub fn lane_of(&self, key: Option<&[u8]>) -> Option<LaneId> {
         match self.ordering {

@@ -13,6 +13,7 @@ pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
 const MAX_KEY_BYTES: usize = 256;
 /// The generation of a lane of unsorted messages. It is never the current one, so any release regroups such a lane after a restart.
 const UNSORTED: u32 = u32::MAX;
+const GIVEN_UP: &str = "it was not finished in time (--give-up-after)";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -162,6 +163,18 @@ impl Lane {
         }
         self.is_changed = true;
         Some(finished)
+    }
+
+    /// Makes dead letters of the messages that are too old. Those of a former lane follow once they are regrouped.
+    pub(super) fn give_up(&mut self, rules: &Rules) {
+        let first = self.first();
+        let is_free = self.flight.is_none() && self.is_resolved && self.generation == rules.naming.generation;
+        if !is_free || self.backlog.is_empty() || self.setback().dead_to > first {
+            return;
+        }
+        self.setback().dead_to = rules.given_up_below.min(self.backlog.end());
+        self.setback().set_error(GIVEN_UP);
+        self.is_changed = true;
     }
 
     /// Whether the record has all of it.

@@ -235,10 +235,21 @@ impl Lanes {
     /// Finishes the messages that have expired. Those in a call, or not in memory, follow when the call ends or they are loaded.
     pub fn expire(&mut self, below: Ordinal) {
         self.rules.expired_below = self.rules.expired_below.max(below);
-        let expired: Vec<LaneId> = self.by_place(0).take_while(|(_, lane)| lane.first() < below).map(|(id, _)| id).collect();
-        for id in expired {
-            self.adjust(id, |_| ());
-        }
+        self.review_below(below);
+    }
+
+    /// Makes dead letters of the messages below this id, with the same exceptions.
+    pub fn give_up(&mut self, below: Ordinal) {
+        self.rules.given_up_below = below;
+        self.review_below(below);
+    }
+
+    /// Makes the record end here, because the later messages are read again. No lane may have any of them.
+    pub fn replay_from(&mut self, mark: Mark) {
+        self.touched = mark;
+        self.rules.expired_below = self.rules.expired_below.min(mark.next());
+        // The write that moves the record's end back has to delete every row that names a later message.
+        self.adjust_where(|lane| lane.backlog.is_empty() && lane.stored.is_some(), |lane| lane.is_linked = true);
     }
 
     /// Frees the indexes of an idle subscriber. Returns false if there are lanes.
@@ -256,13 +267,20 @@ impl Lanes {
         for (_, lane) in self.iter() {
             if lane.backlog.front().front().is_some_and(|run| run.first <= checkpoint) {
                 return Err("the checkpoint has passed an unfinished message");
-            } else if lane.backlog.end() > read_to.saturating_add(1) {
+            } else if !lane.backlog.is_empty() && lane.backlog.end() > read_to.saturating_add(1) {
                 return Err("a lane has a message that was not read");
             } else if !lane.backlog.is_consistent() || !lane.backlog.loaded().is_sorted_by(|a, b| a.end() <= b.first) {
                 return Err("a backlog is miscounted or out of order");
             }
         }
         self.index.check(self.iter())
+    }
+
+    fn review_below(&mut self, limit: Ordinal) {
+        let ids: Vec<LaneId> = self.by_place(0).take_while(|(_, lane)| lane.first() < limit).map(|(id, _)| id).collect();
+        for id in ids {
+            self.adjust(id, |_| ());
+        }
     }
 
     fn refile<T>(&mut self, id: LaneId, old: Option<Entry>, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
@@ -276,6 +294,9 @@ impl Lanes {
             lane.needed_to = lane.needed_to.max(finished_below).max(expired_below);
             self.expired += expired;
             self.touched = self.touched.max(end);
+        }
+        if lane.first() < self.rules.given_up_below {
+            lane.give_up(&self.rules);
         }
         lane.classify(&self.rules);
         if (lane.class.is_timed() || lane.trouble().is_some())

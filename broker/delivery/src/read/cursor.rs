@@ -1,6 +1,7 @@
 //! How far the partition has been read, and with which filter.
 
 use hqueue_metadata::Ordering;
+use hqueue_protocol::id::MessageId;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -12,13 +13,13 @@ use crate::chunk::{Chunk, Position};
 use crate::fail::poison::condemn;
 use crate::ids::{Mark, Run, id_of, ordinal};
 use crate::lanes::{Bodies, Lane};
-use crate::record::{self, Head};
+use crate::record::{self, Head, Replay};
 
 /// The filter that the lanes were formed with.
 #[derive(Clone, Copy, Debug)]
 pub struct Filter {
     pub fingerprint: u64,
-    /// The offset from which it has applied.
+    /// The offset from which it has applied, or at which a replay has begun. Earlier offsets count differently.
     pub since: u64,
     /// The fingerprint after the next rewind.
     pub next: u64,
@@ -37,6 +38,7 @@ pub struct Cursor {
     has_unread: bool,
     messages_per_run: u32,
     restored: Option<Box<Restored>>,
+    replay: Option<Box<Replay>>,
     flood_watch: Option<Box<FloodWatch>>,
     /// A command needs every message to be read, whether or not there is a flood.
     is_read_to_end: bool,
@@ -53,6 +55,7 @@ impl Cursor {
             has_unread: false,
             messages_per_run: 1,
             restored,
+            replay: None,
             flood_watch: None,
             is_read_to_end: false,
         }
@@ -131,7 +134,7 @@ impl Cursor {
             return self.end;
         }
         let id = id_of(mark.after);
-        let counted = if self.is_filtered { None } else { self.end.number };
+        let counted = if self.is_filtered || mark.offset < self.filter.since { None } else { self.end.number };
         let counted = counted.and_then(|end| end.checked_sub(self.offset.checked_sub(mark.offset)?));
         let anchored = if self.anchor.id == id { self.anchor.number } else { None };
         Position { id, number: anchored.or(counted) }
@@ -150,6 +153,33 @@ impl Cursor {
             self.filter.fingerprint = self.filter.next;
             self.filter.since = to.offset;
         }
+    }
+
+    /// The replay that waits for the lanes to be regrouped.
+    #[inline]
+    pub fn replay(&self) -> Option<Replay> {
+        self.replay.as_deref().copied()
+    }
+
+    pub fn replay_mut(&mut self) -> Option<&mut Replay> {
+        self.replay.as_deref_mut()
+    }
+
+    pub(super) fn begin_replay(&mut self, replay: Replay) {
+        self.replay = Some(Box::new(replay));
+    }
+
+    pub(super) fn replay_from(&mut self, mark: Mark, number: Option<u64>) {
+        self.replay = None;
+        self.end.id = id_of(mark.after);
+        self.renumber(number);
+        self.offset = mark.offset;
+        self.filter.since = mark.offset;
+        self.flood_watch = None;
+    }
+
+    pub(super) fn forget_restored_after(&mut self, id: MessageId) {
+        self.restored = self.restored.take().and_then(|restored| restored.up_to(id));
     }
 
     /// Adds a chunk to the lanes. A call has up to `call_bytes`, and the lanes may take `allowance`.

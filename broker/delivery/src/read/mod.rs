@@ -7,6 +7,7 @@ mod intake;
 pub mod overflow;
 pub mod regroup;
 pub mod reload;
+pub mod replay;
 mod restored;
 
 pub use cursor::Cursor;

@@ -12,7 +12,7 @@ use super::reload;
 use crate::chunk::Chunk;
 use crate::ids::{Ordinal, Run, ordinal};
 use crate::lanes::{Class, Classes, Lane, LaneId, Lanes, Setback};
-use crate::record::Record;
+use crate::record::{Record, Replay};
 
 /// Lanes between which messages have moved have to be stored in one write, where they take up to four times their memory.
 pub const MAX_LINKED_BYTES: usize = 1 << 20;
@@ -32,12 +32,24 @@ pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<Range
     Some(reload::range(lanes, lane, Classes::of(Class::FORMER), depth))
 }
 
-/// Moves messages until the lanes take `max_bytes`. Those that the chunk lacks are finished.
-///
-/// Returns how many of those were in the overflow lane, where no new filter can be the reason.
-pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: usize) -> u64 {
+/// The messages that a step has finished, because its chunk lacks them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Dropped {
+    /// Those of the overflow lane, where no new filter can be the reason.
+    pub missing: u64,
+    pub excluded: u64,
+}
+
+/// Moves messages until the lanes take `max_bytes`. Those that a replay is going to read again are left out.
+pub fn apply(
+    mut intake: Intake<'_>,
+    from: MessageId,
+    chunk: Chunk,
+    max_bytes: usize,
+    mut replay: Option<&mut Replay>,
+) -> Dropped {
     let overflow = Overflow::new(intake.lanes, intake.record, max_bytes);
-    let mut missing = 0;
+    let mut dropped = Dropped::default();
     let end = ordinal(chunk.end.id).saturating_add(1);
     let parts = split(chunk.slices, intake.lanes.rules(), None);
     while let Some((source, lane)) = next_lane(intake.lanes, intake.record)
@@ -46,7 +58,7 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: u
         let head = lane.backlog.head().below(end);
         let part = from_id(&parts, head.first).first().filter(|(_, slice)| ordinal(slice.first) < head.end());
         let taken = part.map_or(head, |(_, slice)| head.below(ordinal(slice.last) + 1));
-        let run = taken.from(part.map_or(Ordinal::MAX, |(_, slice)| ordinal(slice.first)));
+        let mut run = taken.from(part.map_or(Ordinal::MAX, |(_, slice)| ordinal(slice.first)));
         let is_overflow = intake.lanes.overflow().is_some_and(|(id, _)| id == source);
         let setback = lane.setback.clone();
         let sent = lane.sent;
@@ -54,10 +66,16 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: u
             lane.is_linked = true;
             lane.finish_below(taken.end());
         });
-        if is_overflow {
-            missing += u64::from(taken.count - run.count);
+        let count = if is_overflow { &mut dropped.missing } else { &mut dropped.excluded };
+        *count += u64::from(taken.count - run.count);
+        if let Some(replay) = &mut replay {
+            run = run.below(replay.after + 1);
+            if run.count > 0 {
+                replay.offset = replay.offset.max(run.start.offset + u64::from(run.count));
+            }
         }
         if let Some(((id, _), slice)) = part
+            && run.count > 0
             && (is_overflow || !overflow.zip(*id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, true)))
         {
             add_moved(&mut intake, *id, slice, run, setback.as_deref().map(|setback| (setback, head.first)), sent);
@@ -67,7 +85,7 @@ pub fn apply(mut intake: Intake<'_>, from: MessageId, chunk: Chunk, max_bytes: u
             break;
         }
     }
-    missing
+    dropped
 }
 
 /// `former` is the setback of the lane that the run comes from, and that lane's first message. `sent` is that lane's pace.

@@ -52,6 +52,17 @@ impl Restored {
         self.0.count = self.0.count.saturating_sub(count);
     }
 
+    /// The part that a replay from this position leaves.
+    pub fn up_to(mut self, position: MessageId) -> Option<Box<Self>> {
+        self.0.count = 0;
+        self.0.dead.retain(|id| *id <= position);
+        self.0.finished.retain(|range| *range.start() <= position);
+        if let Some(range) = self.0.finished.last_mut() {
+            *range = *range.start()..=position.min(*range.end());
+        }
+        Self::new(self.0)
+    }
+
     /// The part after the checkpoint, which stays in the node until reading has passed it.
     pub fn after(&self, checkpoint: MessageId) -> Progress {
         let mut progress = self.0.clone();

@@ -49,11 +49,6 @@ impl Absent {
         self.oldest.map(|(place, _)| place)
     }
 
-    /// Whether an absent lane is ready, or due at this time.
-    pub fn has_due(&self, now: u64) -> bool {
-        self.parts.iter().any(|(class, part)| class.is_ready() || (class.is_timed() && part.cursor.0 <= now))
-    }
-
     /// Whether most of them wait for a time or for an operator.
     pub fn is_mostly_waiting(&self) -> bool {
         let waiting = self.parts.iter().filter(|(class, _)| class.is_timed() || **class == Class::BLOCKED);

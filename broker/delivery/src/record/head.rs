@@ -44,13 +44,47 @@ pub struct Head {
     /// The time of the latest `resume` that the lanes have followed, or 0.
     #[serde(default)]
     pub last_resume: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
 }
+
+/// A replay whose messages are still being taken out of the lanes. See `read/replay.rs`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Replay {
+    /// Every later message is unfinished, whatever the rest of the record says.
+    pub after: Ordinal,
+    /// The running number of the next message, if it is known.
+    pub number: Option<u64>,
+    /// The offset after the newest message that has been kept so far. A restart regroups again, and so finds it again.
+    #[serde(skip)]
+    pub offset: u64,
+}
+
+/// The rows contradict each other, or cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Damaged(pub &'static str);
 
 impl Head {
     pub const FORMAT: u32 = 1;
+    /// The same with a replay. A release that ignored that field would skip messages.
+    pub const REPLAY_FORMAT: u32 = 2;
 
-    pub fn decode(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok().filter(|head: &Self| head.format == Self::FORMAT)
+    /// Returns `None` for the format of a later release.
+    pub fn decode(value: &[u8]) -> Result<Option<Self>, Damaged> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        if serde_json::from_slice(value).is_ok_and(|version: Version| version.format > Self::REPLAY_FORMAT) {
+            return Ok(None);
+        }
+        serde_json::from_slice(value).map(Some).map_err(|_| Damaged("its head cannot be decoded"))
+    }
+
+    /// No later message is finished.
+    pub fn complete_to(&self) -> Ordinal {
+        self.replay.map_or(self.end, |replay| replay.after.min(self.end))
     }
 
     /// The rules under which the record's lanes were formed. Their clock has gone on by the wall clock since the last write.

@@ -8,16 +8,15 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::codec::{decode_lane, decode_piece};
-use super::head::Head;
+use super::head::{Damaged, Head};
 use super::keys::{Index, Token, head_key, piece_key};
-use super::state::Damaged;
 use crate::ids::{Run, id_of};
 use crate::lanes::{Kind, Timeline};
 
 /// The ids that a record calls finished. Fails unless its head, its indexes and its pieces agree.
 pub fn finished_ids(token: Token, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<RangeInclusive<MessageId>>, Damaged> {
     let Some(head) = rows.get(&head_key(token)) else { return Ok(Vec::new()) };
-    let head = Head::decode(head).ok_or(Damaged("its head cannot be decoded"))?;
+    let head = Head::decode(head)?.ok_or(Damaged("it has another format"))?;
     let mut runs = Vec::new();
     for (key, value) in rows.range(Index::Age.keys_from(token, (0, 0))) {
         runs.extend(runs_of_lane(token, key, value, rows).ok_or(Damaged("the rows of a lane disagree"))?);
@@ -27,7 +26,8 @@ pub fn finished_ids(token: Token, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<R
     }
     runs.sort_unstable_by_key(|run| run.first);
     let starts = [0].into_iter().chain(runs.iter().map(|run| run.end()));
-    let ends = runs.iter().map(|run| run.first).chain([head.end + 1]);
+    let limit = head.complete_to() + 1;
+    let ends = runs.iter().map(|run| run.first.min(limit)).chain([limit]);
     Ok(starts.zip(ends).filter(|(start, end)| start < end).map(|(start, end)| id_of(start)..=id_of(end - 1)).collect())
 }
 

@@ -8,9 +8,10 @@ use hqueue_storage::delayed::Row;
 
 use super::absent::Part;
 use super::codec::{decode_lane, decode_piece};
+use super::head::Damaged;
 use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
 use super::snapshot::PIECE_RUNS;
-use super::state::{Damaged, Record};
+use super::state::Record;
 use crate::ids::ordinal;
 use crate::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
 
@@ -87,6 +88,11 @@ impl Query {
         matches!(self.purpose, Purpose::Lookup(_))
     }
 
+    /// A scan whose rows are not meant to be loaded.
+    pub(super) const fn inspect(token: Token, keys: Range<Bytes>, limit: usize) -> Self {
+        Self { token, keys, limit, purpose: Purpose::Inspect }
+    }
+
     fn scan(token: Token, index: Index, from: Cursor, limit: usize, purpose: Purpose) -> Self {
         Self { token, keys: index.keys_from(token, from), limit, purpose }
     }
@@ -109,8 +115,11 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
         let limit = (2 * runs_to_keep(lane, lanes.len(), allowance)).div_ceil(PIECE_RUNS);
         Some(Query { token: *token, keys, limit, purpose: Purpose::Pieces(id) })
     });
+    let has_given_up = lanes.rules().given_up_below.checked_sub(1).is_some_and(|last| record.may_reach(last));
+    // Evicted lanes that wait for their letters must not come back before there is use for them.
+    let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
     // A small record is loaded whole, so that `status` can name every key.
-    let needs_oldest = !record.knows_oldest(lanes) || index.tally().bytes < allowance / 4;
+    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || index.tally().bytes < allowance / 4;
     let oldest = if needs_oldest && has_room { absent.oldest } else { None };
     let oldest = oldest.into_iter().map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
     let classes = absent.parts.iter().filter_map(move |(class, part)| {

@@ -11,6 +11,7 @@
 //! ends when the stored checkpoint has passed it. Memory is a cache of it: a lane that is only in the record is *absent*.
 
 mod absent;
+mod census;
 mod codec;
 mod eviction;
 mod head;
@@ -22,13 +23,11 @@ mod snapshot;
 mod state;
 mod writing;
 
+pub use census::Census;
 pub use eviction::{evict, is_nearly_full};
-pub use head::{Head, subscriber_of};
+pub use head::{Damaged, Head, Replay, subscriber_of};
 pub use inspect::finished_ids;
 pub use keys::{Token, head_key, rows_of, token_of};
 pub use loading::{Loader, Query, page_size, queries, queries_for, queries_for_first};
-pub use state::{Damaged, Record, RecordWrite, has_earlier_generation, has_former, passed, unfinished};
-pub use writing::{
-    Extent, HeadContext, Occasion, WriteRule, begin_write, confirm, forget, has_changes, holds_up_delivery, is_expendable,
-    refresh,
-};
+pub use state::{Record, RecordWrite, has_earlier_generation, has_former, passed, unfinished};
+pub use writing::{Extent, HeadContext, Occasion, WriteRule, begin_write, confirm, forget, has_changes, refresh};

@@ -10,11 +10,6 @@ use super::keys::Token;
 use crate::ids::{Mark, Ordinal};
 use crate::lanes::{Cause, Class, Classes, LaneId, Lanes, Rules};
 
-/// The rows contradict each other, or cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Damaged(pub &'static str);
-
 /// One atomic write, whose first change is the head. After a failure it is repeated unchanged.
 #[derive(Clone, Debug)]
 pub struct RecordWrite {
@@ -31,6 +26,8 @@ pub struct Record {
     pub(super) keys: KeyFilter,
     pub(super) causes: [u64; Cause::ALL.len()],
     pub(super) writes: u64,
+    /// The first write that has the latest replay.
+    replay_write: u64,
     /// The record's time and the wall clock's at the last write.
     pub(super) written_at: (u64, i64),
     pub(super) is_head_outdated: bool,
@@ -50,6 +47,7 @@ impl Record {
             keys: KeyFilter::empty(),
             causes: Default::default(),
             writes: 0,
+            replay_write: 0,
             written_at: (0, 0),
             is_head_outdated: false,
             is_finding_former: false,
@@ -88,6 +86,35 @@ impl Record {
 
     pub const fn outdate_head(&mut self) {
         self.is_head_outdated = true;
+    }
+
+    fn confirmed_writes(&self) -> u64 {
+        self.writes - u64::from(self.unconfirmed.is_some())
+    }
+
+    pub fn is_stored(&self) -> bool {
+        self.confirmed_writes() > 0
+    }
+
+    pub const fn note_replay(&mut self) {
+        self.replay_write = self.writes + 1;
+    }
+
+    pub fn has_replay_stored(&self) -> bool {
+        self.confirmed_writes() >= self.replay_write
+    }
+
+    /// Calls nothing after this point finished any more.
+    pub const fn end_at(&mut self, mark: Mark) {
+        if mark.after <= self.end.after {
+            self.end = mark;
+        }
+        self.is_head_outdated = true;
+    }
+
+    /// Whether memory has every unfinished message, so that another record could be written from it.
+    pub fn is_in_memory(&self, lanes: &Lanes) -> bool {
+        self.absent.is_empty() && lanes.iter().all(|(_, lane)| lane.backlog.gap().is_none())
     }
 
     /// Whether nothing is left to store or evict.

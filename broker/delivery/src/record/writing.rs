@@ -3,10 +3,10 @@
 use hqueue_metadata::Ordering;
 use hqueue_storage::delayed::Change;
 
-use super::head::{Head, NANOS_PER_MS, name_of};
+use super::head::{Head, NANOS_PER_MS, Replay, name_of};
 use super::keys::head_key;
 use super::snapshot::snapshot;
-use super::state::{Record, RecordWrite, has_earlier_generation, passed, unfinished};
+use super::state::{Record, RecordWrite, passed, unfinished};
 use crate::ids::{Mark, Ordinal};
 use crate::lanes::{Lanes, Rules};
 
@@ -43,6 +43,7 @@ pub struct HeadContext<'a> {
     pub filter: u64,
     pub filter_offset: u64,
     pub last_resume: i64,
+    pub replay: Option<Replay>,
 }
 
 /// Tells whether an occasion calls for a write.
@@ -57,7 +58,7 @@ impl WriteRule {
     pub fn due(&mut self, occasion: Occasion, lanes: &Lanes, record: Option<&Record>, extent: Extent) -> Option<Mark> {
         let target = target(lanes, record, extent.read);
         let tally = lanes.index().tally();
-        if record.is_some_and(|record| record.unconfirmed.is_some()) {
+        if record.is_some_and(|record| record.unconfirmed.is_some() || !record.has_replay_stored()) {
             return Some(target);
         }
         match occasion {
@@ -89,7 +90,7 @@ pub fn has_changes(lanes: &Lanes, record: Option<&Record>, extent: Extent) -> bo
     let is_needed = extent.checkpoint.after < target.after && unfinished(lanes, record) > 0;
     let Some(record) = record else { return is_needed };
     let is_outdated = record.is_head_outdated || target.offset > record.end.offset || lanes.index().tally().outdated > 0;
-    record.unconfirmed.is_some() || (is_needed && is_outdated)
+    record.unconfirmed.is_some() || !record.has_replay_stored() || (is_needed && is_outdated)
 }
 
 /// Returns a write that goes toward `target`. Until it is [confirmed](confirm), that is the same one again.
@@ -111,7 +112,7 @@ pub fn begin_write(
     record.written_at = (timeline.time_of(now), context.wall_ms);
     record.is_head_outdated = false;
     let head = Head {
-        format: Head::FORMAT,
+        format: if context.replay.is_some() { Head::REPLAY_FORMAT } else { Head::FORMAT },
         subscriber: context.subscriber.to_owned(),
         end: record.end.after,
         number: number_at(record.end),
@@ -130,6 +131,7 @@ pub fn begin_write(
         sweeps: snapshot.sweeps,
         is_finding_former: snapshot.is_finding_former,
         last_resume: context.last_resume,
+        replay: context.replay,
     };
     snapshot.changes.insert(0, Change::put(head_key(record.token), serde_json::to_vec(&head).unwrap_or_default()));
     record.unconfirmed = Some(RecordWrite { token: record.token, changes: snapshot.changes });
@@ -149,19 +151,6 @@ pub fn refresh(record: &mut Record, lanes: &Lanes, read: Mark, wall_ms: i64) {
     let elapsed_ms = i64::try_from(timeline.time_of(now).saturating_sub(time) / NANOS_PER_MS).unwrap_or(i64::MAX);
     let has_drifted = wall_ms.abs_diff(written_ms.saturating_add(elapsed_ms)) > MAX_DRIFT_MS;
     record.is_head_outdated |= has_drifted || target(lanes, Some(record), read) > record.end;
-}
-
-/// A record that cannot be written keeps finished lanes in memory. It may be dropped if memory has all of it, and either it has never
-/// been written or the memory is needed.
-pub fn is_expendable(record: &Record, lanes: &Lanes, is_cramped: bool) -> bool {
-    record.absent.is_empty() && (record.writes == 1 || is_cramped) && lanes.iter().all(|(_, lane)| lane.backlog.gap().is_none())
-}
-
-/// Whether freeing memory would let delivery go on: there is work in the record, or memory is mostly taken by finished lanes.
-pub fn holds_up_delivery(record: &Record, lanes: &Lanes) -> bool {
-    let Rules { timeline, now, .. } = *lanes.rules();
-    let finished = lanes.iter().filter(|(_, lane)| lane.backlog.is_empty()).count();
-    record.absent.has_due(timeline.time_of(now)) || has_earlier_generation(lanes, record) || finished > lanes.len() / 2
 }
 
 /// Continues without the record, whose rows are then garbage. Memory must have every unfinished message.

@@ -23,7 +23,7 @@ use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Selector};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
-use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, Rules, key_of};
+use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, key_of};
 use crate::read::{Intake, split};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
@@ -315,9 +315,9 @@ impl Redrives {
     }
 }
 
-/// An empty set with the same names and clock, in which nothing expires.
+/// An empty set with the same names and clock, in which nothing expires or is given up.
 fn lanes_like(ordinary: &Lanes) -> Lanes {
-    Lanes::new(Rules { finished_below: 0, expired_below: 0, ..*ordinary.rules() }, Mark::default())
+    Lanes::new(ordinary.rules().afresh(), Mark::default())
 }
 
 fn untried(reason: &str) -> Result<(), Unaccepted> {

@@ -12,9 +12,9 @@ use crate::choose::Room;
 use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
-use crate::lanes::{Class, Classes, Kind, Lane, Pacer};
+use crate::lanes::{Cause, Class, Classes, Kind, Lane, Pacer};
 use crate::read::{Fate, Floor, overflow};
-use crate::record;
+use crate::record::{self, Census, Record};
 use crate::redrive::{Redrives, Unaccepted};
 
 /// Where one message stands.
@@ -37,20 +37,10 @@ pub struct KeyBacklog {
     pub messages: u64,
     /// How many of them are to become dead letters, at most.
     pub dead: u64,
+    /// The first one has a wait that a `resume` would end.
+    pub is_waiting: bool,
     /// From this id on, messages of the key may have been read without being in its lane yet.
     pub unsorted_from: Option<MessageId>,
-}
-
-/// How a position divides the unfinished messages that have been read.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Split {
-    /// No later message has been read.
-    pub end: MessageId,
-    /// Includes the messages that are not in memory, so that a seek's preview is never too low.
-    pub before: u64,
-    pub after: u64,
-    pub is_exact: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,22 +104,32 @@ impl<'a> Details<'a> {
         self.pacer.is_some_and(|pacer| !pacer.is_slow() && pacer.holds_any(now))
     }
 
-    pub fn split_at(&self, position: MessageId) -> Split {
-        let Room { lanes, record, cursor, .. } = self.room;
-        let unfinished = record::unfinished(lanes, record);
-        let mut split = Split { end: cursor.end().id, before: 0, after: 0, is_exact: cursor.restored().is_none() };
-        if position < split.end && position <= self.floor.checkpoint().id {
-            split.after = unfinished;
-        } else if position < split.end {
-            let mut known = 0;
-            for run in lanes.iter().flat_map(|(_, lane)| lane.backlog.loaded()) {
-                known += u64::from(run.count);
-                split.after += u64::from(run.from(ordinal(position) + 1).count);
-            }
-            split.is_exact &= known == unfinished;
-        }
-        split.before = unfinished - split.after;
-        split
+    /// Begins a list of the unfinished messages that have been read.
+    pub fn census(&self) -> Census {
+        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id)
+    }
+
+    /// The position of a replay that has not reached the cursor yet. Every later message is unfinished.
+    pub fn replays_after(&self) -> Option<MessageId> {
+        self.room.cursor.replay().map(|replay| id_of(replay.after))
+    }
+
+    /// Whether the record, if there is one, has followed the latest replay.
+    pub fn is_replay_stored(&self) -> bool {
+        self.room.record.is_none_or(Record::has_replay_stored)
+    }
+
+    /// Whether delivery could go on without the rows of a record that has been opened.
+    pub fn is_in_memory(&self) -> bool {
+        self.room.record.is_none_or(|record| record.is_in_memory(self.room.lanes))
+    }
+
+    /// How many waits a `resume` would end. Of the lanes that are only in the record, this includes those that a rate limit holds.
+    pub fn waits(&self) -> u64 {
+        let Room { lanes, record, .. } = self.room;
+        let absent = |class| record.map_or(0, |record| record.absent().count(class));
+        lanes.iter().filter(|(_, lane)| is_waiting(lane)).count() as u64
+            + Classes::woken_by(Cause::Resume).iter().map(absent).sum::<u64>()
     }
 
     /// The state of a message that has led a call, or `None` if it is finished. If its lane may be absent, it is taken to be waiting.
@@ -179,6 +179,7 @@ impl<'a> Details<'a> {
         if let Some(lane) = lanes.get(name) {
             let dead_to = lane.setback.as_ref().map_or(0, |setback| setback.dead_to);
             backlog.messages = lane.backlog.count();
+            backlog.is_waiting = is_waiting(lane);
             backlog.dead = if lane.first() < dead_to { lane.backlog.count_below(dead_to) } else { 0 };
         }
         backlog
@@ -229,6 +230,10 @@ impl<'a> Details<'a> {
     pub fn is_redrive_moving(&self) -> bool {
         self.redrives.is_some_and(|redrives| redrives.is_moving(self.room.lanes))
     }
+}
+
+fn is_waiting(lane: &Lane) -> bool {
+    Classes::woken_by(Cause::Resume).has(lane.class) && lane.setback.is_some()
 }
 
 fn place_in_lane(lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {

@@ -5,7 +5,7 @@ mod obstacle;
 mod progress;
 mod waiting;
 
-pub use details::{Details, KeyBacklog, MessageReport, Split};
+pub use details::{Details, KeyBacklog, MessageReport};
 pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
 pub use waiting::{Blockage, Held, KeyStanding, Obstacles};

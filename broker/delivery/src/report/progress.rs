@@ -14,8 +14,10 @@ pub struct Report {
     pub phase: Phase,
     /// The checkpoint to store. `began` and `version` are not set.
     pub checkpoint: Checkpoint,
-    /// The record that the checkpoint has to name.
+    /// The record that is in use.
     pub token: Option<Token>,
+    /// The same once it has been written. The checkpoint has to name it from then on.
+    pub stored_token: Option<Token>,
     /// Where the next read starts.
     pub read_position: Position,
     /// The oldest unfinished message, or an id just before it.

@@ -44,7 +44,7 @@ impl Disk {
     pub(super) fn store_node(&mut self, delivery: &mut Checked, now: Instant) {
         let checkpoint = Checkpoint { version: self.version, ..delivery.report().checkpoint };
         let mut progress = delivery.details().progress();
-        progress.record = delivery.report().token;
+        progress.record = delivery.report().stored_token;
         self.node = progress.to_payload(checkpoint, 60_000).0;
         self.version += 1;
         delivery.handle(Event::CheckpointStored(checkpoint.id), now);

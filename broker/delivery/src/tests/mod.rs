@@ -1,6 +1,7 @@
 mod checked;
 mod disk;
 mod fairness;
+mod leaving;
 mod model;
 mod overflow;
 mod random;

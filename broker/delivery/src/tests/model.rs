@@ -49,6 +49,9 @@ pub(super) struct Model {
     pub(super) regroup_steps: usize,
     calls: Vec<(Instant, CallId, Vec<usize>)>,
     redeliveries: BTreeSet<CallId>,
+    /// Earlier messages may become dead letters.
+    given_up_below: usize,
+    pub(super) letters: BTreeSet<usize>,
     pub(super) reads: usize,
     pub(super) most_memory: usize,
 }
@@ -96,6 +99,8 @@ impl Model {
             regroup_steps: usize::MAX,
             calls: Vec::new(),
             redeliveries: BTreeSet::new(),
+            given_up_below: 0,
+            letters: BTreeSet::new(),
             reads: 0,
             most_memory: 0,
         }
@@ -146,6 +151,71 @@ impl Model {
         self.handle(Event::Seek(Checkpoint::at(id_of(after))));
         self.disk.store_node(&mut self.delivery, self.now);
         self.end_calls();
+        self.owe_after(after);
+    }
+
+    /// The same, but earlier messages keep waiting.
+    pub(super) fn replay_keeping(&mut self, after: usize) {
+        self.end_calls();
+        self.handle(Event::Replay(Checkpoint::at(id_of(after))));
+        self.disk.flush(&mut self.delivery, self.now);
+        assert!(self.delivery.details().is_replay_stored());
+        self.owe_after(after);
+    }
+
+    pub(super) fn give_up(&mut self, below: usize) {
+        self.given_up_below = self.given_up_below.max(below);
+        self.handle(Event::GiveUp(id_of(below)));
+    }
+
+    /// The unfinished messages that have been read, in memory or not.
+    pub(super) fn census(&self) -> Census {
+        let mut census = self.delivery.details().census();
+        while let Some(query) = census.next_scan() {
+            let rows = self.disk.rows.range(query.keys).take(query.limit);
+            census.add(&rows.map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()).unwrap();
+        }
+        census.sort();
+        census
+    }
+
+    /// Fails unless the census lists every message that has been read and is owed.
+    pub(super) fn check_census(&self) {
+        let census = self.census();
+        let end = self.delivery.details().replays_after().unwrap_or(self.delivery.report().read_position.id);
+        for id in self.unfinished.iter().map(|(_, number)| id_of(*number)).filter(|id| *id <= end) {
+            assert_eq!(census.next_from(id), Some(id));
+        }
+        assert!(census.split_at(MessageId::MIN).1 <= self.delivery.report().unfinished);
+    }
+
+    /// Returns whether there were any.
+    fn store_letters(&mut self) -> bool {
+        if self.has_unread() && self.delivery.needs(Need::GivenUp) {
+            let Some(Action::Read(messages)) = self.delivery.poll(Demand::GivenUp, self.now) else { panic!("no read") };
+            self.read(messages);
+            return true;
+        } else if !self.delivery.needs(Need::Letters) {
+            return false;
+        }
+        for letter in self.delivery.letters(100, self.now) {
+            let number = number(letter.id);
+            let message = &mut self.log[number];
+            assert!(number < self.given_up_below, "{number} is given up early");
+            // A change that waits for calls does not hold up letters, so one may be stored just before it is replayed.
+            if self.delivery.details().replays_after().is_none_or(|after| letter.id <= after) {
+                assert!(message.consumed.is_empty() || message.may_repeat, "{number} was finished");
+                message.consumed.push(self.now);
+                message.declined = None;
+                self.unfinished.remove(&(message.key, number));
+            }
+            self.letters.insert(number);
+            self.handle(Event::DeadLettered(letter.id));
+        }
+        true
+    }
+
+    fn owe_after(&mut self, after: usize) {
         for (number, message) in self.log.iter_mut().enumerate().skip(after + 1) {
             message.consumed.clear();
             message.declined = None;
@@ -213,7 +283,9 @@ impl Model {
         let end = self.now + MILLISECOND * millis;
         while self.now < end {
             self.handle(Event::KeyInterval(self.interval));
-            while (self.calls.len() < self.connections as usize && self.start_call()) || self.read_ahead() {}
+            while (self.calls.len() < self.connections as usize && self.start_call()) || self.read_ahead() || self.store_letters()
+            {
+            }
             let ends = self.calls.iter().map(|(at, ..)| *at);
             self.now = ends.chain(self.delivery.next_deadline()).fold(end.min(self.next_write), Instant::min);
             while let Some(index) = self.calls.iter().position(|(at, ..)| *at <= self.now) {

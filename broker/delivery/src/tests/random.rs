@@ -16,7 +16,7 @@ fn model(seed: u32) -> Model {
 
 fn disturb(model: &mut Model, times: u32) {
     for _ in 0..times {
-        match fastrand::u8(..21) {
+        match fastrand::u8(..25) {
             0 | 1 => model.crash(),
             2 => model.restart(),
             3 => model.replay(fastrand::usize(..model.log.len())),
@@ -37,9 +37,12 @@ fn disturb(model: &mut Model, times: u32) {
             14 => model.put((0..50).map(|_| fastrand::u32(QUIET))),
             15 => model.offer(fastrand::usize(..model.log.len()), fastrand::usize(1..100)),
             16 => model.regroup_steps = [0, 3, usize::MAX][fastrand::usize(..3)],
+            17 | 18 => model.replay_keeping(model.log.len() - 1 - fastrand::usize(..model.log.len().min(500))),
+            19 => model.give_up(fastrand::usize(..model.log.len())),
             _ => model.put((0..fastrand::u32(..600)).map(fastrand::choice(SHAPES).unwrap().1)),
         }
         model.run(fastrand::u32(..[100, 3000][fastrand::usize(..2)]));
+        model.check_census();
     }
 }
 

@@ -19,17 +19,6 @@ pub(super) fn deferred(ordering: Ordering, keys: u32, each: u32) -> Model {
 }
 
 #[test]
-fn a_split_never_has_too_few_messages_before_it() {
-    let mut fixture = Fixture::new(Ordering::Key, 600, 600);
-    fixture.delivery.memory = 50_000;
-    fixture.drain(|_| Reply::Deferred(Duration::from_secs(3600)));
-    for position in [1, 200, 400, 590] {
-        let split = fixture.delivery.details().split_at(id(position));
-        assert!(!split.is_exact && split.before >= position.unsigned_abs() && split.before + split.after == 600, "{split:?}");
-    }
-}
-
-#[test]
 fn new_messages_pass_more_waiting_ones_than_memory_holds_also_after_a_crash() {
     for (ordering, each) in [(Ordering::None, 1), (Ordering::Key, 4)] {
         let mut model = deferred(ordering, 2000, each);
@@ -136,6 +125,14 @@ fn a_record_that_has_lost_a_row_is_found_damaged() {
     })
     .find_map(Result::err);
     assert_eq!(error, Some(Damaged("some of its lanes are missing")));
+    model.put([*QUIET.start()]);
+    model.delivery.check_every = usize::MAX;
+    model.run(3_700_000);
+    assert!(matches!(model.delivery.report().phase, Phase::Stopped { .. }));
+    assert!(model.log.last().unwrap().consumed.is_empty());
+    model.declines = Box::new(|_| None);
+    model.replay(0);
+    model.drain();
 }
 
 #[test]

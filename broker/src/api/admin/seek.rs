@@ -23,7 +23,7 @@ use crate::catalog::{Change, Queue};
 use crate::partition::count_between;
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
-use crate::subscription::{PullCursor, lag};
+use crate::subscription::{PullCursor, Unfinished};
 use crate::time::Moment;
 use crate::wire::to_i64;
 
@@ -216,12 +216,13 @@ impl Seeks {
         for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
             let target = queue.checkpoint_at(partition, &position)?;
             let count = |ids| count_between(&*queue.store, partition, &filter, ids, max_inspected);
-            let Some(split) = queue.worker(&name, partition).map(|worker| lag::split_at(&worker, target)) else {
+            let Some(worker) = queue.worker(&name, partition) else {
                 // With a lost checkpoint, any message may have been delivered before.
                 replayed += count(target.successor()..MessageId::MAX).await?.messages;
                 exact = false;
                 continue;
             };
+            let split = Unfinished::of(&worker).await.split_at(target);
             // Of the messages that were read, those that are not unfinished are finished. All later ones are unfinished.
             skipped += split.before;
             exact &= split.is_exact;

@@ -6,6 +6,6 @@ mod unread;
 mod updater;
 
 pub use pacing::Urgency;
-pub use state::{CheckpointState, Commit};
+pub use state::{CheckpointState, Commit, Past};
 pub use unread::{Readers, Unread};
 pub use updater::{CheckpointUpdater, Checkpointed, Write};

@@ -1,6 +1,6 @@
 //! A partition's checkpoint, and how it relates to the stored node.
 
-use hqueue_metadata::Checkpoint;
+use hqueue_metadata::{Checkpoint, Discards, Replayed};
 use hqueue_protocol::id::MessageId;
 
 use super::pacing::Urgency;
@@ -16,6 +16,13 @@ pub struct Commit {
     version: i32,
 }
 
+/// What the node says about the past. It outlasts seeks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Past {
+    pub discards: Discards,
+    pub replayed: Option<Replayed>,
+}
+
 #[derive(Debug)]
 pub struct CheckpointState {
     current: Checkpoint,
@@ -25,6 +32,8 @@ pub struct CheckpointState {
     in_doubt: Vec<Checkpoint>,
     /// The token of the record of waiting messages, which is stored with the checkpoint.
     token: Option<u64>,
+    /// Most workers have none.
+    past: Option<Box<Past>>,
     /// The most urgent change that is not stored.
     change: Option<Urgency>,
     /// Whether the worker is in the updater's queue of each urgency.
@@ -40,6 +49,7 @@ impl CheckpointState {
             written: None,
             in_doubt: Vec::new(),
             token,
+            past: None,
             change: None,
             is_queued: [false; 2],
             is_detached: false,
@@ -48,6 +58,15 @@ impl CheckpointState {
 
     pub const fn current(&self) -> Checkpoint {
         self.current
+    }
+
+    pub fn past(&self) -> Past {
+        self.past.as_deref().copied().unwrap_or_default()
+    }
+
+    /// It is stored by the next write.
+    pub fn set_past(&mut self, past: Past) {
+        self.past = (past != Past::default()).then(|| Box::new(past));
     }
 
     /// Records progress. Returns an urgency if the caller has to queue the worker for a write.

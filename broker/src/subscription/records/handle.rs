@@ -21,9 +21,11 @@ pub enum RecordError {
     /// The record is intact, and the call can be repeated.
     #[error("{0}")]
     Unavailable(StoreError),
-    /// The record cannot be used any more.
+    #[error("it was changed or deleted by someone else")]
+    Lost,
+    /// Its rows, or the table that has them, cannot be trusted.
     #[error("{0}")]
-    Lost(String),
+    Damaged(String),
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +40,7 @@ pub struct RecordHandle {
 
 impl From<Damaged> for RecordError {
     fn from(damaged: Damaged) -> Self {
-        Self::Lost(damaged.to_string())
+        Self::Damaged(damaged.to_string())
     }
 }
 
@@ -111,18 +113,16 @@ impl RecordHandle {
         // A lease that has ended unnoticed, as it does when the partition has been away, is renewed at once.
         let mut may_repeat = true;
         loop {
-            let mut mark = table.mark();
             let attempt = async {
                 let lease = table.acquire(partition).await?;
-                mark = table.mark();
                 self.verify(table, lease, token).await?;
                 Ok(call(lease).await?)
             };
             match attempt.await {
                 Err(RecordError::Unavailable(StoreError::NotHeld { .. })) if std::mem::take(&mut may_repeat) => {}
                 Err(RecordError::Unavailable(error @ StoreError::Damaged { .. })) => {
-                    table.clear(mark).await?;
-                    return Err(RecordError::Lost(error.to_string()));
+                    table.note_damage();
+                    return Err(RecordError::Damaged(error.to_string()));
                 }
                 result => return result,
             }
@@ -134,7 +134,7 @@ impl RecordHandle {
             let query = Query::head(token);
             let head = table.scan(lease, query.keys, query.limit).await?.pop().map(|(_, head)| head);
             if head.is_none() || (head != self.confirmed && head != self.attempted) {
-                return Err(RecordError::Lost("it was changed or deleted by someone else".to_owned()));
+                return Err(RecordError::Lost);
             }
         }
         self.verified = Some(lease);

@@ -31,6 +31,7 @@ pub struct RecordTable {
     /// Shared by every call of the table except `clear`.
     in_use: tokio::sync::RwLock<()>,
     leases: AtomicU64,
+    is_damaged: AtomicBool,
     /// False once a search has found no rows, until the table is used again.
     pub(super) may_have_rows: AtomicBool,
 }
@@ -78,6 +79,7 @@ impl RecordTable {
             partitions: Mutex::default(),
             in_use: tokio::sync::RwLock::default(),
             leases: AtomicU64::new(0),
+            is_damaged: AtomicBool::new(false),
             may_have_rows: AtomicBool::new(true),
         }
     }
@@ -176,22 +178,26 @@ impl RecordTable {
         }
     }
 
-    /// The number of leases so far, which tells whether the table has been cleared since.
-    pub(super) fn mark(&self) -> u64 {
-        self.leases.load(Relaxed)
+    pub(super) fn note_damage(&self) {
+        self.is_damaged.store(true, Relaxed);
     }
 
-    /// Deletes all rows of a table that was found damaged after this [mark](Self::mark). Each record's owner notices its missing head.
-    pub(super) async fn clear(&self, mark: u64) -> Result<(), StoreError> {
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Relaxed)
+    }
+
+    /// Deletes all rows of a damaged table, unless one `is_needed` once no call is using the table. Returns whether it has.
+    pub async fn clear_damaged(&self, is_needed: impl FnOnce() -> bool) -> Result<bool, StoreError> {
         let _exclusive = self.in_use.write().await;
-        if self.mark() != mark {
-            return Ok(());
+        if !self.is_damaged() || is_needed() {
+            return Ok(false);
         }
-        self.leases.fetch_add(1, Relaxed);
         for partition in self.partitions.lock().values() {
             *partition.lease.lock() = None;
         }
-        self.table()?.clear().await
+        self.table()?.clear().await?;
+        self.is_damaged.store(false, Relaxed);
+        Ok(true)
     }
 
     fn table(&self) -> Result<&dyn DelayTable, StoreError> {

@@ -22,7 +22,7 @@ pub use call::{Call, CallResult};
 pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use jobs::{Job, Jobs, Stage};
-pub use reporter::Reporter;
+pub use reporter::{LOSS_SHOWN_MS, Reporter};
 pub use standing::{InFlightCall, Standing};
 pub use trouble::Observed;
 pub use watchlist::{SubscriberKey, Watchlist, Watchlists};

@@ -13,6 +13,8 @@ use super::trouble::Trouble;
 use crate::time::Moment;
 use crate::webhook::without_excerpt;
 
+/// How long lost messages, or a lost record, fail `status --check`. Any monitor polls more often than this.
+pub const LOSS_SHOWN_MS: i64 = 3_600_000;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Lines per interval while the error keeps changing. An error that repeats gets one.
 const MAX_LINES: u32 = 4;
@@ -50,6 +52,8 @@ pub struct Reporter {
     /// The warning about the messages for which a wider filter came too late.
     pub passed_notice: Notice,
     pub pull_notice: Notice,
+    /// The warning about a record of waiting messages that was lost.
+    pub record_notice: Notice,
     /// The warning about options in a consumer's code that the subscriber does not have.
     pub options_notice: Notice,
     /// How often a command has moved its checkpoints on this broker.
@@ -68,6 +72,7 @@ impl Reporter {
             last_error: Mutex::default(),
             stored_notice: Notice::default(),
             passed_notice: Notice::default(),
+            record_notice: Notice::default(),
             pull_notice: Notice::default(),
             options_notice: Notice::default(),
             seeks: AtomicU64::default(),

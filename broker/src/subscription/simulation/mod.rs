@@ -75,6 +75,7 @@ struct Simulation {
     store: MemoryStore,
     options: SubscriptionOptions,
     connections: Option<Connections>,
+    give_up_after: &'static str,
     partitions: i16,
     /// The number of distinct keys. Key 0 stands for no key.
     keys: usize,
@@ -98,6 +99,7 @@ impl Simulation {
             store,
             options,
             connections: Some(Connections::Auto),
+            give_up_after: "never",
             partitions: PARTITIONS,
             keys: 6,
             budget: DeliveryBudget::new(1 << 30),
@@ -197,6 +199,7 @@ impl Simulation {
     fn record(&self) -> SubscriptionRecord {
         let mut record = SubscriptionRecord::default();
         (record.options.base, record.options.connections) = (self.options.clone(), self.connections);
+        record.options.set("give-up-after", self.give_up_after).unwrap();
         record
     }
 

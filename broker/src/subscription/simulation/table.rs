@@ -87,7 +87,7 @@ impl DelayTable for FaultyTable {
 
     fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            if self.delay().await {
+            if self.delay().await || self.broker.world.lock().table.trouble == StoreTrouble::Full {
                 return Err(no_answer());
             }
             self.falsify(&mut changes);

@@ -13,6 +13,8 @@ pub(super) enum StoreTrouble {
     /// One call in ten fails.
     Flaky,
     Hangs,
+    /// Writes of the table fail.
+    Full,
 }
 
 /// What the world knows of the table.

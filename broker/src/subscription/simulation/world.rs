@@ -87,6 +87,8 @@ pub(super) struct State {
     pub(super) excused: HashSet<Place>,
     /// Failed alone in a call, and not because another ended the process.
     pub(super) blamed: HashSet<Place>,
+    /// Messages that are about to expire, with `--give-up-after ttl`.
+    pub(super) may_give_up: HashSet<Place>,
     pub(super) nodes: HashMap<String, (Vec<u8>, i32)>,
     /// It also applies to storing dead letters.
     pub(super) metadata_trouble: StoreTrouble,
@@ -141,6 +143,7 @@ impl World {
             letters: HashSet::new(),
             excused: HashSet::new(),
             blamed: HashSet::new(),
+            may_give_up: HashSet::new(),
             nodes: HashMap::new(),
             metadata_trouble: if calm { StoreTrouble::None } else { StoreTrouble::Flaky },
             table: Table::new(seed, calm),
@@ -307,6 +310,10 @@ impl Incarnation {
 }
 
 impl Retention for Incarnation {
+    fn ttl_ms(&self) -> i64 {
+        self.world.ttl_ms.load(Ordering::Relaxed)
+    }
+
     /// Without a TTL nothing expires, but the clock sometimes suggests it.
     fn time_left(&self, id: MessageId) -> Duration {
         match self.world.ttl_ms.load(Ordering::Relaxed) {
@@ -332,7 +339,7 @@ impl DeadLetterBox for Incarnation {
                 if letter.message.count != 1 {
                     state.note(format!("a letter of {} messages", letter.message.count));
                 }
-                if !state.blamed.contains(&place) {
+                if !state.blamed.contains(&place) && !state.may_give_up.contains(&place) {
                     let fate = state.fates[&place];
                     let DeadLetter { attempts, error, .. } = letter;
                     state.note(format!(

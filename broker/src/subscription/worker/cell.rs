@@ -16,7 +16,7 @@ use super::context::WorkerContext;
 use super::hold::Hold;
 use super::state::WorkerState;
 use crate::memory::{Charge, Size};
-use crate::subscription::checkpoint::CheckpointState;
+use crate::subscription::checkpoint::{CheckpointState, Past};
 use crate::subscription::flow::Lookahead;
 
 /// A worker that is woken twice within this time is busy, and keeps its state with what it has learned about its consumer.
@@ -105,6 +105,7 @@ impl StateCell {
 fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold, last_resume: i64) -> Box<Awake> {
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();
+    let past = Past { discards: progress.discards, replayed: progress.replayed };
     let start =
         Start { checkpoint, progress, filter: filter.fingerprint(), last_resume, can_dead_letter, seed: fastrand::u64(..) };
     let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
@@ -114,7 +115,8 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
-    let state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)), hold);
+    let mut state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)), hold);
+    state.checkpoint.set_past(past);
     Box::new(Awake { state, is_busy: false, _memory: memory })
 }
 

@@ -10,7 +10,7 @@ use parking_lot::MappedMutexGuard;
 use super::context::WorkerContext;
 use super::host::Host;
 use super::subscription_worker::SubscriptionWorker;
-use super::{keeper, removal};
+use super::{keeper, removal, skipped};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
 use crate::subscription::report::Mover;
 
@@ -72,6 +72,7 @@ impl Checkpointed for SubscriptionWorker {
     }
 
     fn moved(self: Arc<Self>, node: Checkpoint) {
+        skipped::count_passed(&self, node.id);
         self.update(|state| {
             self.context.stored(self.partition(), node.id);
             self.move_to(state, node, Mover::Hand);

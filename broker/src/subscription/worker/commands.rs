@@ -147,6 +147,20 @@ impl Commands<'_> {
         Ok(SkippedKey { messages, remaining: remaining() })
     }
 
+    /// Ends a key's wait, and returns whether it had one. Returns `None` if its lane cannot be found yet.
+    pub async fn resume_key(&self, key: &[u8]) -> Option<bool> {
+        let mut keeper = Keeper::new(self.0).await;
+        keeper.load(Rows::Of { ids: &[], key: Some(key) }).await?;
+        self.0.update(|state| {
+            if state.is_closed || !state.delivery.report().phase.reads() {
+                return None;
+            }
+            let is_waiting = state.delivery.details().key(key).is_waiting;
+            state.handle(Event::ResumeKey(key));
+            Some(is_waiting)
+        })
+    }
+
     /// The id up to which a new filter would not apply, because those messages are finished, excluded or being delivered.
     pub fn passed(&self) -> MessageId {
         let state = self.0.state.lock();
@@ -201,6 +215,7 @@ impl Commands<'_> {
         let refusal = self.0.context.why_no_calls(self.0.partition());
         self.0.update(|state| {
             let refusal = refusal.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
+            let refusal = refusal.or(state.is_stopped().then_some("its record of waiting messages is damaged"));
             let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
             state.handle(Event::Offered { slice, are_letters, refusal });
         });

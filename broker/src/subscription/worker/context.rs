@@ -25,6 +25,8 @@ use crate::tasks::TaskScope;
 pub trait Retention: Debug + Send + Sync {
     /// What is left of its TTL by the wall clock.
     fn time_left(&self, id: MessageId) -> Duration;
+
+    fn ttl_ms(&self) -> i64;
 }
 
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use crate::subscription::report::What;
 /// The shortest time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// An expiry that is further off needs no timer yet, because the watchdog visits every worker more often than this.
-const TIMER_HORIZON: Duration = Duration::from_secs(60);
+pub(super) const TIMER_HORIZON: Duration = Duration::from_secs(60);
 
 /// When a worker that is making no calls has to check.
 pub(super) fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> Option<Instant> {
@@ -42,7 +42,7 @@ pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
     let (report, filter) = worker.update(|state| (state.delivery.report(), state.reading.filter.clone()));
     let Some(from) = report.oldest else { return };
     // Removed dead letters also disappear, but have not expired.
-    if filter.hides_messages() {
+    if filter.hides_messages() || !report.phase.uses_record() {
         return;
     }
     let end = report.read_position.id;

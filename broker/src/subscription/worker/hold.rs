@@ -118,6 +118,10 @@ impl Hold {
             && self.awaited.is_empty()
     }
 
+    pub(super) const fn awaits_jobs(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
     pub(super) fn has_running_jobs(&self) -> bool {
         !self.running.is_empty()
     }

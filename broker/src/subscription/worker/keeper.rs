@@ -3,21 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Event, Need, Occasion, Phase, Query, Rows};
+use hqueue_delivery::{Action, Census, Demand, Event, Need, Occasion, Phase, Query, Rows};
 use hqueue_storage::store::{Committed, StoreError};
+use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::host::Host;
 use super::keeping::{Keeping, RecordFault};
+use super::record_loss;
 use super::state::WorkerState;
 use crate::subscription::records::{RecordError, RecordHandle};
 use crate::subscription::report::Reporter;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A record that cannot be written for this long is given up if it keeps delivery from going on. That repeats messages, so a failure
-/// gets time to pass first.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// A shutdown or handover has 8 s in all, and the checkpoint still has to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 /// Opening a record takes a few rounds of scans. Whatever is left is loaded in the background.
@@ -194,10 +193,25 @@ impl<'a, W: Host> Keeper<'a, W> {
                 state.reading.restart();
                 reconcile_with_log(worker, &mut state);
             }
+            if losses.is_record_missing {
+                record_loss::report_restart(context, worker.partition(), "it was deleted, or a later release has written it");
+            }
             losses.damage.map_or(Ok(()), Err)
         };
         let result = self.handle.get_or_insert_default().scan(&context.records, worker.partition(), queries, apply).await;
-        self.conclude(result, "read", |keeping| &mut keeping.scan_failure)
+        self.conclude(result, "read", |keeping| &mut keeping.scan_failure).await
+    }
+
+    /// Adds what only the record has. A failure leaves the census incomplete, and is dealt with when delivery meets it.
+    pub(super) async fn complete(&mut self, census: &mut Census) {
+        while let Some(query) = census.next_scan() {
+            let census = Mutex::new(&mut *census);
+            let add = |_: &Query, rows: &[_]| census.lock().add(rows);
+            let handle = self.handle.get_or_insert_default();
+            if handle.scan(&self.worker.context().records, self.worker.partition(), &[query], add).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Returns the number of changes.
@@ -214,53 +228,59 @@ impl<'a, W: Host> Keeper<'a, W> {
         if let Some(Action::Write(write)) = action {
             changes = write.changes.len();
             result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
-            let mut state = worker.lock();
-            let losses = state.handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
-            if losses.is_stuck && state.keeping.write_failure.as_ref().is_some_and(|failure| failure.since.elapsed() >= PATIENCE)
-            {
-                result =
-                    result.map_err(|error| RecordError::Lost(format!("delivery cannot go on while it is not writable: {error}")));
-            }
+            worker.lock().handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
         }
-        self.conclude(result, "written", |keeping| &mut keeping.write_failure)?;
+        self.conclude(result, "written", |keeping| &mut keeping.write_failure).await?;
         Some(changes)
     }
 
-    fn conclude(
+    async fn conclude(
         &self,
         result: Result<(), RecordError>,
         verb: &str,
         slot: fn(&mut Keeping) -> &mut Option<Box<RecordFault>>,
     ) -> Option<()> {
-        let Reporter { queue, name: subscriber, .. } = &*self.worker.context().reporter;
-        let partition = self.worker.partition();
-        self.worker.update(|state| {
-            let earlier = slot(&mut state.keeping).take();
-            match result {
-                Ok(()) => return Some(()),
-                Err(RecordError::Unavailable(error)) => {
-                    // `NotHeld` is a normal part of a handover.
-                    if earlier.is_none() && !matches!(error, StoreError::NotHeld { .. } | StoreError::Closed) {
-                        tracing::warn!(
-                            queue, subscriber, partition, event = "record_unavailable",
-                            "the record of waiting messages cannot be {verb}: {error}"
-                        );
-                    }
-                    let since = earlier.map_or_else(Instant::now, |failure| failure.since);
-                    let reason = format!("cannot be {verb}: {error}");
-                    *slot(&mut state.keeping) = Some(Box::new(RecordFault { since, retry_at: Instant::now() + RETRY_DELAY, reason }));
-                }
-                Err(RecordError::Lost(reason)) => {
-                    tracing::error!(
-                        queue, subscriber, partition, event = "record_lost",
-                        "the record of waiting messages is unusable, so delivery repeats everything after the checkpoint: {reason}"
-                    );
-                    state.reading.restart();
-                    state.handle(Event::RecordLost);
-                }
+        let worker = self.worker;
+        let Reporter { queue, name: subscriber, .. } = &*worker.context().reporter;
+        let partition = worker.partition();
+        let error = match result {
+            Ok(()) => {
+                worker.update(|state| *slot(&mut state.keeping) = None);
+                return Some(());
             }
-            None
-        })
+            // A worker that has everything in memory goes on, and writes its record again once the table has been replaced.
+            Err(RecordError::Damaged(reason)) if worker.lock().depends_on_table() => {
+                Box::pin(record_loss::stop(worker, reason)).await;
+                return None;
+            }
+            Err(error) => error,
+        };
+        worker.update(|state| {
+            let earlier = slot(&mut state.keeping).take();
+            if matches!(error, RecordError::Lost) {
+                state.reading.restart();
+                if state.depends_on_table() {
+                    record_loss::report_restart(worker.context(), partition, &error.to_string());
+                } else {
+                    reconcile_with_log(worker, state);
+                }
+                state.handle(Event::RecordLost);
+                return;
+            }
+            // `NotHeld` is a normal part of a handover.
+            if earlier.is_none() && !matches!(error, RecordError::Unavailable(StoreError::NotHeld { .. } | StoreError::Closed)) {
+                tracing::warn!(
+                    queue,
+                    subscriber,
+                    partition,
+                    event = "record_unavailable",
+                    "the record of waiting messages cannot be {verb}: {error}"
+                );
+            }
+            let reason = format!("cannot be {verb}: {error}");
+            *slot(&mut state.keeping) = Some(Box::new(RecordFault { retry_at: Instant::now() + RETRY_DELAY, reason }));
+        });
+        None
     }
 }
 

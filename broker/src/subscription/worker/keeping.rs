@@ -1,5 +1,6 @@
 //! The part of a worker's state that concerns the task that keeps its record.
 
+use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
@@ -10,11 +11,21 @@ pub(super) struct Keeping {
     pub(super) write_at: Option<Instant>,
     pub(super) scan_failure: Option<Box<RecordFault>>,
     pub(super) write_failure: Option<Box<RecordFault>>,
+    /// Valid while the partition is stopped.
+    pub(super) damage: Option<Box<RecordDamage>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RecordDamage {
+    pub reason: String,
+    /// The position of the seek that skips nothing.
+    pub first: MessageId,
+    /// How many messages there were from there on, if the store could count them.
+    pub messages: Option<u64>,
 }
 
 #[derive(Debug)]
 pub(super) struct RecordFault {
-    pub(super) since: Instant,
     pub(super) retry_at: Instant,
     pub(super) reason: String,
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, Position, Split};
+use hqueue_delivery::{Event, Position};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, StoreError};
 use tokio::time::Instant;
@@ -26,11 +26,6 @@ pub fn known_backlog(worker: &SubscriptionWorker) -> Backlog {
         backlog.oldest = report.oldest;
     }
     backlog
-}
-
-/// How a position divides the unfinished messages that have been read.
-pub fn split_at(worker: &SubscriptionWorker, position: MessageId) -> Split {
-    worker.state.lock().delivery.details().split_at(position)
 }
 
 /// Counts the backlog of a filter that the store cannot count. While the checkpoint rests, each call continues the previous one.

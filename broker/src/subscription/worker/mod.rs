@@ -2,13 +2,14 @@
 //!
 //! | Action | Carried out by |
 //! |---|---|
-//! | `Read`, `Reload`, `Regroup` | `reader`, in a sender's turn or in the task of `ahead` |
+//! | `Read`, `Reload`, `Regroup` | `reader`, in a sender's turn or in the task of `ahead` or `give_up` |
 //! | `Send` | The endpoint's sender, which reports back through `source` |
 //! | `Scan`, `Write` | `keeper` |
 //! | `StoreLetters` | `dead_letter` |
 //! | `RemoveLetters` | `removal` |
 
 mod adoption;
+mod age_limit;
 mod ahead;
 mod buffer;
 mod cell;
@@ -18,6 +19,7 @@ mod commits;
 mod context;
 mod dead_letter;
 mod expiry;
+mod give_up;
 mod hold;
 mod host;
 mod jobs;
@@ -30,16 +32,22 @@ mod pull_cursor;
 mod pulls;
 mod reader;
 mod reading;
+mod record_loss;
 mod removal;
+mod skipped;
 mod source;
 mod state;
 mod subscription_worker;
 mod timers;
+mod unfinished;
 
 pub use commands::{Commands, KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
 pub use context::{Retention, WorkerContext};
 pub use jobs::list_jobs;
+pub use keeping::RecordDamage;
 pub use letter_gate::LetterGate;
 pub use pull_cursor::PullCursor;
+pub use skipped::count_excluded;
 pub use state::Summary;
-pub use subscription_worker::SubscriptionWorker;
+pub use subscription_worker::{SubscriptionWorker, Unreplayable};
+pub use unfinished::Unfinished;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::host::Host;
-use super::state::{Turn, WorkerState};
+use super::state::{Discard, Turn, WorkerState};
 use crate::partition::{Hole, MessageScanner, MissingCounts};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
@@ -181,8 +181,11 @@ impl<'a, W: Host> BatchReader<'a, W> {
         let from = *ids.start();
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
         self.if_current(epoch, |state| {
-            let lost = state.handle(Event::Regrouped { from, chunk }).missing;
-            self.report_lost(state, lost.max(missing.damaged), missing, holes);
+            let losses = state.handle(Event::Regrouped { from, chunk });
+            if missing.truncated == 0 && !state.reading.filter.hides_messages() {
+                state.discard(Discard::Skipped, losses.excluded.saturating_sub(missing.damaged));
+            }
+            self.report_lost(state, losses.missing.max(missing.damaged), missing, holes);
         });
         Ok(())
     }

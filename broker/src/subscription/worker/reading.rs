@@ -46,13 +46,10 @@ impl Reading {
     /// Drops whatever the event makes obsolete.
     pub(super) fn observe(&mut self, event: &Event<'_>) {
         let drops_buffer = match event {
-            Event::Seek(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
+            Event::Seek(_) | Event::Replay(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
             Event::Evict => self.buffered_bytes() > 0,
             _ => false,
         };
-        if matches!(event, Event::Seek(_) | Event::Renumbered(None)) {
-            self.expired_ahead = 0;
-        }
         if drops_buffer {
             self.restart();
         }

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Need, Obstacle, Request};
-use hqueue_metadata::{Checkpoint, Progress};
+use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Need, Obstacle, Phase, Request};
+use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::context::WorkerContext;
 use super::hold::Hold;
-use super::keeping::Keeping;
+use super::keeping::{Keeping, RecordDamage};
 use super::letters::Letters;
 use super::pulls::Pulls;
 use super::reading::Reading;
-use super::timers::Timers;
+use super::timers::{GiveUpCheck, Timers};
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::endpoint::Batch;
@@ -43,12 +43,24 @@ pub struct Summary {
     pub is_span_full: bool,
     /// Why the record of waiting messages cannot be read or written.
     pub record_failure: Option<String>,
+    /// Set while a damaged record stops the partition.
+    pub damage: Option<RecordDamage>,
+    pub discards: Discards,
     /// There are unread messages, and no memory for them until the record is written.
     pub is_memory_full: bool,
     /// A pull consumer has fetched or committed recently.
     pub is_pulled: bool,
     /// The keys with the largest backlogs. Empty unless they were asked for, since that visits every lane in memory.
     pub keys: Vec<KeyStanding>,
+}
+
+/// Why messages have left without being finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Discard {
+    /// By the TTL or the size limit.
+    Expired,
+    /// By a seek or a new filter.
+    Skipped,
 }
 
 /// A worker is in at most one endpoint's queue, and at most one sender reads from it at a time.
@@ -89,7 +101,7 @@ pub(super) struct WorkerState {
 impl WorkerState {
     pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead, hold: Hold) -> Self {
         Self {
-            checkpoint: CheckpointState::new(checkpoint, delivery.report().token),
+            checkpoint: CheckpointState::new(checkpoint, delivery.report().stored_token),
             delivery,
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
@@ -109,6 +121,11 @@ impl WorkerState {
     }
 
     pub(super) fn handle(&mut self, event: Event<'_>) -> Losses {
+        if matches!(event, Event::Seek(_) | Event::Renumbered(None)) {
+            // No read is going to find these now.
+            let expired = std::mem::take(&mut self.reading.expired_ahead);
+            self.discard(Discard::Expired, expired);
+        }
         self.reading.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
         self.expired += losses.expired;
@@ -117,6 +134,25 @@ impl WorkerState {
 
     pub(super) fn poll(&mut self, demand: Demand<'_>) -> Option<Action> {
         self.delivery.poll(demand, Instant::now())
+    }
+
+    /// Adds to the durable count of unfinished messages that are gone. Every such message passes through here.
+    pub(super) fn discard(&mut self, why: Discard, messages: u64) {
+        if messages > 0 {
+            let mut past = self.checkpoint.past();
+            add(&mut past.discards, why, messages);
+            self.checkpoint.set_past(past);
+            self.checkpoint.touch();
+        }
+    }
+
+    /// That count, with the expired messages that the worker has not reached yet.
+    pub(super) fn discards(&self) -> Discards {
+        let mut discards = self.checkpoint.past().discards;
+        if self.reading.expired_ahead > 0 {
+            add(&mut discards, Discard::Expired, self.reading.expired_ahead);
+        }
+        discards
     }
 
     /// Counts and logs messages that the worker has found missing when it read them.
@@ -130,6 +166,7 @@ impl WorkerState {
     ) {
         let counted = expired.min(self.reading.expired_ahead);
         self.reading.expired_ahead -= counted;
+        self.discard(Discard::Expired, expired);
         context.reporter.counters.expired.fetch_add(expired - counted, Relaxed);
         context.reporter.counters.damaged.fetch_add(damaged, Relaxed);
         context.reporter.log_missing(partition, after, expired, damaged);
@@ -140,6 +177,7 @@ impl WorkerState {
         if self.expired > 0 {
             context.reporter.counters.expired.fetch_add(self.expired, Relaxed);
             context.reporter.log_missing(partition, self.checkpoint.current().id, self.expired, 0);
+            self.discard(Discard::Expired, self.expired);
             self.expired = 0;
         }
     }
@@ -156,6 +194,7 @@ impl WorkerState {
             && self.reading.is_idle()
             && self.timers.armed.is_none()
             && self.timers.suspended_until.is_none()
+            && self.timers.give_up != GiveUpCheck::Running
             && self.hold.is_empty()
             && self.keeping.is_idle()
             && !self.letters.is_storing
@@ -189,12 +228,14 @@ impl WorkerState {
             self.checkpoint.touch();
         }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
-        self.checkpoint.advance(report.checkpoint, report.token, urgency)
+        self.checkpoint.advance(report.checkpoint, report.stored_token, urgency)
     }
 
     pub(super) fn progress(&self) -> Progress {
         let mut progress = self.delivery.details().progress();
-        progress.record = self.delivery.report().token;
+        progress.record = self.delivery.report().stored_token;
+        progress.discards = self.checkpoint.past().discards;
+        progress.replayed = self.checkpoint.past().replayed;
         progress.has_workers = self.hold.is_stored();
         progress.jobs = self.hold.jobs();
         progress
@@ -214,6 +255,8 @@ impl WorkerState {
             in_flight: self.calls.iter().map(|(_, call)| u64::from(call.messages)).sum(),
             is_span_full: self.reading.has_unread && report.is_span_full,
             record_failure: self.keeping.failure().map(str::to_owned),
+            damage: if self.is_stopped() { self.keeping.damage.as_deref().cloned() } else { None },
+            discards: self.discards(),
             is_memory_full: self.reading.has_unread && self.delivery.details().is_cramped(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
             keys: if lists_keys { self.delivery.details().keys(LISTED_KEYS, has_unread, now) } else { Vec::new() },
@@ -237,6 +280,16 @@ impl WorkerState {
             is_lingering: self.reading.has_unread && self.is_lingering(now),
             calls: self.calls.iter().map(|(_, call)| call.clone()).collect(),
         }
+    }
+
+    /// Whether a damaged record has stopped delivery.
+    pub(super) fn is_stopped(&self) -> bool {
+        matches!(self.delivery.report().phase, Phase::Stopped { .. })
+    }
+
+    /// Whether finished messages would be repeated if the rows of its record were deleted.
+    pub(super) fn depends_on_table(&self) -> bool {
+        !self.delivery.report().phase.uses_record() || !self.delivery.details().is_in_memory()
     }
 
     fn is_lingering(&self, now: Instant) -> bool {
@@ -304,5 +357,15 @@ impl WorkerState {
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
         let index = self.calls.iter().position(|(id, _)| *id == call)?;
         Some(self.calls.swap_remove(index).1)
+    }
+}
+
+fn add(discards: &mut Discards, why: Discard, messages: u64) {
+    match why {
+        Discard::Skipped => discards.skipped = discards.skipped.saturating_add(messages),
+        Discard::Expired => {
+            discards.expired = discards.expired.saturating_add(messages);
+            discards.expired_at = Moment::now().0;
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_delivery::{Event, Need, Report, Token};
-use hqueue_metadata::{Checkpoint, Ordering, Progress};
+use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -12,13 +12,21 @@ use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::host::{Host, Waits};
-use super::state::{Summary, Turn, WorkerState};
-use super::{adoption, ahead, dead_letter, expiry, keeper, removal};
+use super::state::{Discard, Summary, Turn, WorkerState};
+use super::{adoption, ahead, dead_letter, expiry, give_up, keeper, record_loss, removal};
 use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
 
 /// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
 type KeyedTally = ((MessageId, u64, u64), Tally);
+
+/// Why a partition cannot keep its waiting messages in a replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreplayable {
+    /// Its record has not been read yet.
+    NotYet,
+    Damaged,
+}
 
 /// A worker has no task of its own. When it has caught up, it is only an entry in the partition's `CommitWaiters`.
 #[derive(Debug)]
@@ -72,6 +80,9 @@ impl SubscriptionWorker {
         last_resume: i64,
     ) -> Self {
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
+        if progress.has_void_record && has_unfinished {
+            record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
+        }
         let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
         let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold, last_resume);
         Self {
@@ -131,6 +142,7 @@ impl SubscriptionWorker {
             return;
         }
         self.lock().handle(Event::Review { wall_ms: self.context.store.now().latest_ms });
+        self.lock().timers.review_give_up();
         expiry::drop_expired(self, false).await;
     }
 
@@ -165,6 +177,9 @@ impl SubscriptionWorker {
                 state.turn = Turn::Idle;
             }
         }
+        if let check @ Some(_) = give_up::schedule(self, &mut state, now) {
+            deadline = state.timers.arm(&[check], now).or(deadline);
+        }
         state.account_memory(&self.context.cache, now);
         keeper::schedule(self, &mut state, now);
         ahead::schedule(self, &mut state, endpoint.is_some(), now);
@@ -193,7 +208,10 @@ impl SubscriptionWorker {
         }
         self.catch_up();
         let last = self.context.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
-        self.update(|state| state.reading.has_unread |= last > Some(state.delivery.report().read_position.id));
+        self.update(|state| {
+            state.reading.has_unread |= last > Some(state.delivery.report().read_position.id);
+            state.timers.review_give_up();
+        });
     }
 
     /// Passes on an event that has no effect to carry out.
@@ -227,6 +245,8 @@ impl SubscriptionWorker {
                 state.reading.restart();
             }
             state.timers.rate_limited_until = None;
+            state.timers.review_give_up();
+            state.handle(Event::GiveUp(MessageId::MIN));
             state.handle(Event::Reconfigured(&options));
             state.handle(Event::KeyInterval(self.context.options().key_interval()));
         });
@@ -253,16 +273,49 @@ impl SubscriptionWorker {
         self.context.group().on_moved();
     }
 
+    /// Delivers everything after this position again, and leaves the earlier messages as they are.
+    pub fn replay(self: &Arc<Self>, to: Checkpoint) -> Result<(), Unreplayable> {
+        self.update(|state| {
+            if to.id <= state.checkpoint.current().id {
+                self.context.lowers(self.partition, to.id);
+                self.move_to(state, to, Mover::Seek);
+            } else if state.is_stopped() {
+                return Err(Unreplayable::Damaged);
+            } else if !state.delivery.report().phase.uses_record() {
+                return Err(Unreplayable::NotYet);
+            } else {
+                give_up::note_replay(&self.context, state, to.id);
+                state.handle(Event::Replay(to));
+            }
+            Ok(())
+        })?;
+        self.context.group().on_moved();
+        Ok(())
+    }
+
+    /// Whether the record has followed the latest replay. The checkpoint has to be stored as well.
+    pub fn is_replay_stored(&self) -> bool {
+        self.lock().delivery.details().is_replay_stored()
+    }
+
+    /// Counts unfinished messages that a seek or a filter has passed.
+    pub fn count_skipped(self: &Arc<Self>, messages: u64) {
+        self.update(|state| state.discard(Discard::Skipped, messages));
+    }
+
     pub(super) fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
         let from = state.checkpoint.current().id;
         if from != to.id {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });
         }
         state.checkpoint.move_to(to, by == Mover::Hand);
-        if by != Mover::Commit
-            && let Some(pulls) = &mut state.pulls
-        {
-            pulls.clear();
+        if by != Mover::Commit {
+            if let Some(pulls) = &mut state.pulls {
+                pulls.clear();
+            }
+            if to.id < state.delivery.details().passed() || state.is_stopped() {
+                give_up::note_replay(&self.context, state, to.id);
+            }
         }
         state.reading.reported_to = MessageId::MIN;
         state.handle(Event::Seek(to));
@@ -275,9 +328,24 @@ impl SubscriptionWorker {
         self.state.lock().is_closed
     }
 
+    /// The messages that have left unfinished since the subscriber was added.
+    pub fn discards(&self) -> Discards {
+        if self.is_resting() { self.state.checkpoint().past().discards } else { self.lock().discards() }
+    }
+
+    /// How many waits a `resume` would end.
+    pub fn waits_to_end(&self) -> u64 {
+        if self.is_resting() { 0 } else { self.lock().delivery.details().waits() }
+    }
+
+    /// Whether finished messages would be repeated if the rows of its record were deleted.
+    pub fn depends_on_table(&self) -> bool {
+        self.lock().depends_on_table()
+    }
+
     pub fn summary(&self, lists_keys: bool) -> Summary {
         if self.is_resting() {
-            return Summary::default();
+            return Summary { discards: self.discards(), ..Summary::default() };
         }
         self.state.lock().summary(lists_keys, |id| self.context.retention.time_left(id), Instant::now())
     }

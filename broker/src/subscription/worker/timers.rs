@@ -2,6 +2,17 @@
 
 use tokio::time::Instant;
 
+/// When a worker next looks for messages that are older than `--give-up-after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum GiveUpCheck {
+    /// It has to be calculated from the options.
+    Unknown,
+    /// Not before the watchdog's next visit.
+    Distant,
+    At(Instant),
+    Running,
+}
+
 #[derive(Debug)]
 pub(super) struct Timers {
     pub(super) linger_until: Option<Instant>,
@@ -10,6 +21,8 @@ pub(super) struct Timers {
     pub(super) rate_limited_until: Option<Instant>,
     pub(super) expiry_checked: Instant,
     pub(super) expiry_stored: Option<Instant>,
+    pub(super) give_up: GiveUpCheck,
+    pub(super) created: Instant,
     /// The deadline of the earliest running timer.
     pub(super) armed: Option<Instant>,
 }
@@ -22,7 +35,16 @@ impl Timers {
             rate_limited_until: None,
             expiry_checked: now,
             expiry_stored: None,
+            give_up: GiveUpCheck::Unknown,
+            created: now,
             armed: None,
+        }
+    }
+
+    /// Follows a change of the options, the TTL, the position or the clock.
+    pub(super) fn review_give_up(&mut self) {
+        if self.give_up != GiveUpCheck::Running {
+            self.give_up = GiveUpCheck::Unknown;
         }
     }
 

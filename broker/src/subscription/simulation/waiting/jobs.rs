@@ -102,8 +102,16 @@ impl Jobs {
 
     /// Everything after this position is delivered again, and nothing before it.
     pub(super) fn seek(&mut self, to: MessageId) {
-        for (id, job) in &mut self.all {
-            job.is_owed = *id > to && !job.is_truncated;
+        for (_, job) in self.all.range_mut(..=to) {
+            job.is_owed = false;
+        }
+        self.replay(to);
+    }
+
+    /// The same, but what is before the position stays as it is.
+    pub(super) fn replay(&mut self, to: MessageId) {
+        for (_, job) in self.all.range_mut(to.successor()..) {
+            job.is_owed = !job.is_truncated;
             job.is_optional = false;
             job.may_lose_wait = true;
             // A saved copy of the node can bring back the attempts of an earlier pass.

@@ -5,6 +5,7 @@
 //! 2. Attempts and due times survive a restart, which is no attempt itself.
 //! 3. A crash repeats only the last moments.
 //! 4. A finished message stays finished until a seek.
+//! 5. Every message ends accepted, as a dead letter, or counted.
 
 mod jobs;
 mod tests;
@@ -19,13 +20,14 @@ use crate::subscription::Janitor;
 
 /// What a crash may lose: an interval until a new record is due, one for its write, and one for the checkpoint that names it.
 const CRASH_WINDOW: Duration = Duration::from_secs(3);
-/// Shorter than the time after which a record that cannot be written is given up.
+/// Long enough for several writes to fail.
 const OUTAGE: Duration = Duration::from_secs(8);
 /// Far shorter than most deferrals, and longer than the backoff of a failing message whose call the new one has shared.
 const NEW_MESSAGE_LIMIT: Duration = Duration::from_secs(30);
 const LONGEST_WAIT: Duration = Duration::from_secs(1200);
 /// No step takes longer than this between two looks at what has expired.
 const EXPIRY_MARGIN_MS: i64 = 20_000;
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(30);
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 /// Each includes the topic of new messages.
 const FILTERS: [&[&str]; 4] = [&[], &["a"], &["a", "b"], &["a", "c"]];
@@ -55,6 +57,10 @@ enum Step {
     Seek {
         by_hand: bool,
     },
+    /// `seek --keep-waiting`
+    Replay,
+    /// The table cannot be written for minutes.
+    FullDisk,
     SaveNode,
     /// Writes the saved copy of the checkpoint node back while the broker is down.
     RestoreNode,
@@ -102,26 +108,32 @@ impl Scenario {
             Step::Put(count) => self.put_any(count),
             Step::Pass(time) => self.pass(time).await,
             Step::PutNew => self.put_new().await,
-            Step::Crash => self.crash(Some(Instant::now())).await,
+            Step::Crash => self.crash(Instant::now()).await,
             Step::Restart => self.simulation.restart_gracefully().await,
             Step::CrashBetweenWrites(store) => {
                 let began = Instant::now();
                 self.disturb(store, StoreTrouble::Hangs).await;
                 self.simulation.kill();
                 self.set_trouble(store, StoreTrouble::None);
-                self.crash(Some(began)).await;
+                self.crash(began).await;
             }
             Step::Flake(store) => {
                 self.disturb(store, StoreTrouble::Flaky).await;
                 self.recover(store).await;
             }
             Step::CrashWhileTableFlakes => {
+                let began = Instant::now();
                 self.disturb(Store::Table, StoreTrouble::Flaky).await;
-                // A record that cannot be written may have been given up.
-                self.crash(None).await;
+                self.crash(began).await;
                 self.recover(Store::Table).await;
             }
             Step::Seek { by_hand } => self.seek(by_hand).await,
+            Step::Replay => self.replay().await,
+            Step::FullDisk => {
+                self.disturb(Store::Table, StoreTrouble::Full).await;
+                self.pass(20 * OUTAGE).await;
+                self.recover(Store::Table).await;
+            }
             Step::SaveNode => self.saved_node = Some(self.simulation.world.lock().nodes[&node_path()].0.clone()),
             Step::RestoreNode => self.restore_node().await,
             Step::Truncate => self.truncate().await,
@@ -192,23 +204,32 @@ impl Scenario {
         }
     }
 
-    /// Lets time pass, after which the watchdog visits.
+    /// Lets time pass, during and after which the watchdog visits.
     async fn pass(&self, time: Duration) {
-        self.excuse(time);
-        sleep(time).await;
-        self.subscription().worker(0).unwrap().maintain().await;
-        self.subscription().catch_up();
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            let step = WATCHDOG_INTERVAL.min(end - Instant::now());
+            self.excuse(step);
+            sleep(step).await;
+            self.subscription().worker(0).unwrap().maintain().await;
+            self.subscription().catch_up();
+        }
     }
 
     /// Allows the broker to pass the messages that are not owed, that the filter excludes, or that expire within this time.
     fn excuse(&self, within: Duration) {
         let world = &self.simulation.world;
         let horizon_ms = world.wall_ms() + i64::try_from(within.as_millis()).unwrap() + EXPIRY_MARGIN_MS;
-        let expired_ms = horizon_ms - world.ttl_ms.load(Ordering::Relaxed);
+        let gives_up = self.simulation.give_up_after == "ttl";
+        let ttl_ms = world.ttl_ms.load(Ordering::Relaxed);
+        let expired_ms = horizon_ms - if gives_up { ttl_ms / 10 * 9 } else { ttl_ms };
         let mut jobs = self.jobs.lock();
         let is_passable = |(id, job): &(&MessageId, &Job)| !job.is_optional && (id.timestamp < expired_ms || !jobs.wants(job));
         let ids: Vec<MessageId> = jobs.all.iter().filter(is_passable).map(|(id, _)| *id).collect();
         let mut state = world.lock();
+        if gives_up {
+            state.may_give_up.extend(jobs.all.keys().take_while(|id| id.timestamp < expired_ms).map(|id| (0, *id)));
+        }
         for id in ids {
             jobs.all.get_mut(&id).unwrap().is_optional = true;
             state.excused.insert((0, id));
@@ -228,9 +249,9 @@ impl Scenario {
     }
 
     /// `stored_until`: both stores worked until then.
-    async fn crash(&mut self, stored_until: Option<Instant>) {
+    async fn crash(&mut self, stored_until: Instant) {
         self.simulation.kill();
-        self.jobs.lock().crash(stored_until.and_then(|until| until.checked_sub(CRASH_WINDOW)));
+        self.jobs.lock().crash(stored_until.checked_sub(CRASH_WINDOW));
         sleep(Duration::from_millis(self.random.u64(..5000))).await;
         self.excuse(Duration::ZERO);
         self.simulation.restart().await;
@@ -264,6 +285,17 @@ impl Scenario {
         self.change(|jobs| jobs.seek(to));
         self.simulation.move_back(0, to, by_hand);
         self.subscription().store_checkpoints().await;
+    }
+
+    async fn replay(&mut self) {
+        let ids: Vec<MessageId> = self.jobs.lock().all.keys().copied().collect();
+        let Some(to) = self.random.choice(ids) else { return };
+        let worker = self.subscription().worker(0).unwrap();
+        self.change(|jobs| jobs.replay(to));
+        *self.simulation.world.lock().may_fall.entry(0).or_default() += 1;
+        worker.replay(Checkpoint::at(to)).unwrap();
+        self.subscription().store_checkpoints().await;
+        assert!(worker.is_replay_stored());
     }
 
     async fn restore_node(&mut self) {

@@ -7,7 +7,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 fn any_step(random: &mut fastrand::Rng) -> Step {
     let store = if random.bool() { Store::Metadata } else { Store::Table };
-    match random.u8(0..40) {
+    match random.u8(0..44) {
         0..3 => Step::Crash,
         3..5 => Step::Restart,
         5..8 => Step::CrashBetweenWrites(store),
@@ -22,6 +22,8 @@ fn any_step(random: &mut fastrand::Rng) -> Step {
         21..23 => Step::Sweep,
         23..27 => Step::PutNew,
         27..30 => Step::Pass(Duration::from_secs(random.u64(1..300))),
+        30..33 => Step::Replay,
+        33 => Step::FullDisk,
         _ => Step::Put(random.usize(1..80)),
     }
 }
@@ -37,6 +39,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
         simulation.budget = DeliveryBudget::new([TINY_BUDGET, TINY_BUDGET, 1 << 20, 1 << 30][random.usize(..4)]);
         if random.u8(..3) == 0 {
             simulation.world.ttl_ms.store(600_000, Ordering::Relaxed);
+            simulation.give_up_after = if random.bool() { "ttl" } else { "never" };
         }
     };
     let mut scenario = Scenario::start(seed, ordering, prepare).await;
@@ -182,6 +185,67 @@ fn messages_that_expire_in_the_record_are_counted() {
             let subscription = Arc::clone(&scenario.simulation.broker().subscription);
             assert_eq!(scenario.finish().await, [""; 0], "{ordering:?}");
             assert_eq!(subscription.reporter().counters.expired.load(Ordering::Relaxed), 100, "{ordering:?}");
+        });
+    }
+}
+
+/// Waits of up to 20 minutes meet a TTL of 10. Returns how many messages were not accepted, how many of those are dead letters, and how
+/// many the checkpoint node counts.
+async fn ends(seed: u64, give_up_after: &'static str) -> (u64, u64, u64) {
+    let prepare = |simulation: &mut Simulation| {
+        simulation.world.ttl_ms.store(600_000, Ordering::Relaxed);
+        simulation.give_up_after = give_up_after;
+    };
+    let mut scenario = Scenario::start(seed, ORDERINGS[seed as usize % 3], prepare).await;
+    let world = Arc::clone(&scenario.simulation.world);
+    if seed % 2 == 1 {
+        scenario.take(Step::SetFilter(&TOPICS)).await;
+    }
+    for step in [Step::FullDisk, Step::Crash, Step::Restart, Step::Flake(Store::Metadata), Step::Restart] {
+        scenario.take(Step::Put(60)).await;
+        scenario.pass(2 * MINUTE).await;
+        scenario.take(step).await;
+    }
+    scenario.subscription().set_paused(true);
+    scenario.take(Step::Put(60)).await;
+    scenario.pass(11 * MINUTE).await;
+    scenario.take(Step::Restart).await;
+    scenario.put(vec![Job::new(0, TOPICS[0], Duration::ZERO, 0)]);
+    assert_eq!(scenario.finish().await, [""; 0], "seed {seed}");
+    let state = world.lock();
+    let counted = Progress::from_payload(&state.nodes[&node_path()].0, MessageId::MIN).discards;
+    ((state.fates.len() - state.accepted.len()) as u64, state.letters.len() as u64, counted.expired + counted.skipped)
+}
+
+#[test]
+fn every_message_ends_accepted_or_counted() {
+    for seed in 0..6 {
+        let (unaccepted, letters, counted) = on_own_clock(ends(seed, "never"));
+        assert!(unaccepted > 60 && letters == 0 && counted == unaccepted, "seed {seed}: {counted} of {unaccepted}");
+    }
+}
+
+#[test]
+fn with_give_up_after_every_message_ends_accepted_or_as_a_dead_letter() {
+    for seed in 0..6 {
+        let (unaccepted, letters, counted) = on_own_clock(ends(seed, "ttl"));
+        assert!(unaccepted > 60 && counted == 0 && letters == unaccepted, "seed {seed}: {letters} and {counted} of {unaccepted}");
+    }
+}
+
+#[test]
+fn a_narrower_filter_counts_what_it_drops() {
+    for ordering in ORDERINGS {
+        on_own_clock(async {
+            let mut scenario = Scenario::start(1, ordering, |_| ()).await;
+            put_deferred(&scenario, 100, 1000 * MINUTE);
+            scenario.pass(MINUTE).await;
+            scenario.subscription().set_paused(true);
+            put_deferred(&scenario, 30, Duration::ZERO);
+            for step in [Step::SetFilter(&["b"]), Step::Pass(MINUTE), Step::Crash, Step::Pass(MINUTE)] {
+                scenario.take(step).await;
+            }
+            assert_eq!(scenario.subscription().worker(0).unwrap().discards().skipped, 130, "{ordering:?}");
         });
     }
 }
