@@ -184,3 +184,31 @@ fn schedules_move_with_their_partitions() {
     wait_until_even(&brokers[1..], "q");
     hqueue_tests::schedules::check_and_cancel(&brokers[1]);
 }
+
+#[test]
+fn a_redriven_letter_that_is_accepted_during_a_move_runs_once() {
+    let brokers = two(SESSION);
+    brokers[0].create("q", 1);
+    brokers[0].run(&["balancer", "off"]).text();
+    wait_until_even(&brokers, "q");
+    let owner = owners(&brokers[0], "q").unwrap().remove(0);
+    let other = brokers.iter().find(|broker| name(broker) != owner).unwrap();
+    let consumer = Consumer::answering(|_| Answer::Value(-3));
+    other.subscribe("q", "s", &consumer.address(), &[]);
+    other.put("q", 0, &["job"]);
+    other.wait_for_no_lag("q", "s");
+    let (started, runs) = std::sync::mpsc::channel();
+    consumer.answer_with(move |_| {
+        started.send(()).unwrap();
+        // The handover waits for this call.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        Answer::Value(0)
+    });
+    std::thread::scope(|scope| {
+        scope.spawn(|| other.run(&["dlq", "redrive", "q", "s", "--all"]));
+        runs.recv_timeout(PATIENCE).unwrap();
+        other.run(&["move", "q", "0", &other.address()]).text();
+    });
+    wait("the letter is removed", PATIENCE, || letters(other, "q", "s").is_empty());
+    assert_eq!(runs.try_iter().count(), 0);
+}

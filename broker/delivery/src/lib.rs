@@ -22,11 +22,12 @@
 //! To follow a failed job from the reply to its dead letter:
 //!
 //! 1. `machine.rs` gets [`Event::Completed`] with [`Reply::Failed`], and passes it to `Replies::apply` in `fail/replies.rs`.
-//! 2. `decline_first` there blames the call's first message. `RetryState::on_failure` in `fail/retry.rs` counts the attempt and chooses
-//!    the backoff. Both are kept in the lane's *setback* (`lanes/setback.rs`).
+//! 2. `decline_first` there blames the call's first message. Through `verdict`, `RetryState::on_failure` in `fail/retry.rs` counts the
+//!    attempt and chooses the backoff. Both are kept in the lane's *setback* (`lanes/setback.rs`).
 //! 3. After every change, `Lane::class_under` in `lanes/lane.rs` derives what the lane waits for. Once the backoff has passed, its class
-//!    is `RETRY`, and `choose/selector.rs` gives it another call.
-//! 4. When the job fails its last attempt, `decline_first` calls `Poison::give_up` in `fail/poison.rs`, and the class becomes `DEAD`.
+//!    is `RETRY`, or `FAILED` if the failure was no attempt, and `choose/selector.rs` gives it another call.
+//! 4. When the job fails its last attempt alone in a call, `decline_first` calls `Poison::give_up` in `fail/poison.rs`. The class becomes
+//!    `DEAD`, or `BLOCKED` with `--on-poison block`.
 //! 5. [`Demand::Letters`] now returns the job from `letters` in the same file. The broker appends it to the dead-letter queue
 //!    (`broker/src/subscription/worker/dead_letter.rs`), and [`Event::DeadLettered`] finishes it.
 //!

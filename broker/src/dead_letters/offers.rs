@@ -39,19 +39,29 @@ impl<'a> Owners<'a> {
     }
 
     /// Offers the letters to all of their owners at once. Those of an offline partition fail.
-    pub(super) async fn offer(&mut self, letters: Vec<&Letter>, wait: Duration, withdraw: bool) -> Vec<TOffered> {
+    ///
+    /// Finding an owner waits for a handover, in which the former one may finish letters. So `is_kept` is asked after that.
+    pub(super) async fn offer(
+        &mut self,
+        letters: Vec<&Letter>,
+        is_kept: impl Fn(&Letter) -> bool,
+        wait: Duration,
+        withdraw: bool,
+    ) -> Vec<TOffered> {
         let router = self.router;
         let queue = self.queue;
-        let messages =
-            by_partition(letters.into_iter().map(|letter| letter_format::original(letter.message.clone(), &letter.key)));
+        let letters = by_partition(letters, |letter| letter.key.partition);
         let mut lookups = Vec::new();
-        for partition in messages.keys() {
+        for partition in letters.keys() {
             lookups.push(router.owner(Origin::Client, queue, *partition, Access::Write));
         }
         let owners = join_all(lookups).await;
         let mut by_owner = BTreeMap::<Option<String>, Vec<TMessage>>::new();
         let mut replies = Vec::new();
-        for (messages, owner) in messages.into_values().zip(owners) {
+        for (letters, owner) in letters.into_values().zip(owners) {
+            let kept = letters.into_iter().filter(|letter| is_kept(letter));
+            let messages: Vec<TMessage> =
+                kept.map(|letter| letter_format::original(letter.message.clone(), &letter.key)).collect();
             match owner {
                 Ok(None) => by_owner.entry(None).or_default().extend(messages),
                 Ok(Some(peer)) => {
@@ -119,7 +129,7 @@ pub async fn offer_local(queue: &Queue, args: OfferLettersArgs) -> Result<TOffer
     let OfferLettersArgs { subscriber, messages, wait_ms, withdraw, .. } = args;
     let wait = Duration::from_millis(wait_ms.try_into().unwrap_or_default()).min(MAX_WAIT);
     let mut offers = Vec::new();
-    for (partition, messages) in by_partition(messages.into_iter()) {
+    for (partition, messages) in by_partition(messages, |message| message.partition_i_d.unwrap_or_default()) {
         let worker = worker_of(queue, &String::from_utf8_lossy(&subscriber), partition)?;
         let Some(slice) = slice_of(partition, messages)? else { continue };
         offers.push(async move { (partition, Commands(&worker).offer(slice, wait, withdraw).await) });
@@ -161,10 +171,10 @@ fn slice_of(partition: i16, messages: Vec<TMessage>) -> Result<Option<StoredSlic
     Ok(batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)))
 }
 
-fn by_partition(messages: impl Iterator<Item = TMessage>) -> BTreeMap<i16, Vec<TMessage>> {
+fn by_partition<T>(items: Vec<T>, partition_of: impl Fn(&T) -> i16) -> BTreeMap<i16, Vec<T>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for message in messages {
-        groups.entry(message.partition_i_d.unwrap_or_default()).or_default().push(message);
+    for item in items {
+        groups.entry(partition_of(&item)).or_default().push(item);
     }
     groups
 }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::agenda::{Agenda, MAX_HELD, Origin};
 use super::offers::Owners;
-use super::selection::Selection;
+use super::selection::{Letter, Selection};
 use super::store;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::Key;
@@ -33,7 +33,7 @@ use crate::wire::{read_id, to_i32, wire_id};
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// A round ends early only if all of its letters have results. So it is short while some do, and letters that wait delay no others.
 const SHORTEST_ROUND: Duration = Duration::from_millis(10);
-/// RoundResultss without a result grow to this length, because each one copies the window.
+/// Rounds without a result grow to this length, because each one copies the window.
 const LONGEST_ROUND: Duration = Duration::from_millis(200);
 /// Clients resume at once, so the oldest agendas are those of commands that were interrupted.
 const MAX_SUSPENDED: usize = 32;
@@ -91,8 +91,12 @@ impl Redrives {
                 totals.obstacle.get_or_insert_with(|| NO_ANSWER.to_owned());
             }
             let is_stopping = totals.obstacle.is_some();
-            let replies = owners.offer(agenda.window().collect(), wait, is_stopping).await;
-            let round = totals.apply(&mut agenda, replies);
+            let letters = selection.letters;
+            let replies = owners.offer(agenda.window().collect(), |letter| is_kept(letters, letter), wait, is_stopping).await;
+            let mut round = totals.apply(&mut agenda, replies);
+            let gone = forget_removed(&mut agenda, letters);
+            round.has_results |= !gone.is_empty();
+            totals.accepted += count_accepted(letters, gone);
             store::remove(selection.letters, &round.accepted, Removal::Accepted).await?;
             let is_late = Instant::now() >= deadline;
             let Some(oldest) = agenda.oldest() else { return Ok(totals.result(None)) };
@@ -146,7 +150,23 @@ async fn fill(agenda: &mut Agenda, selection: &mut Selection<'_>) -> Result<usiz
             break;
         }
     }
-    Ok(selection.letters.letters.as_ref().map_or(0, |index| index.take_accepted(gone)))
+    Ok(count_accepted(selection.letters, gone))
+}
+
+fn is_kept(letters: &Queue, letter: &Letter) -> bool {
+    letters.letters.as_ref().is_some_and(|index| index.id_of(&letter.key).is_some())
+}
+
+/// Takes the letters that a worker or another command has removed out of the window, and returns their ids.
+fn forget_removed(agenda: &mut Agenda, letters: &Queue) -> BTreeSet<MessageId> {
+    let removed = agenda.window().filter(|letter| !is_kept(letters, letter));
+    let origins: Vec<Origin> = removed.map(|letter| (letter.key.partition, letter.key.id)).collect();
+    origins.into_iter().filter_map(|origin| agenda.remove(origin)).map(|letter| letter.stored_id).collect()
+}
+
+/// How many of these removed letters were accepted.
+fn count_accepted(letters: &Queue, gone: BTreeSet<MessageId>) -> usize {
+    letters.letters.as_ref().map_or(0, |index| index.take_accepted(gone))
 }
 
 #[derive(Debug, Default)]
