@@ -205,7 +205,7 @@ fn a_redriven_letter_that_is_accepted_during_a_move_runs_once() {
         Answer::Value(0)
     });
     std::thread::scope(|scope| {
-        scope.spawn(|| other.run(&["dlq", "redrive", "q", "s", "--all"]));
+        scope.spawn(|| other.run(&["dlq", "redrive", "q", "s", "--yes"]));
         runs.recv_timeout(PATIENCE).unwrap();
         other.run(&["move", "q", "0", &other.address()]).text();
     });

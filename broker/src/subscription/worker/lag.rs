@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::expiry;
 use super::host::Host;
 use super::subscription_worker::SubscriptionWorker;
-use crate::partition::{MessageScanner, Shortcut, Tally, count_between};
+use crate::partition::{MessageScanner, Shortcut, Tally, TopicFilter, count_between};
 
 /// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
@@ -137,6 +137,26 @@ pub fn count_expired(worker: &Arc<SubscriptionWorker>, read: Position, first_sto
             state.count_missing(&worker.context, worker.partition(), read.id, state.reading.expired_ahead, 0);
         }
     });
+}
+
+/// The same for a position without a running number, which a filter leaves in the middle of a backlog.
+///
+/// The store can tell what has expired only until it deletes it, so the position gets its number here.
+pub async fn count_expired_unnumbered(
+    worker: &Arc<SubscriptionWorker>,
+    read: Position,
+    first_stored: u64,
+) -> Result<(), StoreError> {
+    let store = Arc::clone(&worker.context.store);
+    let mut scanner = MessageScanner::new(store, worker.partition(), TopicFilter::default(), read.id.successor(), MessageId::MAX);
+    scanner.fill_cold(1, 1).await?;
+    worker.update(|state| {
+        if state.delivery.report().read_position == read {
+            state.handle(Event::Renumbered(Some(first_stored)));
+            state.count_missing(&worker.context, worker.partition(), read.id, scanner.missing().expired, 0);
+        }
+    });
+    Ok(())
 }
 
 /// Finishes the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.

@@ -308,6 +308,11 @@ impl SubscriptionWorker {
         if from != to.id {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });
         }
+        let report = state.delivery.report();
+        if by != Mover::Seek && report.stored_token.is_some() && report.finished > 0 && to.id < report.read_position.id {
+            let reason = if by == Mover::Hand { "the checkpoint was edited" } else { "a pull consumer has committed" };
+            record_loss::log_restart(&self.context, self.partition, reason);
+        }
         state.checkpoint.move_to(to, by == Mover::Hand);
         if by != Mover::Commit {
             if let Some(pulls) = &mut state.pulls {
