@@ -36,7 +36,8 @@ pub(super) enum Kind {
     Partial,
     /// Its due time was computed from a delay, and so depends on the broker's clock.
     Relative,
-    /// A schedule whose next occurrence after this time could not be computed. Its due time is that of the next attempt.
+    /// A schedule whose next occurrence after this time is yet to be computed. A later due time is that of the next attempt. Any
+    /// other is tentative, as the `review` module explains.
     Unplanned(i64),
 }
 
@@ -72,6 +73,10 @@ impl DelayedPut {
 
     pub(super) const fn is_unplanned(&self) -> bool {
         matches!(self.kind, Kind::Unplanned(_))
+    }
+
+    pub(super) const fn is_tentative(&self) -> bool {
+        matches!(self.kind, Kind::Unplanned(after_ms) if self.handle.due_ms <= after_ms)
     }
 
     pub(super) fn decode(handle: Handle, mut entry: &[u8]) -> Option<Self> {

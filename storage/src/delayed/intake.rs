@@ -8,6 +8,7 @@ use super::idempotency::KnownKeys;
 use super::name::PutName;
 use super::put::{MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
 use super::recurrence::Start;
+use super::review::tentative_time;
 use super::rows::{Rows, State, Update};
 use super::stamp::stamp;
 use crate::store::StoreError;
@@ -44,7 +45,7 @@ impl Intake {
 
     /// A put that is rejected or a duplicate changes nothing. `admit` is asked for the bytes by which the pending ones grow.
     pub(super) fn add(&mut self, put: NewPut, admit: &mut impl FnMut(u64) -> bool) -> Result<Scheduled, Rejection> {
-        let NewPut { due_ms, batch, key, period, mut label, keeps_pending, needs_pending } = put;
+        let NewPut { due_ms, batch, key, period, declared_ms, mut label, keeps_pending, needs_pending } = put;
         if let Some(earlier) = key.and_then(|key| self.keys.find(key, self.key_time_ms)) {
             return repeat_of(earlier);
         }
@@ -58,9 +59,10 @@ impl Intake {
             None if needs_pending => return Err(Rejection::NotPending),
             _ => {}
         }
-        let kept_ms = label.as_deref_mut().zip(pending).and_then(|(label, pending)| inherit_timing(label, pending));
+        let kept = label.as_deref_mut().zip(pending).and_then(|(label, pending)| inherit_timing(label, pending, declared_ms));
         // The due time of a schedule carries its rhythm, so it stays even if it has passed.
-        let due_ms = if is_schedule { kept_ms.unwrap_or(due_ms) } else { due_ms.max(self.now_ms) };
+        let due_ms = if is_schedule { due_ms } else { due_ms.max(self.now_ms) };
+        let (due_ms, kind) = kept.unwrap_or((due_ms, if period.is_some() { Kind::Relative } else { Kind::Absolute }));
         let handle = self.update.next_handle(due_ms, self.now_ms);
         let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
         let body = stamp(batch.messages(), handle, label.as_deref()).map_err(|_| Rejection::Invalid)?;
@@ -75,7 +77,6 @@ impl Intake {
         if let Some(pending) = pending {
             self.update.remove(pending);
         }
-        let kind = if period.is_some() { Kind::Relative } else { Kind::Absolute };
         let put = DelayedPut { handle, messages: to_u32(batch.count()), bytes: to_u32(body.len()), topic, kind, label };
         self.update.insert(&put, body);
         if let Some(key) = key {
@@ -89,14 +90,14 @@ impl Intake {
 }
 
 /// If `label` declares the pending schedule again, returns its next occurrence. A declaration without a start has the earlier one's.
-fn inherit_timing(label: &mut Label, pending: &DelayedPut) -> Option<i64> {
+fn inherit_timing(label: &mut Label, pending: &DelayedPut, now_ms: i64) -> Option<(i64, Kind)> {
     let new = label.timing.as_mut()?;
-    let old = pending.timing().filter(|_| !pending.is_unplanned())?;
+    let old = pending.timing().filter(|_| !pending.is_unplanned() || pending.is_tentative())?;
     if new.recurrence != old.recurrence || ![Start::Now, old.start].contains(&new.start) {
         return None;
     }
     new.start = old.start;
-    Some(pending.handle.due_ms)
+    Some(tentative_time(pending, now_ms).unwrap_or((pending.handle.due_ms, pending.kind)))
 }
 
 pub(super) const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {

@@ -6,6 +6,7 @@
 //! A put can have a [`PutName`], which at most one pending put has. With a [`Recurrence`] it is what users call a schedule.
 
 mod entry;
+mod expression;
 mod fronts;
 mod handle;
 mod idempotency;
@@ -16,11 +17,13 @@ mod put;
 mod recurrence;
 mod release_order;
 mod renewal;
+mod review;
 mod rows;
 mod schedule;
 mod stamp;
 mod table;
 mod waiting;
+mod zones;
 
 pub use entry::DelayedPut;
 pub use handle::{Handle, InvalidHandle};

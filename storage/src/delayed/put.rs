@@ -23,6 +23,8 @@ pub struct NewPut {
     pub(super) key: Option<PutKey>,
     /// The period of the clock from which the due time was computed, unless the producer named the time.
     pub(super) period: Option<i64>,
+    /// For a schedule, the time from which its first occurrence was computed.
+    pub(super) declared_ms: i64,
     pub(super) label: Option<Box<Label>>,
     pub(super) keeps_pending: bool,
     pub(super) needs_pending: bool,
@@ -32,7 +34,7 @@ impl NewPut {
     /// A time in the past means now.
     #[must_use]
     pub const fn new(due_ms: i64, batch: PutBatch, key: Option<PutKey>) -> Self {
-        Self { due_ms, batch, key, period: None, label: None, keeps_pending: false, needs_pending: false }
+        Self { due_ms, batch, key, period: None, declared_ms: 0, label: None, keeps_pending: false, needs_pending: false }
     }
 
     /// A put that is due after a delay. It waits for that long even if the clock jumps.
@@ -53,7 +55,7 @@ impl NewPut {
     ) -> Result<Self, BadRecurrence> {
         let due_ms = recurrence.first(start, now.latest_ms)?;
         let label = Label { name, timing: Some(Timing { recurrence, start }) };
-        Ok(Self { label: Some(Box::new(label)), ..Self::new(due_ms, batch, None) })
+        Ok(Self { declared_ms: now.latest_ms, label: Some(Box::new(label)), ..Self::new(due_ms, batch, None) })
     }
 
     /// Gives the put a name. It then replaces the pending put of that name.

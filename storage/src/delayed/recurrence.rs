@@ -1,15 +1,18 @@
 //! The times at which a schedule comes due. All times are in milliseconds since 1970 UTC.
 
-use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use hqueue_protocol::stored::Naming;
 use jiff::Timestamp;
-use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::tz::TimeZone;
+
+use super::expression::{normalize, parse, warning};
+use super::zones;
 
 /// Long enough for a list of all minutes. Every listing and release reads the expressions of many schedules at once.
 const MAX_TEXT_BYTES: usize = 255;
 /// A time in the year 4950. The search for a match gives up in the year 5000, and the rarest date comes up every 40 years.
 const LATE_MS: i64 = (4950 - 1970) * 31_556_952_000;
+/// New rules move a zone's time of day by at most this much, since a larger move is a smaller one in the other direction.
+const MAX_ZONE_CHANGE_MS: i64 = 12 * 3_600_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -27,6 +30,19 @@ pub enum Start {
     Now,
     After(i64),
     At(i64),
+}
+
+impl Start {
+    /// A time from `now_ms` on, after which no occurrence precedes the start of a stored schedule.
+    pub(super) fn passed_by(self, now_ms: i64) -> i64 {
+        let start_ms = match self {
+            Self::Now => now_ms,
+            // The time of the declaration is not stored, so all of the delay may still be left.
+            Self::After(delay_ms) => now_ms.saturating_add(delay_ms),
+            Self::At(at_ms) => at_ms,
+        };
+        now_ms.max(start_ms.saturating_sub(1))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +70,7 @@ pub enum BadRecurrence {
 }
 
 impl Recurrence {
-    /// Validates the schedule of a named put, if it has one. Spaces and letter case are normalized.
+    /// Validates the schedule of a named put, if it has one. Its spelling is normalized.
     pub fn of(naming: &Naming) -> Result<Option<Self>, BadRecurrence> {
         let Some(expression) = &naming.cron else {
             return match naming.every_ms {
@@ -62,10 +78,7 @@ impl Recurrence {
                 every_ms => Ok(every_ms.map(|ms| Self::Every { ms })),
             };
         };
-        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
-        let expression =
-            if expression.starts_with('@') { expression.to_ascii_lowercase() } else { expression.to_ascii_uppercase() };
-        check_steps(&expression)?;
+        let expression = normalize(expression)?;
         let zone = naming.time_zone.as_deref().unwrap_or("UTC").trim();
         if expression.len().max(zone.len()) > MAX_TEXT_BYTES {
             return Err(BadRecurrence::TooLong);
@@ -74,6 +87,15 @@ impl Recurrence {
         // From today, an expression that never matches would be tried on a million days.
         next_match(&expression, &zone, LATE_MS)?;
         Ok(Some(Self::Cron { expression, zone }))
+    }
+
+    /// Says what to write instead, if the rule probably does not do what its author meant.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        match self {
+            Self::Every { .. } => None,
+            Self::Cron { expression, .. } => warning(expression),
+        }
     }
 
     /// The first occurrence of a new schedule.
@@ -103,13 +125,31 @@ impl Recurrence {
             Self::Cron { expression, zone } => next_match(expression, zone, after_ms),
         }
     }
+
+    /// Like [`next`](Self::next), after an occurrence whose time may have been computed by other rules of the zone.
+    pub(super) fn successor(&self, released_ms: i64, now_ms: i64) -> Result<i64, BadRecurrence> {
+        let moved_ms = match self {
+            Self::Every { .. } => None,
+            Self::Cron { expression, zone } => moved_later(expression, zone, released_ms),
+        };
+        self.next(moved_ms.unwrap_or(released_ms), now_ms)
+    }
 }
 
-/// Cron would take `*/90` minutes as once an hour.
-fn check_steps(expression: &str) -> Result<(), BadRecurrence> {
-    let step_of = |part: &str| part.split_once('/')?.1.parse::<u32>().ok();
-    let is_too_long = |(field, most): (&str, u32)| field.split(',').filter_map(step_of).any(|step| step > most);
-    if expression.split(' ').zip([60, 24]).any(is_too_long) { Err(BadRecurrence::Step(expression.to_owned())) } else { Ok(()) }
+/// A stored time whose time of day no longer matches stands for the nearest match. Returns that match, unless it is earlier.
+fn moved_later(expression: &str, zone: &str, stored_ms: i64) -> Option<i64> {
+    let pattern = parse(expression).ok()?.pattern;
+    let local = find_zone(zone).ok()?.to_datetime(Timestamp::from_millisecond(stored_ms).ok()?);
+    let hour = u32::try_from(local.hour()).ok()?;
+    let minute = u32::try_from(local.minute()).ok()?;
+    if pattern.hour_match(hour).ok()? && pattern.minute_match(minute).ok()? {
+        return None;
+    }
+    // At the end of a daylight saving gap, this is the stored time itself.
+    let later_ms = next_match(expression, zone, stored_ms - 1).ok()?;
+    let distance_ms = later_ms - stored_ms;
+    let is_nearest = next_match(expression, zone, stored_ms - distance_ms - 1).ok()? == later_ms;
+    (is_nearest && distance_ms <= MAX_ZONE_CHANGE_MS).then_some(later_ms)
 }
 
 fn next_match(expression: &str, zone: &str, after_ms: i64) -> Result<i64, BadRecurrence> {
@@ -120,27 +160,8 @@ fn next_match(expression: &str, zone: &str, after_ms: i64) -> Result<i64, BadRec
     Some(next_ms).filter(|next_ms| *next_ms > after_ms).ok_or_else(no_match)
 }
 
-fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
-    if !expression.starts_with('@') && expression.split(' ').count() != 5 {
-        return Err(BadRecurrence::Fields(expression.to_owned()));
-    }
-    let parser = CronParser::builder()
-        .seconds(Seconds::Disallowed)
-        .year(Year::Disallowed)
-        .fixed_time_rule(FixedTimeRule::NoWildcard)
-        .build();
-    parser.parse(expression).map_err(|error| BadRecurrence::Expression {
-        expression: expression.to_owned(),
-        reason: format!("{}.", error.to_string().trim_end_matches('.')),
-    })
-}
-
-/// The system's database comes first, because it is updated when a country changes its rules.
 fn find_zone(name: &str) -> Result<TimeZone, BadRecurrence> {
-    let found = jiff::tz::db().get(name).or_else(|_| TimeZoneDatabase::bundled().get(name));
-    // These files of the system's database mean something else on each machine.
-    let is_local = ["localtime", "posixrules"].iter().any(|file| name.eq_ignore_ascii_case(file));
-    found.ok().filter(|_| !is_local).ok_or_else(|| BadRecurrence::Zone(name.to_owned()))
+    zones::find(name).ok_or_else(|| BadRecurrence::Zone(name.to_owned()))
 }
 
 #[cfg(test)]
@@ -169,17 +190,47 @@ mod tests {
             ("30 * * * *", "Europe/Berlin", ["2030-03-31T00:30", "2030-03-31T01:30", "2030-03-31T02:30"]),
             ("@daily", "America/Havana", ["2030-03-09T05:00", "2030-03-10T05:00", "2030-03-11T04:00"]),
             ("0 9 * * MON", "Asia/Tokyo", ["2030-01-07T00:00", "2030-01-14T00:00", "2030-01-21T00:00"]),
+            ("0 9 */1 * 1-5", "UTC", ["2030-01-04T09:00", "2030-01-07T09:00", "2030-01-08T09:00"]),
+            ("0 9 1 * */1", "UTC", ["2030-01-01T09:00", "2030-02-01T09:00", "2030-03-01T09:00"]),
+            ("5/20 * * * *", "UTC", ["2030-01-01T09:25", "2030-01-01T09:45", "2030-01-01T10:05"]),
+            ("30 2,3 * * *", "Europe/Berlin", ["2030-03-31T01:00", "2030-03-31T01:30", "2030-04-01T00:30"]),
             ("0 0 29 2 +MON", "UTC", ["2044-02-29T00:00", "2072-02-29T00:00", "2112-02-29T00:00"]),
         ] {
             let recurrence = cron(expression, zone).unwrap();
             let times = times.map(ms);
             for (last, next) in times.iter().zip(&times[1..]) {
                 for now_ms in [0, last + 1, (last + next) / 2, next - 1] {
-                    assert_eq!(recurrence.next(*last, now_ms), Ok(*next), "{expression} after {last} at {now_ms}");
+                    assert_eq!(recurrence.successor(*last, now_ms), Ok(*next), "{expression} after {last} at {now_ms}");
                 }
                 assert_eq!(recurrence.first(Start::At(*next), 0), Ok(*next), "{expression} from {next}");
             }
         }
+    }
+
+    #[test]
+    fn new_rules_of_a_zone_neither_repeat_nor_skip_an_occurrence() {
+        for (expression, released, next) in [
+            ("0 9 * * *", "2030-01-07T09:00", "2030-01-08T09:00"),
+            ("@daily", "2030-01-07T00:00", "2030-01-08T00:00"),
+            ("0 9,17 * * *", "2030-01-07T09:00", "2030-01-07T17:00"),
+            ("30 23 * * MON", "2030-01-07T23:30", "2030-01-14T23:30"),
+            ("@monthly", "2030-01-01T00:00", "2030-02-01T00:00"),
+        ] {
+            for minutes in [-180, -60, -15, 0, 30, 60, 180] {
+                let stored_ms = ms(released) + minutes * 60_000;
+                assert_eq!(
+                    cron(expression, "UTC").unwrap().successor(stored_ms, stored_ms + 1),
+                    Ok(ms(next)),
+                    "{expression} {minutes}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_sunday_that_an_older_broker_stored_does_not_stand_for_monday() {
+        let weekdays = cron("0 1,23 */1 * 1-5", "UTC").unwrap();
+        assert_eq!(weekdays.successor(ms("2030-01-06T23:00"), 0), Ok(ms("2030-01-07T01:00")));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hqueue_protocol::stored::StoredSlice;
 
-use super::entry::{DelayedPut, Kind, to_u32};
+use super::entry::{DelayedPut, Kind, Timing, to_u32};
 use super::handle::Handle;
 use super::recurrence::{BadRecurrence, Recurrence};
 use super::rows::Update;
@@ -31,12 +31,22 @@ struct Evaluation {
 impl Renewals {
     /// Inserts the successor of `put`, whose messages are `body`, and returns its handle. Returns `None` if the rows are damaged.
     pub(super) fn renew(&mut self, update: &mut Update, put: &DelayedPut, body: Bytes, now_ms: i64) -> Option<Handle> {
-        let (last_ms, after_ms) = match put.kind {
+        let Timing { recurrence, start } = put.timing()?;
+        let due_ms = put.handle.due_ms;
+        let after_ms = match put.kind {
             // The occurrences since then are still owed.
-            Kind::Unplanned(after_ms) => (after_ms, after_ms),
-            _ => (put.handle.due_ms, put.handle.due_ms.max(now_ms)),
+            Kind::Unplanned(after_ms) => after_ms,
+            _ => due_ms.max(now_ms),
         };
-        let (handle, kind) = match self.next(put.recurrence()?, last_ms, after_ms) {
+        // If the clock has returned to the former time, it was behind when the schedule was moved, and the former time is right.
+        let is_confirmed =
+            put.is_tentative() && recurrence.next(due_ms, start.passed_by(now_ms)).is_ok_and(|next_ms| next_ms <= after_ms);
+        let next = match put.kind {
+            Kind::Unplanned(_) if is_confirmed => Ok(due_ms),
+            Kind::Unplanned(_) => recurrence.next(after_ms, after_ms),
+            _ => self.successor(recurrence, due_ms, after_ms),
+        };
+        let (handle, kind) = match next {
             Ok(due_ms) => {
                 self.unplanned.take_if(|(unplanned, _)| *unplanned == put.handle);
                 (update.next_handle(due_ms, now_ms), Kind::Absolute)
@@ -44,20 +54,20 @@ impl Renewals {
             Err(reason) => {
                 let handle = update.next_handle(now_ms.saturating_add(RETRY_MS), now_ms);
                 self.unplanned = Some((handle, reason));
-                (handle, Kind::Unplanned(after_ms))
+                // The time of an attempt must not be taken for a tentative occurrence.
+                (handle, Kind::Unplanned(after_ms.min(handle.due_ms - 1)))
             }
         };
-        let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), handle, put.label.as_deref()).ok()?;
-        update.insert(&DelayedPut { handle, bytes: to_u32(body.len()), kind, ..put.clone() }, body);
+        insert_at(update, put, body, handle, kind)?;
         Some(handle)
     }
 
-    fn next(&mut self, recurrence: &Recurrence, last_ms: i64, after_ms: i64) -> Result<i64, BadRecurrence> {
+    fn successor(&mut self, recurrence: &Recurrence, last_ms: i64, after_ms: i64) -> Result<i64, BadRecurrence> {
         let is_same = |known: &&Evaluation| (known.last_ms, known.after_ms, &known.recurrence) == (last_ms, after_ms, recurrence);
         if let Some(known) = self.evaluated.as_ref().filter(is_same) {
             return Ok(known.next_ms);
         }
-        let next_ms = recurrence.next(last_ms, after_ms)?;
+        let next_ms = recurrence.successor(last_ms, after_ms)?;
         self.evaluated = Some(Evaluation { recurrence: recurrence.clone(), last_ms, after_ms, next_ms });
         Ok(next_ms)
     }
@@ -67,4 +77,11 @@ impl Renewals {
         let (handle, reason) = self.unplanned.as_ref().filter(|(handle, _)| now_ms < handle.due_ms + RETRY_MS / 4)?;
         Some(format!("the next time of schedule {handle} cannot be computed, so it waits while the others go on: {reason}"))
     }
+}
+
+/// Inserts a schedule under a new handle. Returns `None` if `body` is damaged.
+pub(super) fn insert_at(update: &mut Update, put: &DelayedPut, body: Bytes, handle: Handle, kind: Kind) -> Option<()> {
+    let body = stamp(StoredSlice::from_stored(body).ok()??.messages(), handle, put.label.as_deref()).ok()?;
+    update.insert(&DelayedPut { handle, bytes: to_u32(body.len()), kind, ..put.clone() }, body);
+    Some(())
 }

@@ -86,6 +86,11 @@ impl State {
         Self { next_sequence: 0, totals: Totals::default(), head, key_expiry_ms: NEVER, intent: None }
     }
 
+    /// The highest time at which a put was stored, which [`Update::next_handle`] leaves in the sequence numbers.
+    pub(super) fn highest_clock_ms(&self) -> i64 {
+        i64::try_from(self.next_sequence >> 16).unwrap_or(NEVER)
+    }
+
     /// Whether an encoded state says that a named put is pending.
     pub(crate) fn has_names(state: &[u8]) -> bool {
         state.first() == Some(&WITH_NAMES)

@@ -20,6 +20,7 @@ use super::origins::Origins;
 use super::put::{Cancellation, NewPut, Rejection, Scheduled};
 use super::release_order::ReleaseOrder;
 use super::renewal::Renewals;
+use super::review::Review;
 use super::rows::{Intent, NEVER, Rows, State, Totals, Update};
 use super::stamp::{Appended, HEADER};
 use super::table::DelayTable;
@@ -50,6 +51,7 @@ pub struct Schedule {
     origins: Origins,
     order: ReleaseOrder,
     renewals: Renewals,
+    review: Review,
 }
 
 impl Schedule {
@@ -67,6 +69,7 @@ impl Schedule {
             origins: Origins::default(),
             order: ReleaseOrder::default(),
             renewals: Renewals::default(),
+            review: Review::default(),
         }
     }
 
@@ -105,6 +108,9 @@ impl Schedule {
     /// The earliest time at which [`release`](Self::release) has work to do.
     #[must_use]
     pub fn next_release_ms(&self) -> Option<i64> {
+        if self.is_loaded && self.review.is_running() {
+            return Some(0);
+        }
         // Clocks are rounded down, so a put is only certain to be due once its millisecond has passed.
         self.order.next_due_ms(self.state.head).min(self.next_key_sweep_ms()).checked_add(1)
     }
@@ -114,6 +120,7 @@ impl Schedule {
         if !self.is_loaded {
             self.state = self.rows.load().await?;
             (self.origins, self.order) = (Origins::read(&self.rows).await?, ReleaseOrder::default());
+            self.review = Review::new(&self.state);
             self.is_loaded = true;
         }
         self.follow_clock();
@@ -247,6 +254,9 @@ impl Schedule {
         let shifted_at_ms = self.follow_clock();
         // If the clock has stepped back since the caller read it, the shifts apply to the new time.
         let now_ms = if self.order.is_shifted() { now_ms.min(shifted_at_ms) } else { now_ms };
+        if self.review.take_turn(self.order.next_due_ms(self.state.head) < now_ms) {
+            return self.review_page(reserve).await.map(|()| 0);
+        }
         let mut puts = self.order.due(&self.rows, self.state.head, now_ms, RELEASE_MESSAGES).await?;
         if puts.is_empty() && self.order.is_shifted() && self.next_key_sweep_ms() >= now_ms {
             // Only a cursor has moved, so there is nothing to write.
@@ -289,6 +299,17 @@ impl Schedule {
         self.commit(update).await.map(|()| messages)
     }
 
+    async fn review_page<F: Future>(&mut self, reserve: impl FnOnce(usize) -> F) -> Result<(), StoreError> {
+        let mut update = Update::of(self.state);
+        let now_ms = self.store.now().latest_ms;
+        let _memory = self.review.step(&self.rows, &mut update, now_ms, reserve).await?;
+        if update.changes.is_empty() {
+            return Ok(());
+        }
+        self.order.rewind(update.state.head);
+        self.commit(update).await
+    }
+
     fn renew(&mut self, update: &mut Update, put: &DelayedPut, body: Bytes, now_ms: i64) -> Result<(), StoreError> {
         let handle = self.renewals.renew(update, put, body, now_ms).ok_or_else(|| self.rows.damaged())?;
         self.order.rewind(handle);
@@ -321,6 +342,7 @@ impl Schedule {
         }
         let now = self.store.now();
         self.order.set_shifts(self.origins.shifts(&now), self.state.head);
+        self.review.follow_clock(&self.state, now.latest_ms);
         now.earliest_ms
     }
 

@@ -5,6 +5,7 @@ mod crashes;
 mod files;
 mod names;
 mod recurring;
+mod review;
 mod scheduling;
 
 use std::sync::Arc;

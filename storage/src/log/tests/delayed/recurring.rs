@@ -13,18 +13,18 @@ const MINUTE_MS: i64 = 60_000;
 const EVERY_MINUTE: Recurrence = Recurrence::Every { ms: MINUTE_MS };
 
 impl Owner {
-    fn recurring(&self, key: &str, recurrence: Recurrence, start: Start, values: &[&str]) -> NewPut {
+    pub(super) fn recurring(&self, key: &str, recurrence: Recurrence, start: Start, values: &[&str]) -> NewPut {
         NewPut::recurring(name(key, "n"), recurrence, start, &self.queue.store.now(), batch("t", values)).unwrap()
     }
 
     /// Returns the next due time.
-    async fn declare(&mut self, key: &str, recurrence: Recurrence, start: Start) -> i64 {
+    pub(super) async fn declare(&mut self, key: &str, recurrence: Recurrence, start: Start) -> i64 {
         let put = self.recurring(key, recurrence, start, &[key]);
         self.put_all(vec![put]).await.unwrap()[0].unwrap().handle.due_ms()
     }
 
     /// The `hq-due` of each released message of a key.
-    async fn occurrences(&self, key: &str) -> Vec<i64> {
+    pub(super) async fn occurrences(&self, key: &str) -> Vec<i64> {
         let messages = self.queue.all(PARTITION).await.messages.into_iter().filter(|message| message.value == key.as_bytes());
         let due = |fields: &[u8]| {
             let at = fields.windows(6).position(|window| window == b"hq-due").unwrap() + 10;

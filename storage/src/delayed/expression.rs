@@ -1,0 +1,153 @@
+//! The text of a cron expression: its stored spelling, how it is parsed, and the forms that are easily misread.
+
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+
+use super::recurrence::BadRecurrence;
+
+/// The first and the last value of each field.
+const RANGES: [(u32, u32); 5] = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];
+/// The longest interval that a schedule can have.
+const MAX_INTERVAL_DAYS: u32 = 366;
+
+/// Normalizes spaces and letter case. A step such as `5/15` becomes `5-59/15`, which a 0.1.3 broker can evaluate too.
+pub(super) fn normalize(typed: &str) -> Result<String, BadRecurrence> {
+    let expression = typed.split_whitespace().collect::<Vec<_>>().join(" ");
+    if expression.starts_with('@') {
+        return Ok(expression.to_ascii_lowercase());
+    }
+    let expression = expression.to_ascii_uppercase();
+    let Some([minutes, hours, ..]) = fields(&expression) else { return Err(BadRecurrence::Fields(expression)) };
+    // Cron would take `*/90` minutes as once an hour.
+    if longest_step(minutes) > 60 || longest_step(hours) > 24 {
+        return Err(BadRecurrence::Step(expression));
+    }
+    Ok(replace_steps(&expression, |start, step, (first, last)| {
+        if start == first.to_string() {
+            return Some(format!("*/{step}"));
+        }
+        let is_one_value = start.ends_with(|end: char| end.is_ascii_alphanumeric()) && !start.contains('-');
+        is_one_value.then(|| format!("{start}-{last}/{step}"))
+    }))
+}
+
+pub(super) fn parse(expression: &str) -> Result<Cron, BadRecurrence> {
+    let parser = CronParser::builder()
+        .seconds(Seconds::Disallowed)
+        .year(Year::Disallowed)
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .build();
+    parser.parse(&without_steps_of_one(expression)).map_err(|error| BadRecurrence::Expression {
+        expression: expression.to_owned(),
+        reason: format!("{}.", error.to_string().trim_end_matches('.')),
+    })
+}
+
+/// Says how a valid expression differs from what its author probably meant, and what to write instead.
+pub(super) fn warning(expression: &str) -> Option<String> {
+    let plain = without_steps_of_one(expression);
+    let fields = fields(&plain)?;
+    let reason = step_beyond_field(fields).or_else(|| unlike_crontab(fields))?;
+    Some(format!("the cron expression {expression:?} {reason}"))
+}
+
+fn step_beyond_field([_, _, days, months, weekdays]: [&str; 5]) -> Option<String> {
+    let limits = [(days, 31, "days", "month"), (weekdays, 7, "days", "week"), (months, 12, "months", "year")];
+    let (field, _, unit, period) = limits.into_iter().find(|(field, most, ..)| longest_step(field) > *most)?;
+    let step = longest_step(field);
+    let advice = if unit == "days" && step <= MAX_INTERVAL_DAYS {
+        format!("use an interval instead, as in --every {step}d")
+    } else {
+        "use @monthly or @daily instead, and let the handler skip occurrences by hq-due".to_owned()
+    };
+    Some(format!("repeats every {period} and not every {step} {unit}, because a step starts again each {period}; {advice}"))
+}
+
+/// A crontab requires both kinds of day to match if either field starts with `*`, even if a step follows.
+fn unlike_crontab([minutes, hours, days, months, weekdays]: [&str; 5]) -> Option<String> {
+    let is_restricted = |field: &str| !matches!(field.split(',').next(), Some("*" | "?"));
+    let matches_either = is_restricted(days) && is_restricted(weekdays) && !weekdays.starts_with('+');
+    let has_star = days.starts_with('*') || weekdays.starts_with('*');
+    (matches_either && has_star).then(|| {
+        let both = format!("{minutes} {hours} {days} {months} +{weekdays}");
+        let either = format!("{minutes} {hours} {} {months} {}", days.replace('*', "1-31"), weekdays.replace('*', "0-6"));
+        format!(
+            "runs when either the day of the month or the day of the week matches, while a crontab requires both; write {both:?} \
+             for both, or {either:?} for either"
+        )
+    })
+}
+
+/// The parser takes `*/1` as a restriction, so `0 9 */1 * MON` would match every day.
+fn without_steps_of_one(expression: &str) -> String {
+    replace_steps(expression, |start, step, _| (matches!(start, "*" | "?") && step == 1).then(|| start.to_owned()))
+}
+
+/// Calls `replace` for each list item that has a step, with the text before the slash, the step and the range of the field.
+fn replace_steps(expression: &str, replace: impl Fn(&str, u32, (u32, u32)) -> Option<String>) -> String {
+    let Some(fields) = fields(expression) else { return expression.to_owned() };
+    let mut replaced = Vec::new();
+    for (field, range) in fields.into_iter().zip(RANGES) {
+        let mut items = Vec::new();
+        for item in field.split(',') {
+            let new = split_step(item).and_then(|(start, step)| replace(start, step, range));
+            items.push(new.unwrap_or_else(|| item.to_owned()));
+        }
+        replaced.push(items.join(","));
+    }
+    replaced.join(" ")
+}
+
+fn fields(expression: &str) -> Option<[&str; 5]> {
+    expression.split(' ').collect::<Vec<_>>().try_into().ok()
+}
+
+fn longest_step(field: &str) -> u32 {
+    field.split(',').filter_map(split_step).map(|(_, step)| step).max().unwrap_or(1)
+}
+
+fn split_step(item: &str) -> Option<(&str, u32)> {
+    let (start, step) = item.split_once('/')?;
+    Some((start, step.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_from_one_value_runs_to_the_end_of_its_field() {
+        for (typed, stored) in [
+            ("0/15 * * * *", "*/15 * * * *"),
+            ("1,5/15 2/6 2/10 feb/3 +mon/2", "1,5-59/15 2-23/6 2-31/10 FEB-12/3 +MON-6/2"),
+            ("0 0/1 1/1 * ?", "0 */1 */1 * ?"),
+            ("0-30/5 */2 */1 * +*/2", "0-30/5 */2 */1 * +*/2"),
+        ] {
+            assert_eq!(normalize(typed).unwrap(), stored);
+            parse(stored).unwrap();
+        }
+        for typed in ["60/5 * * * *", "0/0 * * * *", "0/90 * * * *", "/5 * * * *", "0 0 0/2 * *", "0 0 L/2 * *", "?/1 * * * *"] {
+            assert!(normalize(typed).and_then(|stored| parse(&stored)).is_err(), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_warning_names_forms_that_get_no_warning() {
+        for (doubtful, forms) in [
+            ("0 9 */2 * SAT", ["0 9 */2 * +SAT", "0 9 1-31/2 * SAT"]),
+            ("0 9 1-7 * */7", ["0 9 1-7 * +*/7", "0 9 1-7 * 0-6/7"]),
+            ("0 0 1 */18 *", ["@monthly", "@daily"]),
+        ] {
+            for form in forms {
+                assert!(warning(doubtful).unwrap().contains(form), "{form}");
+                assert_eq!(warning(form), None);
+                parse(form).unwrap();
+            }
+        }
+        assert!(warning("0 0 */90 * *").unwrap().ends_with("--every 90d"));
+        assert!(warning("0 0 * * */14").unwrap().ends_with("--every 14d"));
+        for plain in ["0 9 */1 * 1-5", "0 9 */2 * */1", "0 9 */2 * ?", "0 9 1 * MON", "*/60 */24 1 */12 *"] {
+            assert_eq!(warning(plain), None);
+        }
+    }
+}
