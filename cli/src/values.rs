@@ -9,9 +9,11 @@ use bytes::Bytes;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::names::{QueueName, SubscriberName};
+use hqueue_protocol::stored::Naming;
 use hqueue_protocol::text::{bracket_hint, trim};
 pub(crate) use hqueue_protocol::values::{boolean, size_limit, ttl};
 use hqueue_protocol::{duration, size};
+use hqueue_storage::delayed::Recurrence;
 
 use crate::stderr::warn;
 
@@ -133,6 +135,13 @@ fn is_topic(text: &OsStr) -> bool {
 
 fn size_of_topic(text: &OsStr) -> String {
     format!("this topic has {} bytes; expected 1 to {MAX_TOPIC_BYTES}", text.as_bytes().len())
+}
+
+/// Says what to write instead of a cron expression that is easily misread. An invalid one is left for the broker to reject.
+pub(crate) fn cron_warning(expression: &str) -> Option<String> {
+    let mut naming = Naming::default();
+    naming.cron = Some(expression.to_owned());
+    Recurrence::of(&naming).ok()??.warning()
 }
 
 #[cfg(test)]

@@ -201,3 +201,32 @@ fn a_queue_that_is_adopted_from_a_backup_finds_its_names_under_every_count() {
         assert_eq!(put_named(&other, key, &["--every=1d"])["replaced"], true, "{key}");
     }
 }
+
+#[test]
+fn a_doubtful_expression_gets_a_warning_in_every_interface() {
+    let mut broker = broker();
+    let put = broker.run(&["put", "q", "--topic=t", "--name=n", "--cron=0 9 */2 * sat", "v"]);
+    let applied = broker.run_with(&["apply", "-"], DEFINITION.replace("0  3 * * *", "0 9 */2 * sat").as_bytes());
+    for done in [put, applied] {
+        done.text();
+        assert!(done.err.contains("warning"), "{}", done.err);
+        assert_eq!(done.err.matches("0 9 */2 * +SAT").count(), 1, "{}", done.err);
+    }
+    let definition = json!({"schedules": [{"name": "n", "topic": "t", "cron": "0 0 */90 * *"}]});
+    let result = Http::new(&broker).post("queues/q/definition", &definition);
+    assert!(result["notices"][0].as_str().unwrap().contains("--every 90d"), "{result}");
+    broker.stop();
+    assert_eq!(broker.log().matches("schedule_doubtful").count(), 2);
+}
+
+#[test]
+fn a_definition_has_the_size_limit_of_a_put() {
+    let broker = Broker::with_flags(&["--max-message-bytes=1024"]);
+    let apply = |old: &str, bytes: usize| {
+        broker.run_with(&["apply", "-"], DEFINITION.replace(old, &format!("'{}'", "v".repeat(bytes))).as_bytes())
+    };
+    apply("[0, 255]", 1025).refused(2, &["1025 bytes is too large"]);
+    apply("\"eu\"", 6 << 20).refused(2, &["including headers"]);
+    assert!(!broker.run(&["list", "--format=json"]).text().contains("\"q\""));
+    apply("[0, 255]", 1024).text();
+}

@@ -87,6 +87,7 @@ pub enum Messages<T = Vec<StoredSlice>> {
 pub struct Api {
     access: Arc<AccessControl>,
     producer: Producer,
+    max_message_bytes: usize,
     stalled_puts: Arc<StalledPuts>,
     reader: Reader,
     poller: Poller,
@@ -145,6 +146,7 @@ impl Api {
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         Self {
             producer: Producer::new(broker()),
+            max_message_bytes: memory.max_message_bytes,
             stalled_puts: Arc::new(StalledPuts::new(broker(), Arc::clone(&memory.requests))),
             reader: Reader::new(broker(), Arc::clone(replies)),
             poller: Poller::new(broker()),
@@ -234,7 +236,11 @@ impl Api {
             queues: &self.queues,
             alter: &self.alter,
             subscriptions: &self.subscriptions,
-            schedules: Schedules { named_puts: &self.named_puts, producer: &self.producer },
+            schedules: Schedules {
+                named_puts: &self.named_puts,
+                producer: &self.producer,
+                max_message_bytes: self.max_message_bytes,
+            },
         }
     }
 

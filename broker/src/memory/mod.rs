@@ -38,6 +38,7 @@ pub fn effective_limit(limit: Option<usize>, tail_cache_bytes: usize) -> usize {
 /// The budgets of one broker. The store bounds its caches itself, with sizes from the plan.
 #[derive(Debug)]
 pub struct MemoryBudgets {
+    pub max_message_bytes: usize,
     pub plan: MemoryPlan,
     pub requests: Arc<RequestThrottle>,
     pub replies: Arc<ReplyBudget>,
@@ -69,6 +70,7 @@ impl MemoryBudgets {
         let requests = RequestThrottle::within(ledger.budget(Use::Requests));
         Self {
             plan,
+            max_message_bytes,
             replies: ReplyBudget::new(&ledger, max_message_bytes, Arc::clone(&requests)),
             requests,
             retained: Arc::new(Retained::new(&ledger)),

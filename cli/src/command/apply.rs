@@ -23,6 +23,7 @@ use crate::progress;
 use crate::stderr::{note, warn};
 use crate::stdout::stdout;
 use crate::text_file::TextFile;
+use crate::values::cron_warning;
 
 const MAX_FILE_MIB: u64 = 256;
 /// A broker runs the commands of one connection in order, so each queue in progress needs its own.
@@ -74,8 +75,8 @@ impl Apply {
                 file.name
             )));
         }
-        for (name, plan) in queues.keys().zip(&plans) {
-            plan.notices.iter().for_each(|notice| note(format_args!("queue {name}: {notice}")));
+        for ((name, queue), plan) in queues.iter().zip(&plans) {
+            print_notices(name, &queue.definition, plan);
         }
         let changes: Vec<&Change> = plans.iter().flat_map(|plan| &plan.changes).collect();
         let undefined = undefined_queues(existing.into_iter().map(|queue| queue.name), &queues);
@@ -101,6 +102,18 @@ impl Apply {
         } else {
             Ok(())
         }
+    }
+}
+
+/// The broker's notices include the warnings about cron expressions, which are printed as `put` prints them.
+fn print_notices(queue: &str, definition: &Definition, plan: &Applied) {
+    let expressions: BTreeSet<_> = definition.schedules.iter().filter_map(|schedule| schedule.get("cron")?.as_str()).collect();
+    let warnings: BTreeSet<_> = expressions.into_iter().filter_map(cron_warning).collect();
+    for warning in &warnings {
+        warn(format_args!("queue {queue}: {warning}"));
+    }
+    for notice in plan.notices.iter().filter(|notice| !warnings.contains(*notice)) {
+        note(format_args!("queue {queue}: {notice}"));
     }
 }
 

@@ -130,7 +130,7 @@ fn schedule(
         }
         _ => (None, None),
     };
-    let put = match new_put(batch, options, key, &now) {
+    let put = match new_put(queue.name.as_str(), batch, options, key, &now) {
         Ok(put) => put,
         Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed(),
     };

@@ -1,12 +1,21 @@
 //! Turns the options of a delayed put into what its partition's worker stores.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hqueue_protocol::log_gate::LogGate;
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::delayed::{NewPut, PutKey, PutName, Recurrence, Start};
 use hqueue_storage::expiry::GuardedTime;
+use parking_lot::Mutex;
 
 use crate::refusal::Refusal;
 
+/// More than an application writes by hand, in about 100 KiB. Further warnings are limited by rate instead.
+const REMEMBERED_WARNINGS: usize = 256;
+
 pub(super) fn new_put(
+    queue: &str,
     batch: PutBatch,
     options: &PublishOptions,
     key: Option<PutKey>,
@@ -20,10 +29,25 @@ pub(super) fn new_put(
     let name = PutName::new(naming.name.clone(), options.key.clone().unwrap_or_default()).map_err(Refusal::invalid)?;
     let put = match Recurrence::of(naming).map_err(Refusal::invalid)? {
         Some(recurrence) => {
+            if let Some(warning) = recurrence.warning().filter(|warning| should_log(queue, warning)) {
+                tracing::warn!(queue, schedule = ?name.name(), event = "schedule_doubtful", "a schedule may not run as intended: {warning}");
+            }
             let start = options.deliver_at_ms.map(Start::At).or(options.delay_ms.map(Start::After)).unwrap_or(Start::Now);
             NewPut::recurring(name, recurrence, start, now, batch).map_err(Refusal::invalid)?
         }
         None => once(batch).named(name),
     };
     Ok(put.keep_pending(naming.keep_pending).need_pending(options.lookup_only))
+}
+
+/// An application declares all its schedules at once, so a rate limit alone would hide every warning but the first.
+fn should_log(queue: &str, warning: &str) -> bool {
+    static LOGGED: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
+    static FURTHER: LogGate = LogGate::new(Duration::from_secs(10));
+    let mut logged = LOGGED.lock();
+    if logged.len() < REMEMBERED_WARNINGS {
+        logged.insert((queue.to_owned(), warning.to_owned()))
+    } else {
+        FURTHER.pass().is_some()
+    }
 }

@@ -8,6 +8,7 @@ use hqueue_protocol::stored::Naming;
 use hqueue_protocol::{duration, values};
 
 use crate::stderr::warn;
+use crate::values::cron_warning;
 
 #[derive(Args, Debug)]
 pub(super) struct NamingFlags {
@@ -57,6 +58,9 @@ impl NamingFlags {
             options = options.if_pending(IfPending::Keep);
         }
         if let Some(expression) = &self.cron {
+            if let Some(warning) = cron_warning(expression) {
+                warn(warning);
+            }
             options = options.cron(expression);
         }
         if let Some(zone) = &self.time_zone {

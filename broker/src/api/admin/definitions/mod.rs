@@ -182,7 +182,8 @@ impl Definitions<'_> {
         for subscriber in self.running_subscribers(&letters) {
             report.notices.push(format!("{letters} has the subscriber {subscriber}, which definitions do not cover"));
         }
-        let declared = Declared::read_all(definition.schedules)?;
+        let declared = Declared::read_all(definition.schedules, self.schedules.max_message_bytes)?;
+        report.notices.extend(declared.iter().filter_map(|schedule| schedule.warning.clone()).collect::<BTreeSet<_>>());
         if is_whole && open.is_some() {
             let defined = declared.iter().map(|schedule| schedule.name.clone()).collect();
             match self.schedules.kept(context, &name, &defined).await {

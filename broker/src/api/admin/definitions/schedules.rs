@@ -8,7 +8,7 @@ use hqueue_protocol::generated::{TDelayedPut, TErrorCode, TMessage};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::stored::{Naming, PublishOptions, PublishPart, PutBatch};
 use hqueue_protocol::{rpc, values};
-use hqueue_storage::delayed::Recurrence;
+use hqueue_storage::delayed::{MAX_PUT_BYTES, Recurrence};
 use serde_json::Value;
 
 use super::settings::{Given, PlanError, bytes, differences, table};
@@ -27,11 +27,13 @@ const MAX_LISTED_BYTES: i64 = 2 << 20;
 pub struct Schedules<'a> {
     pub named_puts: &'a NamedPuts,
     pub producer: &'a Producer,
+    pub max_message_bytes: usize,
 }
 
 /// A valid schedule of a definition.
 pub(super) struct Declared {
     pub(super) name: ScheduleName,
+    pub(super) warning: Option<String>,
     /// The schedule as a listing would show it, so that the two can be compared.
     listed: TDelayedPut,
     options: PublishOptions,
@@ -40,10 +42,10 @@ pub(super) struct Declared {
 
 impl Declared {
     /// Validates all schedules of a definition.
-    pub(super) fn read_all(all: Vec<Settings>) -> Result<Vec<Self>, PlanError> {
+    pub(super) fn read_all(all: Vec<Settings>, max_message_bytes: usize) -> Result<Vec<Self>, PlanError> {
         let mut names = BTreeSet::new();
         let mut read = |settings| {
-            let declared = Self::read(settings)?;
+            let declared = Self::read(settings, max_message_bytes)?;
             if names.insert(declared.name.clone()) {
                 Ok(declared)
             } else {
@@ -53,7 +55,7 @@ impl Declared {
         all.into_iter().enumerate().map(|(index, settings)| read(settings).map_err(|error| error.in_schedule(index))).collect()
     }
 
-    fn read(settings: Settings) -> Result<Self, PlanError> {
+    fn read(settings: Settings, max_message_bytes: usize) -> Result<Self, PlanError> {
         let as_typed = |text: &str| Ok(text.to_owned());
         let mut given = Given::new(settings)?;
         let mut naming = Naming::default();
@@ -73,12 +75,18 @@ impl Declared {
         }
         options.naming = Some(Box::new(naming.clone()));
         options.check(None).map_err(Refusal::invalid)?;
-        if let Some(Recurrence::Cron { expression, zone, .. }) = Recurrence::of(&naming).map_err(Refusal::invalid)? {
+        let recurrence = Recurrence::of(&naming).map_err(Refusal::invalid)?;
+        let warning = recurrence.as_ref().and_then(Recurrence::warning);
+        if let Some(Recurrence::Cron { expression, zone, .. }) = recurrence {
             naming.cron = Some(expression);
             naming.time_zone = Some(zone);
         }
         if !(1..=MAX_TOPIC_BYTES).contains(&topic.len()) {
             return Err(PlanError::invalid("topic", format_args!("expected 1 to {MAX_TOPIC_BYTES} bytes")));
+        }
+        if value.len() > max_message_bytes {
+            let reason = format!("{} bytes is too large, --max-message-bytes is {max_message_bytes}", value.len());
+            return Err(PlanError::invalid("value", reason));
         }
         let is_reserved = |name: &&String| BROKER_HEADERS.iter().chain(&["traceparent", "tracestate"]).any(|own| own == name);
         if let Some(name) = headers.keys().find(is_reserved) {
@@ -88,6 +96,10 @@ impl Declared {
 
         let mut batch = PutBatch::default();
         batch.push(&topic, &value, &headers.iter().map(|(name, value)| (name.as_str(), value.as_slice())).collect::<Vec<_>>());
+        if batch.byte_len() > MAX_PUT_BYTES {
+            let reason = format!("{} bytes including headers is too large, the limit is {MAX_PUT_BYTES} bytes", batch.byte_len());
+            return Err(Refusal::invalid(reason).into());
+        }
         let listed = TDelayedPut {
             name: Some(naming.name),
             key: options.key.clone(),
@@ -97,7 +109,7 @@ impl Declared {
             message: Some(TMessage::new(None, None, topic, value, headers)),
             ..TDelayedPut::default()
         };
-        Ok(Self { name: ScheduleName::of(&listed), listed, options, batch })
+        Ok(Self { name: ScheduleName::of(&listed), warning, listed, options, batch })
     }
 
     /// Returns `None` if the pending put of its name is the same.
