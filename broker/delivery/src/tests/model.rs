@@ -446,7 +446,10 @@ impl Model {
             let mut ordinary = self.calls.iter().filter(|(_, call, _)| !self.redeliveries.contains(call));
             assert!(ordinary.all(|(.., others)| others.binary_search(&number).is_err()), "{number} is in two calls");
             let from = earlier_in_call.insert(message.key, number).map_or(0, |earlier| earlier + 1);
-            let overtaken = self.unfinished.range((message.key, from)..(message.key, number)).next();
+            // Regrouping sets aside the messages that only wait for their letters.
+            let is_aside = |other| other < self.given_up_below && self.delivery.needs(Need::Letters);
+            let overtaken =
+                self.unfinished.range((message.key, from)..(message.key, number)).find(|(_, other)| !is_aside(*other));
             assert!(self.options.ordering == Ordering::None || overtaken.is_none(), "{number} overtakes {overtaken:?}");
         }
         let attempts = self.log[numbers[0]].declined.map_or(0, |(.., attempts)| attempts);
