@@ -184,7 +184,7 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Where stored messages were found to be damaged, for as long as the store has those files.
+    /// Where stored messages were found to be damaged, for as long as the store has those files or a note of them.
     fn damage(&self) -> Option<String> {
         None
     }
@@ -222,7 +222,7 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         Box::pin(std::future::ready(Err(StoreError::Remote { what: "backing up a queue", reason, retryable: false })))
     }
 
-    /// Pins the files of the [waiting table](Self::waiting_table), unless it is damaged.
+    /// Pins the files of the [waiting table](Self::waiting_table), or a note of its omission if it is damaged.
     #[doc(hidden)]
     fn pin_waiting_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))

@@ -164,6 +164,27 @@ fn truncate_and_drop_delete_pending_messages() {
 }
 
 #[test]
+fn a_flipped_bit_costs_one_put_and_is_reported_until_its_note_is_deleted() {
+    let mut broker = broker();
+    let [first, _, last] =
+        ["first", "unlucky", "last"].map(|value| put_at(&mut broker.gateway(), 0, now_ms() + HOUR_MS, value).unwrap());
+    broker.stop();
+    let dir = broker.data().join("queues/q/delayed");
+    let mut bytes = std::fs::read(dir.join("journal")).unwrap();
+    let at = bytes.windows(7).position(|window| window == b"unlucky").unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(dir.join("journal"), bytes).unwrap();
+    broker.restart();
+    wait_for_pending(&broker, 2);
+    broker.kill();
+    broker.restart();
+    assert_eq!(handles(&broker).unwrap(), [first, last]);
+    assert!(has_warning(&broker, "damaged in its delayed messages"));
+    std::fs::remove_file(dir.join("damage")).unwrap();
+    assert!(!has_warning(&broker, "damaged"));
+}
+
+#[test]
 fn a_missing_directory_is_reported_until_it_is_restored() {
     let mut broker = broker();
     put_at(&mut broker.gateway(), 0, now_ms() + HOUR_MS, "v").unwrap();

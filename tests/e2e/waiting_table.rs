@@ -51,3 +51,24 @@ fn a_backup_has_the_table_and_an_adopted_queue_does_not() {
     broker.stop();
     assert_eq!(rows(&broker.data()), 0);
 }
+
+#[test]
+fn a_backup_says_that_it_omits_a_damaged_table() {
+    let mut broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
+    broker.create("q", 1);
+    broker.stop();
+    with_table(&broker.data(), async |table| table.write(0, vec![Change::put("k".into(), "v")]).await.unwrap());
+    fs::write(broker.data().join("queues/q/waiting/journal"), "damaged").unwrap();
+    broker.restart();
+    let copy = dir.path().join("copy");
+    for done in [broker.run(&["backup", copy.to_str().unwrap()]), run(["verify", copy.to_str().unwrap()], b"")] {
+        assert!(done.to_string().contains("of queue q is damaged and was left out"), "{done}");
+        done.text();
+    }
+    broker.stop();
+    fs::remove_dir_all(broker.data()).unwrap();
+    fs::rename(copy, broker.data()).unwrap();
+    broker.restart();
+    assert!(!broker.data().join("omitted-records").exists());
+}

@@ -202,7 +202,14 @@ impl Worker {
             let reserved = pending_bytes.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|sum| *sum <= limit));
             reserved.map(|_| *counted += bytes).is_ok()
         };
-        let results = self.schedule.put(puts, now_ms, admit).await?;
+        let results = self.schedule.put(puts, now_ms, admit).await.map_err(|error| match error {
+            StoreError::NoSpace { .. } => {
+                let mut refusal = Refusal::from(error);
+                refusal.message.push_str("; a delayed put must leave room to release all pending ones, about twice their size");
+                refusal
+            }
+            _ => Refusal::from(error),
+        })?;
         self.context.cancelled.fetch_add(results.iter().flatten().map(|put| u64::from(put.replaced)).sum(), Relaxed);
         let refusal = |rejection| match rejection {
             Rejection::Full(_) => {

@@ -11,7 +11,7 @@ use clap::Args;
 use hqueue::Admin;
 use hqueue_protocol::generated::{TBackup, TBackupPart};
 use hqueue_protocol::rpc;
-use hqueue_storage::backup::{Destination, Part};
+use hqueue_storage::backup::{Destination, Part, omission};
 use hqueue_storage::disk::RealDisk;
 use indicatif::{HumanBytes, ProgressBar};
 use serde_json::json;
@@ -100,6 +100,11 @@ async fn copy(admin: &Admin, backup: &TBackup, dir: &Path, bar: &ProgressBar) ->
     let mut parts = admin.call::<rpc::ReadBackup>(&args).await?;
     while !parts.is_empty() {
         bar.inc(parts.iter().flat_map(|part| &part.data).map(|data| data.len() as u64).sum());
+        for part in parts.iter().filter(|part| unsigned(part.offset) == 0) {
+            if let Some(warning) = part.path.as_deref().and_then(omission) {
+                bar.suspend(|| warn(warning));
+            }
+        }
         let write = move || parts.into_iter().try_for_each(|part| destination.write(&from_wire(part))).map(|()| destination);
         let (written, next) = tokio::join!(tokio::task::spawn_blocking(write), admin.call::<rpc::ReadBackup>(&args));
         destination = written.map_err(Failure::failed)??;

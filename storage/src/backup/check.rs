@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::list::{FileList, LIST_FILE, ListedFile};
+use super::omitted::{self, omission};
 use crate::data_format::{self, BROKER_NAME_FILE, FORMAT_FILE, invalid};
 use crate::disk::{Disk, read_exact_at, read_file};
 
@@ -44,6 +45,11 @@ impl<'a> Listed<'a> {
 
     pub(crate) fn skipped_queues(&self) -> &[String] {
         &self.list.skipped_queues
+    }
+
+    /// The files that stand for omitted records, each with its meaning.
+    pub(crate) fn omissions(&self) -> impl Iterator<Item = (PathBuf, String)> {
+        self.list.files.iter().filter_map(|file| omission(&file.path).map(|text| (self.data.join(&file.path), text)))
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -120,10 +126,14 @@ pub fn check_before_start(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     )))
 }
 
-/// Deletes the list, if there is one, because a broker is about to change the directory.
+/// Deletes the files that describe a backup, if there are any, because a broker is about to change the directory.
 pub fn discard_list(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     let path = list_path(data);
-    if disk.exists(&path)? { disk.remove_file(&path) } else { Ok(()) }
+    if disk.exists(&path)? {
+        disk.remove_file(&path)?;
+    }
+    let omitted = data.join(omitted::DIR);
+    if disk.exists(&omitted)? { disk.remove_dir_all(&omitted) } else { Ok(()) }
 }
 
 pub(crate) fn list_path(data: &Path) -> PathBuf {

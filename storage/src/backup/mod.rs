@@ -8,6 +8,7 @@ mod check;
 mod destination;
 mod file;
 mod list;
+mod omitted;
 mod snapshot;
 
 pub(crate) use check::{Listed, has_been_used, list_path};
@@ -15,4 +16,6 @@ pub use check::{check_before_start, discard_list, is_unused, missing_from_copy};
 pub use destination::Destination;
 pub(crate) use file::Contents;
 pub use file::PinnedFile;
+pub use omitted::omission;
+pub(crate) use omitted::pin_omission;
 pub use snapshot::{Part, Snapshot};

@@ -6,9 +6,11 @@ use bytes::{Buf, Bytes};
 
 use super::handle::Handle;
 use super::rows::{NEVER, Rows, Update, get_position, put_position};
-use super::table::Change;
+use super::table::{Change, Row};
 use crate::store::StoreError;
 
+pub(super) const KEY_ROW: u8 = b'k';
+pub(super) const EXPIRY_ROW: u8 = b'x';
 const EXPIRED_PER_WRITE: usize = 1024;
 const VALUE_BYTES: usize = 32;
 
@@ -78,12 +80,19 @@ pub(super) async fn expire(rows: &Rows, now_ms: i64, update: &mut Update) -> Res
     Ok(())
 }
 
+/// When a stored key expires, and the row that lists it under that time.
+pub(super) fn expiry_of(partition: i16, (key, value): &Row) -> Option<(i64, Change)> {
+    let hash = key.get(1..)?.try_get_u128().ok()?;
+    let (PutKey { expires_ms, .. }, _) = decode(partition, hash, value)?;
+    Some((expires_ms, Change::put(by_expiry(expires_ms, hash), Bytes::new())))
+}
+
 fn by_hash(hash: u128) -> Bytes {
-    [&b"k"[..], &hash.to_be_bytes()].concat().into()
+    [&[KEY_ROW][..], &hash.to_be_bytes()].concat().into()
 }
 
 fn by_expiry(expires_ms: i64, hash: u128) -> Bytes {
-    [&b"x"[..], &expires_ms.to_be_bytes(), &hash.to_be_bytes()].concat().into()
+    [&[EXPIRY_ROW][..], &expires_ms.to_be_bytes(), &hash.to_be_bytes()].concat().into()
 }
 
 fn decode(partition: i16, hash: u128, mut value: &[u8]) -> Option<(PutKey, Handle)> {

@@ -6,6 +6,7 @@
 //!                       in version 2: named puts (8), schedules (8),
 //!                       and during a release: puts (4), last id (10), next running number (8), time (8),
 //!                       and if it does not start at the head: its first position (16)
+//! 01                    only from when damage is skipped until the rows are rebuilt: the path of the table
 //! b position            the messages in stored form
 //! c                     for each period of a clock: the period (8), its first sequence number (8), that of the next one (8)
 //! d position            the put's entry, which the `entry` module describes
@@ -31,13 +32,14 @@ use super::table::{Change, DelayTable, Row};
 use crate::store::StoreError;
 
 pub(crate) const STATE_KEY: &[u8] = &[0];
+pub(crate) const REBUILD_KEY: &[u8] = &[1];
 /// The `k` and `x` rows.
 pub(crate) const KEY_ROWS: Range<&[u8]> = b"k"..b"y";
 /// The first bytes of the rows that are looked up by a hash, and never scanned.
 pub(crate) const HASHED_ROWS: [u8; 2] = [NAME_ROW, b'k'];
-const BODY: u8 = b'b';
-const DUE: u8 = b'd';
-const SCHEDULE: u8 = b'e';
+pub(crate) const BODY: u8 = b'b';
+pub(crate) const DUE: u8 = b'd';
+pub(super) const SCHEDULE: u8 = b'e';
 const WITHOUT_NAMES: u8 = 1;
 const WITH_NAMES: u8 = 2;
 const POSITION_BYTES: usize = 16;
@@ -163,6 +165,12 @@ impl Update {
     }
 
     pub(super) fn insert(&mut self, put: &DelayedPut, body: Vec<u8>) {
+        self.insert_entry(put);
+        self.changes.push(Change::put(key(BODY, put.handle), body));
+    }
+
+    /// Counts a put, and writes all of its rows but the body.
+    pub(super) fn insert_entry(&mut self, put: &DelayedPut) {
         let state = &mut self.state;
         state.next_sequence = state.next_sequence.max(put.handle.sequence + 1);
         state.head = state.head.min(put.handle);
@@ -181,7 +189,6 @@ impl Update {
             self.changes.push(Change::put(key(SCHEDULE, put.handle), entry.clone()));
         }
         self.changes.push(Change::put(key(DUE, put.handle), entry));
-        self.changes.push(Change::put(key(BODY, put.handle), body));
     }
 
     pub(super) fn remove(&mut self, put: &DelayedPut) {
@@ -203,6 +210,16 @@ impl Update {
             self.state.head.due_ms = NEVER;
         }
     }
+
+    fn into_changes(self) -> Vec<Change> {
+        let Self { state, mut changes } = self;
+        // The sort is stable, so the last change of each row comes first and is kept.
+        changes.reverse();
+        changes.sort_by(|a, b| a.key.cmp(&b.key));
+        changes.dedup_by(|a, b| a.key == b.key);
+        changes.push(Change::put(Bytes::from_static(STATE_KEY), state.encode()));
+        changes
+    }
 }
 
 /// Typed access to one partition of a table.
@@ -210,11 +227,13 @@ impl Update {
 pub(super) struct Rows {
     table: Arc<dyn DelayTable>,
     partition: i16,
+    /// The table's generation at the last load.
+    generation: u64,
 }
 
 impl Rows {
     pub(super) const fn new(table: Arc<dyn DelayTable>, partition: i16) -> Self {
-        Self { table, partition }
+        Self { table, partition, generation: 0 }
     }
 
     pub(super) fn table(&self) -> &dyn DelayTable {
@@ -225,25 +244,45 @@ impl Rows {
         self.partition
     }
 
-    pub(super) async fn load(&self) -> Result<State, StoreError> {
+    /// Returns the state, and the value of the row that requests a rebuild.
+    pub(super) async fn load(&mut self) -> Result<(State, Option<Bytes>), StoreError> {
         self.table.acquire(self.partition).await?;
-        match self.get(Bytes::from_static(STATE_KEY)).await? {
-            Some(value) => State::decode(self.partition, &value).ok_or_else(|| self.damaged()),
-            None => Ok(State::empty(self.partition)),
-        }
+        self.generation = self.table.generation();
+        let state = match self.get(Bytes::from_static(STATE_KEY)).await? {
+            Some(value) => State::decode(self.partition, &value).ok_or_else(|| self.damaged())?,
+            None => State::empty(self.partition),
+        };
+        Ok((state, self.get(Bytes::from_static(REBUILD_KEY)).await?))
     }
 
-    pub(super) async fn write(&self, Update { state, mut changes }: Update) -> Result<State, StoreError> {
-        // The sort is stable, so the last change of each row comes first and is kept.
-        changes.reverse();
-        changes.sort_by(|a, b| a.key.cmp(&b.key));
-        changes.dedup_by(|a, b| a.key == b.key);
-        changes.push(Change::put(Bytes::from_static(STATE_KEY), state.encode()));
-        self.table.write(self.partition, changes).await.map(|()| state)
+    /// Whether the table has skipped damage since the last load. Reads then fail, because deleted puts may be back.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.generation != self.table.generation()
+    }
+
+    fn unless_outdated<T>(&self, read: Result<T, StoreError>) -> Result<T, StoreError> {
+        if read.is_ok() && self.is_outdated() { Err(self.damage("damaged rows were just skipped; try again")) } else { read }
+    }
+
+    pub(super) async fn write(&self, update: Update) -> Result<State, StoreError> {
+        let state = update.state;
+        self.table.write(self.partition, update.into_changes()).await.map(|()| state)
+    }
+
+    /// Writes new puts. The table may refuse them if they take more space than those that they replace.
+    pub(super) async fn write_puts(&self, update: Update, before: Totals) -> Result<State, StoreError> {
+        let state = update.state;
+        if state.totals.bytes <= before.bytes {
+            return self.write(update).await;
+        }
+        self.table.write_growing(self.partition, update.into_changes()).await.map(|()| state)
     }
 
     pub(super) async fn scan(&self, keys: Range<Bytes>, limit: usize) -> Result<Vec<Row>, StoreError> {
-        if keys.is_empty() || limit == 0 { Ok(Vec::new()) } else { self.table.scan(self.partition, keys, limit).await }
+        if keys.is_empty() || limit == 0 {
+            return Ok(Vec::new());
+        }
+        self.unless_outdated(self.table.scan(self.partition, keys, limit).await)
     }
 
     pub(super) async fn get(&self, key: Bytes) -> Result<Option<Bytes>, StoreError> {
@@ -252,7 +291,7 @@ impl Rows {
     }
 
     pub(super) async fn get_many(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, StoreError> {
-        if keys.is_empty() { Ok(Vec::new()) } else { self.table.get_many(self.partition, keys).await }
+        if keys.is_empty() { Ok(Vec::new()) } else { self.unless_outdated(self.table.get_many(self.partition, keys).await) }
     }
 
     /// The first `limit` puts at or after `from` that are due before `before_ms`.
@@ -267,6 +306,10 @@ impl Rows {
 
     async fn entries(&self, kind: u8, from: Handle, before_ms: i64, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
         let rows = self.scan(key(kind, from)..key(kind, Handle { due_ms: before_ms, sequence: 0, ..from }), limit).await?;
+        self.decode_entries(rows)
+    }
+
+    pub(super) fn decode_entries(&self, rows: Vec<Row>) -> Result<Vec<DelayedPut>, StoreError> {
         let decode = |(key, entry): Row| DelayedPut::decode(get_position(self.partition, &mut key.get(1..)?)?, &entry);
         rows.into_iter().map(|row| decode(row).ok_or_else(|| self.damaged())).collect()
     }
@@ -279,11 +322,12 @@ impl Rows {
     /// The pending put of each name.
     pub(super) async fn named(&self, names: &[&PutName]) -> Result<Vec<Option<DelayedPut>>, StoreError> {
         let values = self.get_many(names.iter().map(|name| name.row_key()).collect()).await?;
-        let decode = |mut value: &[u8]| {
-            let handle = get_position(self.partition, &mut value)?;
-            DelayedPut::decode(handle, value)
-        };
-        values.into_iter().map(|value| value.map(|value| decode(&value).ok_or_else(|| self.damaged())).transpose()).collect()
+        values.into_iter().map(|value| value.map(|value| self.decode_named(&value)).transpose()).collect()
+    }
+
+    pub(super) fn decode_named(&self, mut value: &[u8]) -> Result<DelayedPut, StoreError> {
+        let handle = get_position(self.partition, &mut value);
+        handle.and_then(|handle| DelayedPut::decode(handle, value)).ok_or_else(|| self.damaged())
     }
 
     /// The messages of consecutive puts.
@@ -297,7 +341,11 @@ impl Rows {
     }
 
     pub(super) fn damaged(&self) -> StoreError {
-        let reason = "a row is missing, damaged or written by a newer release".to_owned();
+        self.damage("a row is missing, damaged or written by a newer release")
+    }
+
+    fn damage(&self, reason: &str) -> StoreError {
+        let reason = reason.to_owned();
         StoreError::Damaged { path: format!("delayed messages of partition {}", self.partition).into(), reason }
     }
 }

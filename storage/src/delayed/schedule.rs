@@ -18,6 +18,7 @@ use super::intake::{Intake, repeat_of};
 use super::name::PutName;
 use super::origins::Origins;
 use super::put::{Cancellation, NewPut, Rejection, Scheduled};
+use super::rebuild;
 use super::release_order::ReleaseOrder;
 use super::renewal::Renewals;
 use super::review::Review;
@@ -117,8 +118,9 @@ impl Schedule {
 
     /// Reads the state unless it is known, and fences earlier owners. The caller then confirms that it still owns the partition.
     pub async fn load(&mut self) -> Result<(), StoreError> {
+        self.is_loaded &= !self.rows.is_outdated();
         if !self.is_loaded {
-            self.state = self.rows.load().await?;
+            self.state = rebuild::load(&mut self.rows, &*self.store).await?;
             (self.origins, self.order) = (Origins::read(&self.rows).await?, ReleaseOrder::default());
             self.review = Review::new(&self.state);
             self.is_loaded = true;
@@ -191,7 +193,9 @@ impl Schedule {
         let mut update = intake.update;
         update.changes.extend(has_new_origin.then(|| self.origins.row()));
         if !update.changes.is_empty() {
-            self.commit(update).await?;
+            self.is_loaded = false;
+            self.state = self.rows.write_puts(update, self.state.totals).await?;
+            self.is_loaded = true;
         }
         Ok(results)
     }

@@ -16,7 +16,7 @@ use crate::store::{Cursor, QueueStore, StoreError};
 pub const HEADER: &str = "hq-delayed";
 
 const HEADERS_FIELD: i16 = 5;
-const READ_BYTES: usize = 1 << 20;
+pub(super) const READ_BYTES: usize = 1 << 20;
 
 /// The name of a header, and its new value or `None` to remove it.
 type Edit<'a> = (&'static str, Option<&'a [u8]>);
@@ -51,6 +51,12 @@ pub(super) fn stamp<'a>(
         }
     }
     Ok(out)
+}
+
+/// The put that a value of [`HEADER`] names.
+pub(super) fn handle_of(stamp: &[u8]) -> Option<Handle> {
+    let (handle, _) = std::str::from_utf8(stamp).ok()?.split_once('.')?;
+    handle.parse().ok()
 }
 
 fn write_with_headers(out: &mut Vec<u8>, message: &[u8], stamp: &[u8], edits: &[Edit<'_>]) -> Result<(), WireError> {

@@ -39,6 +39,17 @@ pub trait DelayTable: Debug + Send + Sync + 'static {
     /// Applies up to 7 MiB of changes to distinct keys, atomically and durably. After an error, all or none of them are applied.
     fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>>;
 
+    /// Like [`write`](Self::write), for changes that add to what is pending. A store that knows its free space fails with
+    /// [`StoreError::NoSpace`] while there is still room to release or cancel everything.
+    fn write_growing(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.write(partition, changes)
+    }
+
+    /// Rises before the table skips damaged rows. What was read earlier is then out of date.
+    fn generation(&self) -> u64 {
+        0
+    }
+
     /// Deletes all rows, even if they are damaged or missing. Must not overlap with other calls.
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
@@ -69,7 +80,7 @@ pub struct Change {
 }
 
 impl Change {
-    const OVERHEAD: usize = 6;
+    pub(crate) const OVERHEAD: usize = 6;
 
     pub fn put(key: Bytes, value: impl Into<Bytes>) -> Self {
         Self { key, value: Value::Present(value.into()) }
@@ -125,13 +136,19 @@ impl Change {
         Some(Self { key, value })
     }
 
+    /// The key and the encoded length of the change that begins here. Its value need not follow.
+    pub(crate) fn peek(bytes: &[u8]) -> Option<(&[u8], usize)> {
+        let (key_len, rest) = bytes.split_first()?;
+        let (key, rest) = rest.split_at_checked((*key_len).into())?;
+        let [is_present @ (0 | 1), len @ ..] = *rest.first_chunk::<5>()? else { return None };
+        Some((key, Self::OVERHEAD + key.len() + usize::from(is_present) * u32::from_be_bytes(len) as usize))
+    }
+
     /// Skips the leading changes whose keys are below `start`, which is much cheaper than decoding them.
     pub(crate) fn skip_below(bytes: &Bytes, start: &[u8]) -> Bytes {
         let next = |at: usize| {
-            let (key_len, rest) = bytes.get(at..)?.split_first()?;
-            let (key, rest) = rest.split_at_checked((*key_len).into())?;
-            let [is_present @ (0 | 1), len @ ..] = *rest.first_chunk::<5>()? else { return None };
-            let end = at + Self::OVERHEAD + key.len() + usize::from(is_present) * u32::from_be_bytes(len) as usize;
+            let (key, len) = Self::peek(bytes.get(at..)?)?;
+            let end = at + len;
             (key < start && end <= bytes.len()).then_some(end)
         };
         bytes.slice(std::iter::successors(Some(0), |at| next(*at)).last().unwrap_or(0)..)

@@ -137,6 +137,16 @@ pub(super) fn find_block(bytes: &[u8], epoch: u64) -> Option<usize> {
     (0..bytes.len()).find(|&at| bytes.get(at..).is_some_and(|rest| BlockHeader::decode(rest, epoch).is_some()))
 }
 
+/// The epoch of the block that seems to begin here.
+pub(super) fn claimed_epoch(bytes: &[u8]) -> Option<u64> {
+    u64_at(bytes.strip_prefix(BLOCK_MAGIC)?, 0)
+}
+
+/// Whether the header of a file is as it was written, in whichever version.
+pub(super) fn is_file_header_intact(bytes: &[u8]) -> bool {
+    bytes.get(..20).is_some_and(|covered| u32_at(bytes, 20) == Some(crc32c::crc32c(covered)))
+}
+
 /// The header of a file.
 pub(super) fn encode_file_header(epoch: u64) -> Vec<u8> {
     let mut header = Vec::with_capacity(FILE_HEADER_LEN);

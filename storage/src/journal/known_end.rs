@@ -7,9 +7,11 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use super::JournalError;
+use super::format::{FILE_HEADER_LEN, decode_file_header};
 use super::recovery::Recovered;
 use super::rewrite::remove_if_there;
-use crate::disk::{Disk, read_file, write_all_at};
+use crate::data_format::invalid;
+use crate::disk::{Disk, read_exact_at, read_file, write_all_at};
 
 /// Two numbers of 20 digits fit.
 const MAX_BYTES: u64 = 64;
@@ -33,6 +35,23 @@ pub(super) fn check(disk: &dyn Disk, journal: &Path, found: &Recovered) -> Resul
         }
         _ => Ok(()),
     }
+}
+
+/// Fails if the file is shorter than at its last stop, even by whole blocks. Other faults are left to opening it.
+pub(crate) fn check_length(disk: &dyn Disk, journal: &Path) -> io::Result<()> {
+    let Some((epoch, end)) = read(disk, journal) else { return Ok(()) };
+    if !disk.exists(journal)? {
+        return Ok(());
+    }
+    let file = disk.open_read_only(journal)?;
+    if (FILE_HEADER_LEN as u64..end).contains(&file.len()?) {
+        let mut header = [0; FILE_HEADER_LEN];
+        read_exact_at(&*file, &mut header, 0)?;
+        if decode_file_header(&header) == Ok(epoch) {
+            return Err(invalid(format!("{} is cut off, and should have {end} bytes", journal.display())));
+        }
+    }
+    Ok(())
 }
 
 fn read(disk: &dyn Disk, journal: &Path) -> Option<(u64, u64)> {

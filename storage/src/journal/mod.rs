@@ -15,6 +15,7 @@ mod format;
 mod known_end;
 mod recovery;
 mod rewrite;
+mod salvage;
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -22,8 +23,10 @@ use std::sync::Arc;
 
 pub use error::JournalError;
 pub use format::{MAX_BATCH_BYTES, RecordBatch};
+pub(crate) use known_end::check_length;
 pub use recovery::Replay;
 pub use rewrite::Snapshot;
+pub(crate) use salvage::{Remains, replace};
 
 use error::is_no_space;
 use recovery::recover;

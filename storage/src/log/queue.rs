@@ -355,7 +355,8 @@ impl QueueStore for QueueHandle {
     }
 
     fn damage(&self) -> Option<String> {
-        self.log().state.damage()
+        let in_log = self.log().state.damage();
+        in_log.into_iter().chain(self.delayed.damage()).reduce(|first, second| format!("{first} and {second}"))
     }
 
     fn disk_bytes(&self) -> Option<u64> {

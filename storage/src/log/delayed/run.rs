@@ -8,7 +8,7 @@
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
@@ -49,6 +49,23 @@ impl RunInfo {
     pub(super) fn path(&self, dir: &Path) -> PathBuf {
         dir.join(format!("{:016x}{EXTENSION}", self.id))
     }
+
+    pub(super) fn id_of(file_name: &str) -> Option<u64> {
+        u64::from_str_radix(file_name.strip_suffix(EXTENSION)?, 16).ok()
+    }
+
+    /// Fails if the file is missing or has another length.
+    pub(super) fn open_file(&self, disk: &dyn Disk, dir: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let path = self.path(dir);
+        if !disk.exists(&path)? {
+            return Err(invalid(format!("{} is missing, and should have {} bytes", path.display(), self.bytes)));
+        }
+        let file = disk.open_read_only(&path)?;
+        if file.len()? != self.bytes {
+            return Err(invalid(format!("{} should have {} bytes", path.display(), self.bytes)));
+        }
+        Ok(file)
+    }
 }
 
 #[derive(Debug)]
@@ -86,13 +103,7 @@ impl Run {
     /// Without a valid `index`, reads and checks the whole file.
     pub(super) fn open(disk: &dyn Disk, dir: &Path, info: RunInfo, index: Option<Bytes>) -> io::Result<Self> {
         let path = info.path(dir);
-        if !disk.exists(&path)? {
-            return Err(invalid(format!("{} is missing", path.display())));
-        }
-        let file = disk.open_read_only(&path)?;
-        if file.len()? != info.bytes {
-            return Err(invalid(format!("{} should have {} bytes", path.display(), info.bytes)));
-        }
+        let file = info.open_file(disk, dir)?;
         if let Some(run) = index.and_then(|index| Self::from_index(info, &path, index)) {
             return Ok(run);
         }
@@ -102,6 +113,52 @@ impl Run {
             offset += add_entry(&mut entries, &changes.ok_or_else(|| damaged(&path, offset))?);
         }
         Self::from_entries(info, &path, entries)
+    }
+
+    /// The intact blocks of a run, for reading only. `report` receives each offset at which damage begins.
+    pub(super) fn intact_part(disk: &dyn Disk, dir: &Path, info: RunInfo, mut report: impl FnMut(u64)) -> io::Result<Self> {
+        let file = info.open_file(disk, dir)?;
+        let mut run = Self { info, path: info.path(dir), index: Bytes::new(), blocks: Vec::new() };
+        let mut offset = 0;
+        while offset < info.bytes {
+            if let Some((block, end)) = run.intact_block(&*file, offset)? {
+                run.blocks.push(block);
+                offset = end;
+            } else {
+                report(offset);
+                offset = run.find_block(&*file, offset + 1)?;
+            }
+        }
+        Ok(run)
+    }
+
+    /// The block at `offset` and its end, unless it is damaged.
+    fn intact_block(&self, file: &dyn DiskFile, offset: u64) -> io::Result<Option<(Block, u64)>> {
+        let body = match read_block(file, &self.path, self.info, offset) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => return Ok(None),
+            body => body?,
+        };
+        let end = offset + (HEADER_BYTES + body.len()) as u64;
+        let changes = Change::decode_all(body).unwrap_or_default();
+        let Some((first, last)) = changes.first().zip(changes.last()) else { return Ok(None) };
+        // Copied, because a key shares the memory of its whole block.
+        let key = |change: &Change| Bytes::copy_from_slice(&change.key);
+        Ok(Some((Block { offset, first: key(first), last: key(last), filter: OnceLock::new() }, end)))
+    }
+
+    /// The offset of the next intact block, or the end of the file.
+    fn find_block(&self, file: &dyn DiskFile, from: u64) -> io::Result<u64> {
+        for start in (from..self.info.bytes).step_by(BLOCK_BYTES) {
+            // The windows overlap by more than a header and a key.
+            let mut window = vec![0; (self.info.bytes - start).min((BLOCK_BYTES + MIN_BLOCK_BYTES) as u64) as usize];
+            read_exact_at(file, &mut window, start)?;
+            for at in (0..BLOCK_BYTES).filter(|at| window.get(*at..).is_some_and(may_be_block)) {
+                if self.intact_block(file, start + at as u64)?.is_some() {
+                    return Ok(start + at as u64);
+                }
+            }
+        }
+        Ok(self.info.bytes)
     }
 
     pub(super) const fn info(&self) -> RunInfo {
@@ -258,6 +315,12 @@ fn read_block(file: &dyn DiskFile, path: &Path, info: RunInfo, offset: u64) -> i
         return Err(damaged(path, offset));
     }
     Ok(body.into())
+}
+
+/// Spares a search the checksum at nearly every offset. Only a block with a single change exceeds [`BLOCK_BYTES`].
+fn may_be_block(mut bytes: &[u8]) -> bool {
+    let Some((key, first_len)) = bytes.get(HEADER_BYTES..).and_then(Change::peek) else { return false };
+    key.len() >= SECTION_BYTES && (first_len..=first_len.max(BLOCK_BYTES)).contains(&(bytes.get_u32() as usize))
 }
 
 fn damaged(path: &Path, offset: u64) -> io::Error {

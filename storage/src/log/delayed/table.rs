@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -12,9 +13,11 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::tree::Tree;
+use super::damage_note;
+use super::salvage::salvage;
+use super::tree::{Tree, journal_bytes};
 use super::view::key_in;
-use crate::backup::PinnedFile;
+use crate::backup::{PinnedFile, pin_omission};
 use crate::data_format::Content;
 use crate::delayed::{self, Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row, STATE_KEY, Value};
 use crate::disk::is_no_space;
@@ -37,6 +40,10 @@ pub(crate) struct LocalTable {
     state: RwLock<State>,
     /// `Some` while a commit is scheduled or running.
     waiting: Mutex<Option<VecDeque<Write>>>,
+    /// Changes only while `state` is write-locked.
+    generation: AtomicU64,
+    /// Whether there was a note of damage when the tree was opened, so that the status of a healthy table needs no I/O.
+    had_damage: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -51,13 +58,24 @@ struct Write {
     changes: Vec<Change>,
     bytes: usize,
     has_names: bool,
+    is_growing: bool,
     done: oneshot::Sender<Result<(), StoreError>>,
 }
 
 impl LocalTable {
     pub(crate) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid, kind: TableKind) -> Arc<Self> {
         let (state, waiting) = (RwLock::new(State::Unopened), Mutex::default());
-        Arc::new_cyclic(|this| Self { this: this.clone(), shared, queue_dir, uid, kind, state, waiting })
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            shared,
+            queue_dir,
+            uid,
+            kind,
+            state,
+            waiting,
+            generation: 0.into(),
+            had_damage: false.into(),
+        })
     }
 
     /// Blocks until no file is in use.
@@ -89,15 +107,20 @@ impl LocalTable {
         self.with_tree(false, |tree| Ok(Some(tree.pin_with(&pin_log)))).map_err(io::Error::other)?.unwrap_or_else(pin_log)
     }
 
-    /// Pins the table alone. A damaged one is left out, which a copy takes for an empty one. Blocks.
+    /// Pins the table alone. A damaged one is left out, which a copy takes for an empty one, and a note says so. Blocks.
     pub(crate) fn pin(&self) -> Result<Vec<PinnedFile>, StoreError> {
         match self.with_tree(false, |tree| tree.pin_with(|| Ok(Vec::new()))) {
             Err(error @ StoreError::Damaged { .. }) => {
                 tracing::warn!(%error, "the backup omits the damaged record of {}", self.kind);
-                Ok(Vec::new())
+                Ok(vec![pin_omission(&self.shared.options.data, self.queue_dir.file_name().unwrap_or_default(), &error)])
             }
             pinned => pinned,
         }
+    }
+
+    /// Where damage was skipped, until the operator deletes the note of it.
+    pub(crate) fn damage(&self) -> Option<String> {
+        if self.had_damage.load(SeqCst) { damage_note::describe(&*self.shared.data.disk, &self.dir()) } else { None }
     }
 
     fn dir(&self) -> PathBuf {
@@ -107,21 +130,60 @@ impl LocalTable {
     /// Returns the default if there is no table. An open that failed is tried again, so restored files need no restart.
     fn with_tree<T: Default>(&self, create: bool, job: impl FnOnce(&Arc<Tree>) -> io::Result<T>) -> Result<T, StoreError> {
         loop {
-            match &*self.state.read() {
-                State::Open(tree) => return job(tree).map_err(|error| self.error(&error)),
+            let state = self.state.read();
+            match &*state {
+                State::Open(tree) if !self.needs_salvage(tree) => {
+                    let result = tree.damage().map_or_else(|| job(tree), Err);
+                    let needs_salvage = self.needs_salvage(tree);
+                    drop(state);
+                    if needs_salvage && let Err(error) = &result {
+                        self.open(create)?;
+                        return Err(StoreError::Damaged {
+                            path: self.dir(),
+                            reason: format!("{error}, and the rest was saved; try again"),
+                        });
+                    }
+                    return result.map_err(|error| self.error(&error));
+                }
                 State::Closed => return Err(StoreError::Closed),
-                State::Unopened => {}
+                State::Open(_) | State::Unopened => {}
             }
-            let mut state = self.state.write();
-            if matches!(*state, State::Unopened) {
-                let opened = folder::delete_removed(&*self.shared.data.disk, &self.queue_dir)
-                    .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, self.kind, create));
-                let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
-                *state = State::Open(tree);
-                drop(state);
-                self.shared.caches.delayed.enforce(&self.shared.budgets().journals);
+            drop(state);
+            if !self.open(create)? {
+                return Ok(T::default());
             }
         }
+    }
+
+    fn needs_salvage(&self, tree: &Tree) -> bool {
+        self.kind == TableKind::Delayed && tree.damage().is_some()
+    }
+
+    /// Opens the tree unless a usable one is open. Returns false if there is no table.
+    fn open(&self, create: bool) -> Result<bool, StoreError> {
+        let disk = &*self.shared.data.disk;
+        let open = || Tree::open(&self.shared, self.dir(), self.uid, self.kind, create);
+        let mut state = self.state.write();
+        let mut opened = match &*state {
+            State::Unopened => folder::delete_removed(disk, &self.queue_dir).and_then(|()| open()),
+            State::Open(tree) if self.needs_salvage(tree) => {
+                tree.repair().map_err(|error| self.error(&error))?;
+                tree.close();
+                *state = State::Unopened;
+                Err(io::ErrorKind::InvalidData.into())
+            }
+            State::Open(_) | State::Closed => return Ok(true),
+        };
+        if self.kind == TableKind::Delayed && opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+            self.generation.fetch_add(1, SeqCst);
+            opened = salvage(&self.shared, &self.dir(), self.uid).and_then(|()| open());
+        }
+        let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(false) };
+        self.had_damage.store(damage_note::describe(disk, &self.dir()).is_some(), SeqCst);
+        *state = State::Open(tree);
+        drop(state);
+        self.shared.caches.delayed.enforce(&self.shared.budgets().journals);
+        Ok(true)
     }
 
     fn error(&self, error: &io::Error) -> StoreError {
@@ -131,8 +193,8 @@ impl LocalTable {
             StoreError::Io { path, reason, .. } if is_lost => StoreError::Damaged { path, reason },
             StoreError::Damaged { path, reason } if self.kind == TableKind::Delayed => {
                 let marker = self.shared.data.manifest.table_path(self.uid, self.kind);
-                let remedy =
-                    "Restore the directory. To give up the delayed messages, stop the broker and delete the directory and";
+                let remedy = "Restore the directory, or see docs/delayed.md to keep what is left. To give up the delayed messages, \
+                              stop the broker and delete the directory and";
                 StoreError::Damaged { path, reason: format!("{reason}. {remedy} {}", marker.display()) }
             }
             error => error,
@@ -149,24 +211,78 @@ impl LocalTable {
         })
     }
 
+    fn enqueue(&self, partition: i16, mut changes: Vec<Change>, is_growing: bool) -> BoxFuture<'_, Result<(), StoreError>> {
+        let stores_names = |change: &Change| {
+            change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if delayed::State::has_names(state))
+        };
+        let has_names = self.kind == TableKind::Delayed && changes.iter().any(stores_names);
+        changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
+        let (done, result) = oneshot::channel();
+        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, has_names, is_growing, done };
+        let mut waiting = self.waiting.lock();
+        let was_idle = waiting.is_none();
+        waiting.get_or_insert_default().push_back(write);
+        drop(waiting);
+        if was_idle {
+            self.schedule_commit();
+        }
+        Box::pin(async { result.await.unwrap_or(Err(StoreError::Closed)) })
+    }
+
     fn schedule_commit(&self) {
         if !self.this.upgrade().is_some_and(|table| self.shared.threads.io.submit(move || table.commit())) {
             *self.waiting.lock() = None;
         }
     }
 
-    fn commit(&self) {
-        let (mut changes, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut has_names = false;
+    fn take_group(&self) -> Vec<Write> {
+        let mut group = Vec::new();
+        let mut bytes = 0;
         if let Some(waiting) = &mut *self.waiting.lock() {
-            while waiting.front().is_some_and(|next| replies.is_empty() || bytes + next.bytes <= GROUP_BYTES)
+            while waiting.front().is_some_and(|next| group.is_empty() || bytes + next.bytes <= GROUP_BYTES)
                 && let Some(write) = waiting.pop_front()
             {
                 bytes += write.bytes;
-                has_names |= write.has_names;
-                changes.extend(write.changes);
-                replies.push(write.done);
+                group.push(write);
             }
+        }
+        group
+    }
+
+    /// Refuses the growing writes that would leave too little room to drain, and returns the others.
+    fn admit(&self, group: Vec<Write>) -> Vec<Write> {
+        if !group.iter().any(|write| write.is_growing) {
+            return group;
+        }
+        let Ok(free_bytes) = self.shared.data.disk.free_bytes(&self.queue_dir) else { return group };
+        let mut left = self.shared.data.drain_room.left(free_bytes, journal_bytes(&self.shared));
+        let mut admitted = Vec::with_capacity(group.len());
+        for write in group {
+            let growth = if write.is_growing { write.bytes as u64 } else { 0 };
+            if growth <= left {
+                left -= growth;
+                admitted.push(write);
+            } else {
+                drop(write.done.send(Err(StoreError::NoSpace { path: self.dir(), free_bytes })));
+            }
+        }
+        // No write may come to start the merge that makes room.
+        if admitted.is_empty()
+            && let State::Open(tree) = &*self.state.read()
+        {
+            tree.resume_merging();
+        }
+        admitted
+    }
+
+    fn commit(&self) {
+        let mut changes = Vec::new();
+        let mut replies = Vec::new();
+        let mut has_names = false;
+        for write in self.admit(self.take_group()) {
+            has_names |= write.has_names;
+            changes.extend(write.changes);
+            replies.push(write.done);
         }
         let write = |tree: &Arc<Tree>, changes| {
             if self.kind == TableKind::Delayed {
@@ -258,22 +374,16 @@ impl DelayTable for LocalTable {
         })
     }
 
-    fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
-        let stores_names = |change: &Change| {
-            change.key == STATE_KEY && matches!(&change.value, Value::Present(state) if delayed::State::has_names(state))
-        };
-        let has_names = self.kind == TableKind::Delayed && changes.iter().any(stores_names);
-        changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
-        let (done, result) = oneshot::channel();
-        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, has_names, done };
-        let mut waiting = self.waiting.lock();
-        let was_idle = waiting.is_none();
-        waiting.get_or_insert_default().push_back(write);
-        drop(waiting);
-        if was_idle {
-            self.schedule_commit();
-        }
-        Box::pin(async { result.await.unwrap_or(Err(StoreError::Closed)) })
+    fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.enqueue(partition, changes, false)
+    }
+
+    fn write_growing(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.enqueue(partition, changes, true)
+    }
+
+    fn generation(&self) -> u64 {
+        self.generation.load(SeqCst)
     }
 
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {

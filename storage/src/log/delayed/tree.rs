@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -22,9 +22,10 @@ use crate::backup::PinnedFile;
 use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
-use crate::journal::{Journal, JournalError, RecordBatch};
+use crate::journal::{self, Journal, JournalError, RecordBatch};
 use crate::log::layout::table_kind::TableKind;
 use crate::log::shared::Shared;
+use crate::log::shared::drain_room::DrainShare;
 use crate::log::shared::table_memory::MemoryUser;
 
 /// The journal becomes a run at this size, which bounds both memory and the time to open the table.
@@ -51,6 +52,9 @@ pub(super) struct Tree {
     partitions: Mutex<Option<BTreeSet<i16>>>,
     /// This tree's share of `Caches::delayed`.
     memory: Mutex<Reservation>,
+    drain_share: Mutex<DrainShare>,
+    /// The first damaged block that a read or a merge has met.
+    damage: OnceLock<String>,
     is_closed: AtomicBool,
     /// Held while a merge runs. Locked before `writer`.
     merging: Mutex<()>,
@@ -81,6 +85,7 @@ impl Tree {
         if !names.iter().any(|name| name == JOURNAL) && (is_expected || !create) {
             return if is_expected { Err(missing_journal(kind)) } else { Ok(None) };
         }
+        journal::check_length(disk, &dir.join(JOURNAL))?;
         let mut replay = Replay::new(kind);
         let mut journal =
             Journal::open(Arc::clone(&shared.data.disk), &dir, JOURNAL, &mut |record| replay.push(uid, record)).map_err(to_io)?;
@@ -119,12 +124,14 @@ impl Tree {
             view: RwLock::new(view),
             partitions: Mutex::new(partitions),
             memory: Mutex::new(shared.budgets().journals.count(Tenant::BROKER, 0)),
+            drain_share: Mutex::new(shared.data.drain_room.share()),
+            damage: OnceLock::new(),
             is_closed: false.into(),
             merging: Mutex::default(),
         });
         shared.caches.delayed.register(&tree);
-        tree.count_memory(&tree.writer.lock().journal);
-        tree.start_merging(&mut tree.writer.lock());
+        tree.count_usage(&tree.writer.lock().journal);
+        tree.resume_merging();
         Ok(Some(tree))
     }
 
@@ -133,14 +140,32 @@ impl Tree {
         self.view.read()
     }
 
+    pub(super) fn damage(&self) -> Option<io::Error> {
+        self.damage.get().cloned().map(invalid)
+    }
+
+    fn note_damage<T>(&self, read: io::Result<T>) -> io::Result<T> {
+        if let Err(error) = &read
+            && error.kind() == io::ErrorKind::InvalidData
+        {
+            self.damage.get_or_init(|| error.to_string());
+        }
+        read
+    }
+
+    /// Starts a merge that would otherwise wait for the next write.
+    pub(super) fn resume_merging(self: &Arc<Self>) {
+        self.start_merging(&mut self.writer.lock());
+    }
+
     pub(super) fn scan(&self, keys: &Range<Bytes>, limit: usize) -> io::Result<Vec<Row>> {
-        self.view().scan(&*self.shared.data.disk, Some(&self.shared.caches.reads), keys, limit)
+        self.note_damage(self.view().scan(&*self.shared.data.disk, Some(&self.shared.caches.reads), keys, limit))
     }
 
     pub(super) fn get_many(&self, keys: &[Bytes]) -> io::Result<Vec<Option<Bytes>>> {
         let mut values = Vec::with_capacity(keys.len());
         for keys in keys.chunks(LOOKUPS_PER_LOCK) {
-            values.extend(self.view().get_many(&*self.shared.data.disk, keys)?);
+            values.extend(self.note_damage(self.view().get_many(&*self.shared.data.disk, keys))?);
         }
         Ok(values)
     }
@@ -148,7 +173,7 @@ impl Tree {
     pub(super) fn partitions(&self) -> io::Result<Vec<i16>> {
         let mut known = self.partitions.lock();
         if known.is_none() {
-            *known = Some(self.view().partitions(&*self.shared.data.disk)?.into_iter().collect());
+            *known = Some(self.note_damage(self.view().partitions(&*self.shared.data.disk))?.into_iter().collect());
         }
         Ok(known.iter().flatten().copied().collect())
     }
@@ -165,7 +190,7 @@ impl Tree {
         drop(record);
         self.repair()?;
         let mut writer = self.writer.lock();
-        if writer.journal.byte_len() >= self.journal_bytes() {
+        if writer.journal.byte_len() >= journal_bytes(&self.shared) {
             self.flush(&mut writer.journal)?;
         }
         writer.journal.append(&batch).map_err(to_io)?;
@@ -176,7 +201,7 @@ impl Tree {
         let mut view = self.view.write();
         changes.into_iter().for_each(|change| view.apply(change));
         drop((view, partitions));
-        self.count_memory(&writer.journal);
+        self.count_usage(&writer.journal);
         self.start_merging(&mut writer);
         Ok(())
     }
@@ -202,14 +227,14 @@ impl Tree {
         }
     }
 
-    fn journal_bytes(&self) -> u64 {
-        JOURNAL_BYTES.min(self.shared.options.segment_bytes)
-    }
-
-    fn count_memory(&self, journal: &Journal) {
+    fn count_usage(&self, journal: &Journal) {
         let rows = self.view().recent_rows();
         let bytes = if rows == 0 { 0 } else { journal.byte_len() as usize + rows * ROW_BYTES };
         self.memory.lock().set(bytes);
+        if self.kind == TableKind::Delayed {
+            let live_bytes = self.view().live_bytes();
+            self.drain_share.lock().set(live_bytes);
+        }
     }
 
     fn back_off(&self, writer: &mut Writer, error: &io::Error) {
@@ -242,7 +267,7 @@ impl Tree {
             return Err(to_io(error));
         }
         *self.view.write() = view;
-        self.count_memory(journal);
+        self.count_usage(journal);
         save_index(&self.shared, self.uid, run);
         Ok(())
     }
@@ -257,7 +282,7 @@ impl Tree {
 
     /// The first run to merge, and whether the deletions in the journal should be flushed before.
     fn next_merge(&self) -> Option<(usize, bool)> {
-        let (view, min_garbage) = (self.view(), self.journal_bytes() / 2);
+        let (view, min_garbage) = (self.view(), journal_bytes(&self.shared) / 2);
         let runs: Vec<_> = view.runs().iter().map(|run| run.info()).collect();
         if view.freed() > 0 && is_mostly_garbage(&runs, view.freed(), min_garbage) {
             return Some((0, true));
@@ -284,7 +309,7 @@ impl Tree {
         if let Some((first, needs_flush)) = self.next_merge().filter(|_| !self.is_stopping()) {
             let flushed = if needs_flush { self.flush(&mut writer.journal) } else { Ok(()) };
             drop(writer);
-            let merged = flushed.and_then(|()| self.merge_from(first));
+            let merged = flushed.and_then(|()| self.note_damage(self.merge_from(first)));
             writer = self.writer.lock();
             match merged.err().filter(|_| !self.is_stopping()) {
                 Some(error) if error.kind() == io::ErrorKind::WouldBlock => return self.submit_merge(&mut writer, TURN_CHECK),
@@ -343,6 +368,10 @@ impl MemoryUser for Tree {
             Err(error) => self.back_off(&mut writer, &error),
         }
     }
+}
+
+pub(super) fn journal_bytes(shared: &Shared) -> u64 {
+    JOURNAL_BYTES.min(shared.options.segment_bytes)
 }
 
 fn save_index(shared: &Arc<Shared>, uid: Uuid, run: &Run) {

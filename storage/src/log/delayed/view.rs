@@ -43,11 +43,13 @@ pub(super) struct View {
     recent: BTreeMap<Bytes, Value>,
     /// The size of the rows in runs that `recent` deletes.
     freed: u64,
+    /// The size of the rows that `recent` sets.
+    recent_bytes: u64,
 }
 
 impl View {
     pub(super) const fn new(kind: TableKind) -> Self {
-        Self { kind, runs: Vec::new(), recent: BTreeMap::new(), freed: 0 }
+        Self { kind, runs: Vec::new(), recent: BTreeMap::new(), freed: 0, recent_bytes: 0 }
     }
 
     pub(super) fn with_runs(self, runs: Vec<Arc<Run>>) -> Self {
@@ -71,7 +73,42 @@ impl View {
         if let Value::Deleted { freed } = value {
             self.freed += u64::from(freed);
         }
-        self.recent.insert(key, value);
+        let key_len = key.len();
+        let size = |value: &Value| match value {
+            Value::Present(value) => (Change::OVERHEAD + key_len + value.len()) as u64,
+            Value::Deleted { .. } => 0,
+        };
+        self.recent_bytes += size(&value);
+        if let Some(replaced) = self.recent.insert(key, value) {
+            self.recent_bytes -= size(&replaced);
+        }
+    }
+
+    /// Estimates what a merge of everything would leave.
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.live_bytes_with(self.runs.iter().map(|run| run.info()))
+    }
+
+    fn live_bytes_with(&self, runs: impl Iterator<Item = RunInfo>) -> u64 {
+        let mut bytes = 0;
+        let mut garbage = self.freed;
+        for run in runs {
+            bytes += run.bytes;
+            garbage += run.garbage;
+        }
+        self.recent_bytes + u64::saturating_sub(bytes, garbage)
+    }
+
+    /// The changes of each run and of the journal, from the oldest.
+    pub(super) fn sources<'a>(
+        &'a self,
+        disk: &'a dyn Disk,
+        cache: Option<&'a ReadCache>,
+        keys: &'a Range<Bytes>,
+    ) -> Vec<Source<'a>> {
+        let runs = self.runs.iter().map(|run| Box::new(run.scan(disk, cache, keys)) as Source<'_>);
+        let recent: Source<'_> = Box::new(self.recent(keys.clone()).map(Ok));
+        runs.chain([recent]).collect()
     }
 
     pub(super) fn recent(&self, keys: Range<Bytes>) -> impl Iterator<Item = Change> {
@@ -88,14 +125,12 @@ impl View {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let runs = self.runs.iter().map(|run| Box::new(run.scan(disk, cache, keys)) as Source<'_>);
-        let recent: Source<'_> = Box::new(self.recent(keys.clone()).map(Ok));
         let row = |change: io::Result<Change>| match change {
             Ok(Change { key, value: Value::Present(value) }) => Some(Ok((key, value))),
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         };
-        merge(runs.chain([recent]), self.kind).filter_map(row).take(limit).collect()
+        merge(self.sources(disk, cache, keys).into_iter(), self.kind).filter_map(row).take(limit).collect()
     }
 
     /// Searches from the newest run to the oldest, and stops at the first change of each key.
@@ -165,12 +200,25 @@ impl Replay {
         Ok(())
     }
 
+    /// Takes the place of the first record.
+    pub(super) fn set_runs(&mut self, runs: Vec<RunInfo>) {
+        self.runs = Some(runs);
+    }
+
+    pub(super) fn runs(&self) -> &[RunInfo] {
+        self.runs.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.view.live_bytes_with(self.runs().iter().copied())
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.runs.is_none()
     }
 
     pub(super) fn has_rows(&self) -> bool {
-        self.view.recent_rows() > 0 || self.runs.as_ref().is_some_and(|runs| !runs.is_empty())
+        self.view.recent_rows() > 0 || !self.runs().is_empty()
     }
 
     pub(super) fn finish(self, mut open: impl FnMut(RunInfo) -> io::Result<Run>) -> io::Result<View> {

@@ -136,6 +136,7 @@ impl Verifier<'_> {
         }
         let note = |name: &String| Finding::new(&dirs.path(name), "this queue was offline, and was left out of the backup");
         self.report.notes.extend(listed.skipped_queues().iter().map(note));
+        self.report.notes.extend(listed.omissions().map(|(path, text)| Finding::new(&path, text)));
     }
 
     fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, manifest: &Manifest) {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::drain_room::DrainRoom;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::log::format::header::{MAX_LEN, PAGE};
 use crate::log::index::Index;
@@ -23,6 +24,7 @@ pub(crate) struct DataDir {
     pub(crate) downgrade: Arc<DowngradeGuard>,
     /// Space for the header of a new segment, so that a queue can be emptied on a full disk.
     pub(crate) reserve: Reserve,
+    pub(crate) drain_room: DrainRoom,
 }
 
 impl DataDir {
@@ -37,7 +39,7 @@ impl DataDir {
         let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, &manifest, Arc::clone(&downgrade))?);
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
         let reserve = Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes);
-        Ok(Self { disk, journal, index, manifest, downgrade, reserve })
+        Ok(Self { disk, journal, index, manifest, downgrade, reserve, drain_room: DrainRoom::default() })
     }
 
     /// Classifies an error of the file system.

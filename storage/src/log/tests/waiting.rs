@@ -105,6 +105,45 @@ async fn damage_is_reported_until_the_table_is_cleared_and_the_queue_stays_onlin
 }
 
 #[tokio::test]
+async fn every_flipped_bit_and_every_cut_of_a_closed_journal_is_damage() {
+    let rig = Rig::simulated();
+    let opened = Opened::new(&rig).await;
+    opened.count().await.unwrap();
+    for key in 0..3 {
+        opened.put(key, 10).await.unwrap();
+    }
+    opened.store.close().await;
+    let journal = &files(&rig, "journal")[0];
+    let good = rig.bytes(journal);
+    let opened = Opened::new(&rig).await;
+    for at in 0..good.len() {
+        let mut flipped = good.clone();
+        flipped[at] ^= 1 << (at % 8);
+        for bad in [&flipped[..], &good[..at]] {
+            rig.replace(journal, bad);
+            assert!(matches!(opened.count().await, Err(StoreError::Damaged { .. })), "byte {at} of {}", bad.len());
+        }
+    }
+    opened.table.clear().await.unwrap();
+    assert_eq!(opened.count().await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn damage_that_a_scan_has_met_fails_every_call_until_the_table_is_cleared() {
+    let rig = Rig::simulated();
+    let opened = Opened::filled(&rig).await;
+    let run = &files(&rig, ".run")[0];
+    let mut bytes = rig.bytes(run);
+    bytes[500] ^= 1;
+    rig.replace(run, &bytes);
+    assert!(matches!(opened.count().await, Err(StoreError::Damaged { .. })));
+    assert!(matches!(opened.put(1, 1).await, Err(StoreError::Damaged { .. })));
+    assert!(matches!(opened.table.acquire(1).await, Err(StoreError::Damaged { .. })));
+    opened.table.clear().await.unwrap();
+    assert_eq!(opened.count().await.unwrap(), 0);
+}
+
+#[tokio::test]
 async fn a_run_that_is_lost_while_the_table_is_open_is_damage() {
     let rig = Rig::simulated();
     let opened = Opened::filled(&rig).await;

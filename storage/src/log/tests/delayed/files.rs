@@ -1,4 +1,4 @@
-//! Space, the index, and missing or damaged files.
+//! Space, the index, and missing files.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use crate::disk::list_if_exists;
 use crate::log::verify;
 use crate::store::MessageStore;
 
-fn files(rig: &Rig, ending: &str) -> Vec<PathBuf> {
+pub(super) fn files(rig: &Rig, ending: &str) -> Vec<PathBuf> {
     let dir = rig.dir().join("delayed");
     list_if_exists(&*rig.disk, &dir).unwrap().iter().filter(|name| name.ends_with(ending)).map(|name| dir.join(name)).collect()
 }
 
 /// Stores 30 puts, most of them in runs, and closes the store.
-async fn fill(rig: &Rig) {
+pub(super) async fn fill(rig: &Rig) {
     let mut owner = Owner::start(rig).await;
     for _ in 0..30 {
         owner.put(0, &[&"x".repeat(5000)]).await.unwrap();
@@ -28,7 +28,7 @@ async fn fill(rig: &Rig) {
     rig.clock.advance(1);
 }
 
-fn problems(rig: &Rig) -> usize {
+pub(super) fn problems(rig: &Rig) -> usize {
     verify(&rig.disk, &rig.options.data, &mut |_, _| {}).unwrap().problems.len()
 }
 
@@ -116,9 +116,8 @@ async fn the_index_is_rebuilt_and_then_spares_reading_the_runs() {
 }
 
 #[tokio::test]
-async fn missing_and_damaged_files_are_errors_until_they_are_restored() {
-    for (ending, harm) in
-        ["journal", ".run"].into_iter().flat_map(|ending| ["delete", "empty", "flip"].map(|harm| (ending, harm)))
+async fn missing_and_short_files_are_errors_until_they_are_restored() {
+    for (ending, harm) in ["journal", ".run"].into_iter().flat_map(|ending| ["delete", "empty", "cut"].map(|harm| (ending, harm)))
     {
         let rig = Rig::simulated();
         fill(&rig).await;
@@ -128,7 +127,7 @@ async fn missing_and_damaged_files_are_errors_until_they_are_restored() {
         match harm {
             "delete" => rig.disk.remove_file(path).unwrap(),
             "empty" => rig.replace(path, &[]),
-            _ => rig.replace(path, &[&good[..500], &[!good[500]], &good[501..]].concat()),
+            _ => rig.replace(path, &good[..500]),
         }
         assert_eq!(problems(&rig), 1, "{harm} {ending}");
         let mut owner = Owner::start(&rig).await;

@@ -2,7 +2,9 @@
 
 mod clock;
 mod crashes;
+mod damage;
 mod files;
+mod full_disk;
 mod names;
 mod recurring;
 mod review;
