@@ -9,6 +9,7 @@
 //!   again tells nothing.
 
 mod aligned;
+mod overlay;
 mod real;
 mod reserve;
 #[cfg(any(test, feature = "testing"))]
@@ -23,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) use aligned::AlignedBuffer;
+pub(crate) use overlay::Overlay;
 pub use real::RealDisk;
 pub use reserve::Reserve;
 #[cfg(any(test, feature = "testing"))]

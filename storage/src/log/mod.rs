@@ -6,6 +6,7 @@
 mod cache;
 mod counters;
 mod delayed;
+mod export;
 mod format;
 mod index;
 mod layout;
@@ -21,6 +22,8 @@ mod store;
 mod thread_pool;
 mod write;
 
+#[doc(hidden)]
+pub use export::{Export, ExportedQueue, ExportedRows};
 pub use options::{BadOption, StoreOptions};
 pub use pins::pin_skipped_queue;
 pub use recover::verify::{Finding, Report, VerifiedQueue, verify};

@@ -89,6 +89,14 @@ impl SegmentStore {
         self.core.sweep();
     }
 
+    pub(super) fn open_handle(
+        &self,
+        spec: QueueSpec,
+        listener: Arc<dyn CommitListener>,
+    ) -> BoxFuture<'_, Result<Arc<QueueHandle>, StoreError>> {
+        self.run_blocking(move |core| core.open_queue(spec, listener))
+    }
+
     fn run_blocking<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Core) -> Result<T, StoreError> + Send + 'static,

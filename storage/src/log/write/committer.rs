@@ -16,6 +16,7 @@ use super::receipts::Receipts;
 use super::reception::Reception;
 use super::retention::is_expiry_due;
 use super::writer::LogWriter;
+use crate::dedup::Receipt;
 use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::layout::folder;
 use crate::log::recover::recovery::Recovered;
@@ -156,6 +157,10 @@ impl Committer {
     pub(crate) fn between_commits<T>(&self, job: impl FnOnce() -> T) -> T {
         let _pipeline = self.pipeline.lock();
         job()
+    }
+
+    pub(crate) fn receipts(&self) -> Vec<Receipt> {
+        self.pipeline.lock().writer.receipts().table().iter().copied().collect()
     }
 
     pub(crate) fn recycled_bytes(&self) -> u64 {
