@@ -22,4 +22,6 @@ pub use config::{PostgresUrl, UrlError};
 pub use coordinator::PostgresCoordinator;
 pub use database::Database;
 pub use error::{Error, ErrorKind};
+#[doc(hidden)]
+pub use store::load::{Loader, QueueLoader, RowKind};
 pub use store::{PostgresStore, StoreOptions};

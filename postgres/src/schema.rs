@@ -6,7 +6,9 @@ use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
 
 /// Raised by a change that an older broker would mishandle.
-const FORMAT: i32 = 1;
+pub(crate) const FORMAT: i32 = 1;
+/// The format while `hqueue migrate` fills the schema. Every release refuses it.
+pub(crate) const UNFINISHED_COPY: i32 = -1;
 
 /// Run once, in one transaction with the `format` table. A table that goes missing later is never created again empty.
 const TABLES: &[&str] = &[include_str!("coordinator/tables.sql"), include_str!("store/tables.sql")];
@@ -30,6 +32,8 @@ const IS_PARTLY_RESTORED: &str = "
 pub(crate) enum IfMissing {
     Create,
     Fail,
+    /// Create it as an unfinished copy, and accept only such a copy if it exists.
+    BeginCopy,
 }
 
 /// Quotes an identifier.
@@ -72,10 +76,13 @@ async fn create_and_check(connection: &Connection, schema: &str, if_missing: IfM
     if !existing.get::<_, bool>(0) {
         connection.batch(&format!("CREATE SCHEMA {}", quoted(schema))).await?;
     }
+    let is_copy = if_missing == IfMissing::BeginCopy;
     let format = format!("{}.hqueue_format", quoted(schema));
     if !existing.get::<_, bool>(1) {
         connection.batch(&format!("CREATE TABLE {format} (version integer PRIMARY KEY)")).await?;
-        connection.execute(&format!("INSERT INTO {format} VALUES ($1)"), &[&FORMAT]).await?;
+        connection
+            .execute(&format!("INSERT INTO {format} VALUES ($1)"), &[if is_copy { &UNFINISHED_COPY } else { &FORMAT }])
+            .await?;
         for tables in TABLES {
             connection.batch(tables).await?;
         }
@@ -84,6 +91,13 @@ async fn create_and_check(connection: &Connection, schema: &str, if_missing: IfM
     let is_partly_restored: bool = connection.query_one(IS_PARTLY_RESTORED, &[]).await?.get(0);
     connection.batch("COMMIT").await?;
     let reason = match found {
+        Some(UNFINISHED_COPY) if is_copy => return Ok(()),
+        Some(UNFINISHED_COPY) => "it is an unfinished copy: wait for `hqueue migrate`, or run it again".to_owned(),
+        _ if is_copy => format!(
+            "the schema {} is not empty: it has a cluster or a finished copy. Nothing was changed. Use another database, or \
+             name an unused schema with ?schema=NAME in the URL",
+            quoted(schema)
+        ),
         Some(FORMAT) if is_partly_restored => "the table receipts has no foreign key; a restore may be incomplete".to_owned(),
         Some(FORMAT) => return Ok(()),
         Some(other) => format!("it has format {other}, and this version of HQueue supports only format {FORMAT}"),

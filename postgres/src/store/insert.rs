@@ -12,7 +12,7 @@ use super::tables::Table;
 use crate::error::Error;
 
 /// Appends of the same millisecond share a row up to this size.
-const ROW_BYTES: usize = 256 << 10;
+pub(super) const ROW_BYTES: usize = 256 << 10;
 
 /// The appends of one partition in one statement.
 pub(super) struct Run<'a> {

@@ -7,6 +7,7 @@ mod delayed;
 mod expiry;
 mod health;
 mod insert;
+pub(crate) mod load;
 mod lost;
 mod owner;
 mod page;

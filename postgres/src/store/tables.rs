@@ -22,6 +22,8 @@ use crate::error::Error;
 use crate::schema::quoted;
 
 pub(super) const LONG_STATEMENT: Duration = Duration::from_secs(120);
+/// Returns a row if the server can compress with lz4.
+pub(super) const HAS_LZ4: &str = "SELECT FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY(enumvals)";
 
 /// A queue's identity in the database.
 #[derive(Clone, Debug)]
@@ -72,14 +74,11 @@ impl Table {
     }
 
     /// The table goes to the owner of the shared tables if possible, so that every login role of that group can use it.
-    async fn create(&self, pool: &Pool) -> Result<(), Error> {
-        const HAS_LZ4: &str = "SELECT FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY(enumvals)";
-        let client = pool.for_queue(self.uid);
+    pub(super) fn definition(&self, has_lz4: bool) -> String {
         // The default compression costs four times the CPU of none.
-        let storage =
-            if client.query(Role::Read, HAS_LZ4, &[]).await?.is_empty() { "STORAGE EXTERNAL" } else { "COMPRESSION lz4" };
+        let storage = if has_lz4 { "COMPRESSION lz4" } else { "STORAGE EXTERNAL" };
         let name = &self.name;
-        let sql = format!(
+        format!(
             "CREATE TABLE {name} (
                  number bigint NOT NULL,
                  byte_offset bigint NOT NULL,
@@ -99,7 +98,12 @@ impl Table {
                  EXECUTE 'ALTER TABLE {name} OWNER TO ' || (SELECT relowner::regrole FROM pg_class WHERE oid = 'queues'::regclass);
              EXCEPTION WHEN insufficient_privilege THEN NULL;
              END $$"
-        );
+        )
+    }
+
+    async fn create(&self, pool: &Pool) -> Result<(), Error> {
+        let client = pool.for_queue(self.uid);
+        let sql = self.definition(!client.query(Role::Read, HAS_LZ4, &[]).await?.is_empty());
         let exists = [SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT, SqlState::UNIQUE_VIOLATION];
         match client.script(Role::Write, &sql, DEADLINE).await {
             Err(error) if error.code().is_some_and(|code| exists.contains(code)) => Ok(()),
