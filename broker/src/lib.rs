@@ -12,6 +12,8 @@ mod explain;
 mod gateway;
 mod http;
 mod memory;
+#[cfg(feature = "postgres")]
+mod migrate;
 #[cfg(not(feature = "postgres"))]
 mod no_postgres;
 mod options;
@@ -40,6 +42,9 @@ pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
 pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::MIN_MEMORY_LIMIT;
+#[cfg(feature = "postgres")]
+#[doc(hidden)]
+pub use migrate::{MigrationError, MigrationObserver, migrate};
 pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
     ProcessOptions, SMALLEST_TAIL_CACHE, Store, memory_limit,

@@ -40,9 +40,26 @@ pub(crate) fn assert_contains(actual: &Value, released: &Value, path: &str) {
 /// The directory, its `expected.json`, and the clock offset in seconds that leads to just after it was written.
 pub(crate) fn unpack_timed(archive: &str) -> (TempDir, Value, i64) {
     let dir = unpack(archive);
-    let expected: Value = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
-    let offset = expected["written"].as_i64().unwrap() + 30 - now_ms() / 1000;
+    let (expected, offset) = read_expected(dir.path());
     (dir, expected, offset)
+}
+
+/// The same for a fixture that is already unpacked.
+pub(crate) fn read_expected(dir: &Path) -> (Value, i64) {
+    let expected: Value = serde_json::from_slice(&fs::read(dir.join("expected.json")).unwrap()).unwrap();
+    let offset = expected["written"].as_i64().unwrap() + 30 - now_ms() / 1000;
+    (expected, offset)
+}
+
+/// The environment that shifts a program's clock.
+pub(crate) fn clock_at(offset_seconds: i64) -> [(&'static str, String); 3] {
+    assert!(Path::new(FAKETIME).exists(), "Debian's package faketime is not installed");
+    [("LD_PRELOAD", FAKETIME.into()), ("FAKETIME", format!("{offset_seconds:+}")), ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into())]
+}
+
+/// The same as a shell command.
+pub(crate) fn export_clock(offset_seconds: i64) -> String {
+    format!("export {}", clock_at(offset_seconds).map(|(name, value)| format!("{name}={value}")).join(" "))
 }
 
 /// The signature of a request under the secret of 32 bytes `fill`.
@@ -69,10 +86,8 @@ impl<'a> Opened<'a> {
         setup: Setup,
         admin_credentials: &'static [&'static str],
     ) -> Self {
-        assert!(Path::new(FAKETIME).exists(), "Debian's package faketime is not installed");
-        let offset = format!("{clock_offset_seconds:+}");
-        let clock = [("LD_PRELOAD", FAKETIME.into()), ("FAKETIME", offset), ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into())];
-        let before = format!("export {}", clock.clone().map(|(name, value)| format!("{name}={value}")).join(" "));
+        let clock = clock_at(clock_offset_seconds);
+        let before = export_clock(clock_offset_seconds);
         let mut broker = Broker::prepared(Setup { data: Some(dir.join("data")), before: Some(before), ..setup });
         broker.launch();
         let opened = Self { broker, dir, clock, admin_credentials };

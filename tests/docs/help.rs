@@ -41,6 +41,10 @@ fn every_example_of_the_help_works() {
             let (code, printed) = session.run(&on_command_line);
             assert!(code == Some(1) && printed.contains("has no message 1700000000000:0"), "{printed}");
             continue;
+        } else if name == "migrate" {
+            // It needs a database, so `tests/postgres` runs it on real data.
+            let (code, printed) = session.run(&on_command_line);
+            assert!(code == Some(1) && printed.contains("cannot migrate ./old-data: No such file"), "{printed}");
         } else if FOR_SEVERAL.contains(&name.as_str()) {
             let (code, printed) = session.run(&on_command_line);
             assert!(code == Some(1) && printed.contains("this broker is the only one"), "{on_command_line}: {printed}");

@@ -75,7 +75,9 @@ fn positions_need_paused_subscribers_and_the_former_ids() {
     import(&(scanned.clone() + &line(0, "no id")))
         .refused(1, &["line 4: --positions needs", "3 messages stored", "truncate_queue"]);
     broker.run(&["truncate_queue", "q", "--yes"]).text();
-    import(&scanned).text();
+    let imported = import(&scanned);
+    imported.text();
+    assert!(imported.err.contains("delivered again") && imported.err.contains("hqueue migrate"), "{imported}");
     broker.run(&["resume", "q", "s"]).text();
     let polled = broker.run(&["poll", "q", "--name", "s", "--format", "json"]).json_lines();
     assert_eq!(polled.iter().map(|message| &message["value"]).collect::<Vec<_>>(), ["6:0"]);

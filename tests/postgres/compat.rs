@@ -1,13 +1,13 @@
 //! A released database opens with nothing missing. See `tests/compat/README.md`.
 
 #[path = "../compat/fifth_release.rs"]
-mod fifth_release;
+pub(crate) mod fifth_release;
 #[path = "../compat/fourth_release.rs"]
-mod fourth_release;
+pub(crate) mod fourth_release;
 #[path = "../compat/opened.rs"]
-mod opened;
+pub(crate) mod opened;
 #[path = "../compat/third_release.rs"]
-mod third_release;
+pub(crate) mod third_release;
 
 use std::fs::{self, File};
 use std::path::Path;

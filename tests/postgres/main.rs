@@ -12,6 +12,7 @@ mod history;
 mod holdups;
 mod identity;
 mod manual;
+mod migrate;
 mod operating;
 mod outbox;
 mod pooler;

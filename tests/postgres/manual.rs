@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use hqueue_tests::postgres::Postgres;
-use hqueue_tests::{Broker, Consumer, PATIENCE, free_port, hqueue, wait};
+use hqueue_tests::{Broker, Consumer, PATIENCE, Setup, free_port, hqueue, wait};
 
-use crate::cluster::setup;
+use crate::cluster::{owners, setup};
 
 /// The shell block that contains `word`.
 fn block(word: &str) -> &'static str {
@@ -95,7 +95,8 @@ fn a_dump_under_load_restores_messages_and_checkpoints_of_one_moment() {
 #[test]
 fn subscribers_of_a_standalone_broker_continue_where_they_were() {
     let (server, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
-    let (old, new, consumer) = (Broker::start(), broker_on(&server), Consumer::start());
+    let mut old = Broker::with(Setup { data: Some(directory.path().join("hqueue-data")), ..Setup::default() });
+    let consumer = Consumer::start();
     old.create("orders", 3);
     old.run(&["add_subscriber", "orders", "billing", "--address", &consumer.address()]).text();
     old.run(&["add_subscriber", "orders", "audit"]).text();
@@ -103,11 +104,14 @@ fn subscribers_of_a_standalone_broker_continue_where_they_were() {
     assert_eq!(poll(&old, "audit", "1"), ["a"]);
     old.put("orders", 1, &["c"]);
     old.wait_for_no_lag("orders", "billing");
-    run(&block("hqueue pause").replace("old:9190", &old.address()), directory.path(), "");
+    old.run(&["pause", "orders", "billing"]).text();
     old.put("orders", 0, &["d"]);
+    old.stop();
 
-    let script = block("--positions").replace("old:9190", &old.address()).replace("new:9190", &new.address());
-    run(&script, directory.path(), "");
+    run(block("hqueue migrate"), directory.path(), &server.url());
+    let new = broker_on(&server);
+    wait("the queue is online", PATIENCE, || owners(&new, "orders").is_some());
+    new.run(&["resume", "orders", "billing"]).text();
     new.put("orders", 1, &["e"]);
     new.put("orders", 2, &["f"]);
     wait("the backlog and the new messages arrive", PATIENCE, || ["d", "e", "f"].iter().all(|value| consumer.has(value)));

@@ -49,10 +49,8 @@ impl ClockKeeper {
         local_to: Option<&str>,
         scope: &TaskScope,
     ) -> Result<(), CoordinationError> {
-        let path = format!("{PARENT}/{}", local_to.unwrap_or("all"));
-        let node = retry_startup(|| metadata.coordinator().get(&path)).await?;
-        let (mut keeper, stop) = (Self { clock, metadata, path, stored: Vec::new() }, scope.stop.clone());
-        keeper.load(node.as_ref());
+        let mut keeper = Self::restore(clock, metadata, local_to).await?;
+        let stop = scope.stop.clone();
         scope.spawn(async move {
             stop.run_until_cancelled(keeper.run()).await;
             if keeper.unsaved().is_some() && !matches!(timeout(SHUTDOWN_TIMEOUT, keeper.synchronize()).await, Ok(Ok(()))) {
@@ -60,6 +58,19 @@ impl ClockKeeper {
             }
         });
         Ok(())
+    }
+
+    /// Like [`start`](Self::start), but does not store later corrections.
+    pub async fn restore(
+        clock: Arc<GuardedClock>,
+        metadata: MetadataStore,
+        local_to: Option<&str>,
+    ) -> Result<Self, CoordinationError> {
+        let path = format!("{PARENT}/{}", local_to.unwrap_or("all"));
+        let node = retry_startup(|| metadata.coordinator().get(&path)).await?;
+        let mut keeper = Self { clock, metadata, path, stored: Vec::new() };
+        keeper.load(node.as_ref());
+        Ok(keeper)
     }
 
     async fn run(&mut self) {

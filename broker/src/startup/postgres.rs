@@ -31,7 +31,9 @@ pub fn open<'a>(
     Box::pin(async move {
         if folder.has_queues() {
             let data = folder.path().display();
-            return Err(refuse(format!("the data directory {data} contains the messages of a local log: use another directory")));
+            return Err(refuse(format!(
+                "the data directory {data} contains the messages of a local log: use another directory. `hqueue migrate` copies them into PostgreSQL"
+            )));
         }
         for setting in postgres.url.ignored_settings() {
             tracing::warn!("this PostgreSQL setting has no effect on HQueue: {setting}");

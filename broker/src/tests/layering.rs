@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// From the top down. Modules on the same line may not import each other.
 const LAYERS: &[&str] = &[
     "lib",
-    "startup",
+    "startup migrate",
     "gateway http outbox",
     "api",
     "reconcile",

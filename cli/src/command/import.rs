@@ -44,7 +44,8 @@ pub(crate) struct Import {
     /// Afterwards, move each subscriber to the message that it had reached in the old queue.
     ///
     /// The file is the old queue's `list_subscribers --format json`. The subscribers must exist and be paused. By default, they
-    /// receive all imported messages as new ones.
+    /// receive all imported messages as new ones. Messages that were finished after a waiting one are delivered again, which
+    /// `hqueue migrate` avoids.
     #[arg(long, value_name = "FILE", conflicts_with = "from_line")]
     positions: Option<PathBuf>,
     #[command(flatten)]
@@ -59,6 +60,10 @@ impl Import {
         let (queue, admin) = (client.queue(&self.queue)?, client.admin());
         if let Some(positions) = &positions {
             positions.check(&admin, &self.queue).await?;
+            warn(
+                "--positions keeps only checkpoints: messages that were finished after a waiting one are delivered again, and \
+                 attempts and due times are lost. To move a standalone broker to PostgreSQL, use `hqueue migrate`",
+            );
         }
         let mut importer =
             Importer { partitions: queue.partitions().await?, queue, batch: Batch::default(), stored: 0, positions };

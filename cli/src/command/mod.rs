@@ -31,6 +31,7 @@ mod list;
 mod list_subscribers;
 mod locations;
 mod man;
+mod migrate;
 mod move_partition;
 mod outbox;
 mod pause;
@@ -49,6 +50,7 @@ pub(crate) mod shell;
 mod skip;
 mod standalone;
 mod status;
+mod stopped;
 mod subscribe;
 pub(crate) mod subscription_options;
 mod truncate_queue;
@@ -137,6 +139,7 @@ pub(crate) enum Command {
     Auth(auth::Auth),
     Backup(backup::Backup),
     Verify(verify::Verify),
+    Migrate(Box<migrate::Migrate>),
 }
 
 impl Invocation {
@@ -206,6 +209,7 @@ impl Command {
             Self::Auth(command) => command.run(),
             Self::Backup(command) => command.run().await,
             Self::Verify(command) => command.run(),
+            Self::Migrate(command) => command.run().await,
         }
     }
 }

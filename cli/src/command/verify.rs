@@ -1,18 +1,18 @@
 //! `hqueue verify`
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 use hqueue_coordination::embedded::JOURNAL_NAME;
 use hqueue_storage::backup;
-use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
+use hqueue_storage::data_format::BROKER_NAME_FILE;
 use hqueue_storage::disk::{Disk, RealDisk};
 use hqueue_storage::journal::Journal;
 use hqueue_storage::log::{self, Finding, Report};
 
+use super::stopped;
 use crate::connection::Format;
 use crate::failure::Failure;
 use crate::output::print_verification;
@@ -46,14 +46,7 @@ impl Verify {
 }
 
 fn verify(dir: &Path) -> io::Result<Report> {
-    // An incomplete backup may have no other file.
-    data_format::check(&RealDisk, dir)?;
-    let is_known =
-        |entry: fs::DirEntry| ["queues", "coordination", BROKER_NAME_FILE].iter().any(|name| entry.file_name() == *name);
-    if !fs::read_dir(dir)?.flatten().any(is_known) {
-        return Err(io::Error::other("not a data directory; pass the directory that was given to --data"));
-    }
-    let _lock = lock_shared(&dir.join("lock"))?;
+    let _lock = stopped::lock(dir, "stop the broker or verify a snapshot")?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let bar = progress::bytes(Some(0));
     let report = log::verify(&disk, dir, &mut |done, total| {
@@ -93,17 +86,4 @@ fn verify_metadata(dir: &Path, report: &mut Report) -> io::Result<()> {
         Err(error) => report.problems.push(Finding::new(&path, error)),
     }
     Ok(())
-}
-
-/// Keeps brokers out. A backup may have no lock file.
-fn lock_shared(path: &Path) -> io::Result<Option<File>> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        file => file?,
-    };
-    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
-        let pid = io::read_to_string(file)?.trim().parse::<u32>().map(|pid| format!(" (pid {pid})")).unwrap_or_default();
-        return Err(io::Error::other(format!("it is in use by a broker{pid}; stop the broker or verify a snapshot")));
-    }
-    Ok(Some(file))
 }

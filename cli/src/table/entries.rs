@@ -183,6 +183,12 @@ pub(crate) const ENTRIES: &[Entry] = &[
     plain("auth", Group::Brokers, Scope::CommandLine, "auth init ./security --host mq1.example.com"),
     plain("backup", Group::Brokers, Scope::CommandLine, "backup ./hqueue-backup"),
     plain("verify", Group::Brokers, Scope::CommandLine, "verify ./hqueue-data"),
+    plain(
+        "migrate",
+        Group::Brokers,
+        Scope::CommandLine,
+        "migrate --data ./old-data --postgres postgres://hqueue@localhost/hqueue",
+    ),
     plain("shell", Group::Shell, Scope::CommandLine, "shell -e list"),
     plain("completions", Group::Shell, Scope::CommandLine, "completions bash"),
     plain("man", Group::Shell, Scope::CommandLine, "man ./man1"),
