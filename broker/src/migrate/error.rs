@@ -31,7 +31,15 @@ pub enum MigrationError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Store(StoreError),
+    #[error("{0}. The source is only read here: start its broker, do what `hqueue status` says, and migrate again")]
+    Damaged(StoreError),
     #[error(transparent)]
     Database(#[from] hqueue_postgres::Error),
+}
+
+impl From<StoreError> for MigrationError {
+    fn from(error: StoreError) -> Self {
+        if matches!(error, StoreError::Damaged { .. }) { Self::Damaged(error) } else { Self::Store(error) }
+    }
 }
