@@ -904,7 +904,11 @@ struct TSubscriptionStatus {
   /** Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list. */
   31: optional list<binary> exactTopics,
   /** The partitions that it is bound to. Empty means all. */
-  32: optional list<i16> partitions
+  32: optional list<i16> partitions,
+  /** Unfinished messages that the TTL or the size limit has removed. Unlike expiredMessages, this count survives restarts. */
+  33: optional i64 totalExpired,
+  /** Unfinished messages that a seek or a change of the filter has skipped. This count survives restarts too. */
+  34: optional i64 totalSkipped
 }
 
 struct TPartitionStatus {
@@ -1068,6 +1072,22 @@ struct TSeekPreview {
   3: bool exact
 }
 
+/** The unfinished messages that a seek or a change of the filter skips. */
+struct TSkippedMessages {
+  1: i64 messages,
+  /** False: not all of them could be counted. */
+  2: bool exact,
+  /** A sentence that says how to get them back. Absent if it is certain that there are none. */
+  3: optional string warning
+}
+
+struct TEndedWaits {
+  /** The waits for a retry, for the end of a deferral or for an operator that were ended. */
+  1: i64 waits,
+  /** False: the count leaves out some partitions. */
+  2: bool exact
+}
+
 /**
  * Administration, on the same port as the gateway.
  */
@@ -1091,9 +1111,9 @@ service HQueueAdminService {
    * Calls in flight finish with the old options.
    */
   void setSubscriber(1: Text queueName, 2: Text subscriber, 3: map<string, string> options) throws (1: HQueueError error),
-  /** Suspends delivery until resumeSubscriber. Calls in flight finish. */
+  /** Suspends delivery until unpauseSubscriber or resumeSubscriber. Calls in flight finish. */
   void pauseSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
-  /** Resumes delivery, and retries a blocking message with its attempt count reset. */
+  /** Ends a pause and every wait, and retries failed messages with their attempt counts reset. */
   void resumeSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   /** Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all. */
   void seekSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
@@ -1176,7 +1196,19 @@ service HQueueAdminService {
    * Like explainMessage, for the handle of a delayed put. Once the put is released, this explains its first message, or with HANDLE.N
    * message N.
    */
-  TExplanation explainDelayed(1: Text queueName, 2: string handle, 3: Text subscriber) throws (1: HQueueError error)
+  TExplanation explainDelayed(1: Text queueName, 2: string handle, 3: Text subscriber) throws (1: HQueueError error),
+  /** Ends a pause. Due times and attempt counts stay as they are. */
+  void unpauseSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
+  /** Like resumeSubscriber, and counts the waits that it ends. */
+  TEndedWaits endWaits(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
+  /** Ends the wait of one key in every partition, but not a pause. WRONG_STATE: the subscriber does not have key ordering. */
+  TEndedWaits resumeKey(1: Text queueName, 2: Text subscriber, 3: Text key) throws (1: HQueueError error),
+  /** Like seekSubscriber, and counts what it skips. With keepWaiting, the messages before the position stay finished or waiting. */
+  TSkippedMessages moveSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions, 5: bool keepWaiting)
+      throws (1: HQueueError error),
+  /** Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed. */
+  TSkippedMessages changeSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes, 4: bool dryRun)
+      throws (1: HQueueError error)
 }
 
 /**

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{
-    TCheckpoint, TFilter, TRedriven, TSeekPreview, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
+    TCheckpoint, TFilter, TRedriven, TSeekPreview, TSkippedMessages, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
 };
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ impl From<Vec<TSubscriptionStatus>> for SubscriberList {
     }
 }
 
-/// A subscriber's status. Counters start at zero when a broker starts.
+/// A subscriber's status. Counters other than the totals start at zero when a broker starts.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Subscription {
@@ -51,6 +51,12 @@ pub struct Subscription {
     delivered: i64,
     failed: i64,
     expired_messages: i64,
+    /// Unfinished messages that the TTL or the size limit has removed. Absent if there were none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total_expired: Option<i64>,
+    /// Unfinished messages that a seek or a change of the filter has skipped. Absent if there were none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total_skipped: Option<i64>,
     dead_lettered: i64,
     last_error: Option<String>,
     last_error_time: Option<String>,
@@ -86,6 +92,8 @@ impl From<TSubscriptionStatus> for Subscription {
             delivered: status.delivered.unwrap_or_default(),
             failed: status.failed.unwrap_or_default(),
             expired_messages: status.expired_messages.unwrap_or_default(),
+            total_expired: status.total_expired.or(status.expired_messages).filter(|count| *count > 0),
+            total_skipped: status.total_skipped.filter(|count| *count > 0),
             dead_lettered: status.dead_lettered.unwrap_or_default(),
             last_error: status.last_error,
             last_error_time: status.last_error_time,
@@ -159,6 +167,24 @@ impl From<TSeekPreview> for SeekPreview {
             skipped: preview.skipped.unwrap_or_default(),
             exact: preview.exact.unwrap_or_default(),
         }
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct SkippedMessages {
+    /// The unfinished messages that the change would skip.
+    skipped: i64,
+    /// If false, there may be more.
+    exact: bool,
+    /// How to get them back, if there may be any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
+impl From<TSkippedMessages> for SkippedMessages {
+    fn from(TSkippedMessages { messages, exact, warning }: TSkippedMessages) -> Self {
+        Self { skipped: messages.unwrap_or_default(), exact: exact.unwrap_or_default(), warning }
     }
 }
 

@@ -66,7 +66,7 @@ pub enum WebhookFormat {
 
 /// When an unfinished message becomes a dead letter because of its age. Stored as the text of the option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[serde(try_from = "Value", into = "String")]
 #[non_exhaustive]
 pub enum GiveUpAfter {
     /// The message waits until it expires.

@@ -239,7 +239,7 @@ const GIVE_UP_AFTER: Values = Values {
     wanted: "never, ttl or a duration from 1s to 3650d",
     keywords: &[],
     set: |config, text| {
-        let age = GiveUpAfter::try_from(text.to_owned()).ok()?;
+        let age = GiveUpAfter::try_from(Value::from(text)).ok()?;
         config.give_up_after = (age != GiveUpAfter::Never).then_some(age);
         Some(())
     },
@@ -407,10 +407,12 @@ impl TryFrom<Value> for Connections {
     }
 }
 
-impl TryFrom<String> for GiveUpAfter {
+impl TryFrom<Value> for GiveUpAfter {
     type Error = OptionError;
 
-    fn try_from(text: String) -> Result<Self, OptionError> {
+    /// A number is in milliseconds, as with every stored duration.
+    fn try_from(value: Value) -> Result<Self, OptionError> {
+        let text = if value.is_number() { format!("{value}ms") } else { text_of(&value) };
         let age = millis(&text).filter(|age| (millis("1s")..=millis("3650d")).contains(&Some(*age)));
         match keyword(&text, &[("never", Self::Never), ("ttl", Self::Ttl)]).or(age.map(Self::Age)) {
             Some(parsed) => Ok(parsed),
@@ -480,6 +482,8 @@ mod tests {
             assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.give_up_after(), expected);
         }
         assert!(!String::from_utf8(record.to_payload()).unwrap().contains("give-up-after"));
+        let by_hand = SubscriptionRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
+        assert_eq!(by_hand.options.give_up_after(), three_days);
         assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
     }
 

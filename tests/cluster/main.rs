@@ -34,5 +34,6 @@ mod rolling_restart;
 mod security;
 mod steering;
 mod subscribers_across_brokers;
+mod waiting_commands;
 mod webhooks;
 mod zookeeper_away;

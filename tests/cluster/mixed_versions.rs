@@ -121,6 +121,9 @@ fn the_second_release_blocks_only_what_is_newer() {
     }
     run(&cluster.brokers[0], "set_subscriber q s --destinations public").refused(1, &["destinations", "upgrade broker old"]);
     run(&cluster.brokers[0], "set_subscriber q s --notify ops").refused(1, &["notify", "upgrade broker old"]);
+    for line in ["set_subscriber q s --give-up-after 1h", "seek q s earliest --keep-waiting", "resume q s --key k"] {
+        run(&cluster.brokers[0], line).refused(1, &["upgrade broker old"]);
+    }
     assert_eq!(run(&cluster.brokers[0], "definitions q").err, "");
     for line in [LONG_BACKOFF, "add_subscriber q late --retry-min 2h --retry-max 2h"] {
         run(&cluster.brokers[0], line).refused(1, &["a backoff of more than 1h", "upgrade broker old", "runs 0.1.0"]);

@@ -3,7 +3,7 @@ import { consoleTest } from "./support/browser.mjs";
 import { eventually } from "./support/wait.mjs";
 import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
 
-consoleTest("subscribers of several queues are found, resumed and redriven together", async ({ t, broker, page, ui }) => {
+consoleTest("subscribers of several queues are found, unpaused and redriven together", async ({ t, broker, page, ui }) => {
   const webhook = await startWebhook(t, () => true);
   for (const [queue, name] of [
     ["a", "mail-eu"],
@@ -21,8 +21,8 @@ consoleTest("subscribers of several queues are found, resumed and redriven toget
   await ui.seesNames(["mail-eu", "mail-us", "billing"]);
   await page.getByLabel("Select all that match").check();
   await page.getByLabel("Filter subscribers").fill("MAIL");
-  await ui.click("Resume 2 selected");
-  await ui.submit("Resume");
+  await ui.click("Unpause 2 selected");
+  await ui.submit("Unpause");
 
   webhook.fails = (value) => value === "mail-eu";
   await ui.click("Redrive 2 with dead letters");

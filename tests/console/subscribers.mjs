@@ -62,7 +62,22 @@ consoleTest("a seek does what its preview says", async ({ t, broker, ui }) => {
   await ui.attempt("Preview", { Position: ids[4], Partitions: "0" }, "replays 0 messages and skips 4 messages");
   await ui.submit("Seek");
   await ui.seesStat("Lag", "1");
-  await ui.click("Resume");
+  await ui.click("Unpause");
   await ui.seesStat("Lag", "0");
   assert.deepEqual(webhook.accepted, [...numbered("old", 3), "new04"]);
+});
+
+consoleTest("a seek can keep unfinished messages, and a filter asks before it skips them", async ({ broker, ui }) => {
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s");
+  await broker.publish("q", numbered("job", 3));
+  await ui.open("/queues/q/subscribers/s");
+  await ui.click("Seek");
+  await ui.attempt("Preview", { Position: "latest", "Earlier unfinished messages": "keep" }, "skips 0 messages");
+  await ui.submit("Seek");
+  await ui.click("Edit");
+  await ui.attempt("Save", { Topics: "typo" }, "skips 3 unfinished messages");
+  assert.deepEqual((await broker.get("/queues/q/subscribers/s")).topics, []);
+  await ui.submit("Save anyway");
+  assert.deepEqual((await broker.get("/queues/q/subscribers/s")).topics, ["typo"]);
 });

@@ -58,7 +58,8 @@ const RULES: &[(&str, &str)] = &[
         "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
     ),
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
-    ("owner root", "locateDeadLetters resendMessage skipKey"),
+    ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
+    ("consumer mailer owner root", "moveSubscriber"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 

@@ -129,6 +129,9 @@ fn the_dead_letter_queue_is_read_like_any_queue() {
 
     let watcher = Consumer::start();
     broker.subscribe("q.dlq", "watcher", &watcher.address(), &QUICK);
+    for (command, name) in [("set_subscriber", "watcher"), ("add_subscriber", "other")] {
+        broker.run(&[command, "q.dlq", name, "--give-up-after", "1h"]).refused(1, &["needs a dead-letter queue"]);
+    }
     wait("letters are pushed, too", PATIENCE, || watcher.has("bad-1"));
     broker.put("q", 0, &["bad-2"]);
     wait("new ones as well", PATIENCE, || watcher.has("bad-2"));

@@ -92,6 +92,7 @@ mod typed_input;
 mod unfinished_ends;
 mod untrusted_text;
 mod update_subscriber;
+mod waiting_commands;
 mod waiting_table;
 mod waits_survive;
 mod webhook_hangs;

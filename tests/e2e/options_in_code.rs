@@ -46,3 +46,20 @@ fn an_invalid_option_stops_a_new_process_but_not_a_running_one() {
     let (_, attached) = attach(&broker, returning).unwrap();
     assert!(attached.warnings.unwrap()[0].contains("max-atempts"));
 }
+
+#[test]
+fn only_a_new_subscriber_for_tasks_gives_up_at_the_ttl() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let attach_worker = |name: &str, options: &[(&str, &str)]| {
+        let worker = TRegistration { subscriber: Some(name.into()), worker_i_d: Some("w".to_owned()), ..request(options) };
+        assert_eq!(attach(&broker, worker).unwrap().1.warnings, None);
+        broker.subscription("q", name).0.options.unwrap()["give-up-after"].clone()
+    };
+    assert_eq!(attach_worker("s", &[]), "never");
+    assert_eq!(attach_worker("tasks", &[]), "ttl");
+    broker.run(&["set_subscriber", "q", "tasks", "--give-up-after", "never"]).text();
+    assert_eq!(attach_worker("tasks", &[]), "never");
+    broker.run(&["delete_subscriber", "q", "tasks", "--yes"]).text();
+    assert_eq!(attach_worker("tasks", &[("give-up-after", "3d")]), "3d");
+}

@@ -17,6 +17,7 @@ pub mod clock;
 pub mod cluster;
 mod command;
 pub mod consumer;
+pub mod deferred;
 pub mod delayed;
 pub mod explained;
 pub mod figures;

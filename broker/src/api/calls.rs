@@ -68,6 +68,8 @@ macro_rules! client_calls {
                 => Subscriber(Consume, &a.queue_name, &a.subscriber);
             SeekSubscriber(a: SeekSubscriberArgs) -> seeks.seek => Subscriber(Consume, &a.queue_name, &a.subscriber),
                 audit details::position(&a.position, &a.partitions);
+            MoveSubscriber(a: MoveSubscriberArgs) -> seeks.move_subscriber => Subscriber(Consume, &a.queue_name, &a.subscriber),
+                audit format!("{}{}", details::position(&a.position, &a.partitions), keep_waiting(a.keep_waiting));
             Subscribe(a: SubscribeArgs) -> registrations.subscribe
                 => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
                 audit hosts(&a.registration.address);
@@ -95,10 +97,18 @@ macro_rules! client_calls {
             UpdateSubscriber(a: UpdateSubscriberArgs) -> subscriptions.update
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit details::subscriber_changes(&a.changes);
+            ChangeSubscriber(a: ChangeSubscriberArgs) -> subscriptions.change
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("{}{}", details::subscriber_changes(&a.changes), dry_run(a.dry_run));
             PauseSubscriber(a: PauseSubscriberArgs) -> subscriptions.pause
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             ResumeSubscriber(a: ResumeSubscriberArgs) -> subscriptions.resume
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            UnpauseSubscriber(a: UnpauseSubscriberArgs) -> subscriptions.unpause
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            EndWaits(a: EndWaitsArgs) -> subscriptions.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            ResumeKey(a: ResumeKeyArgs) -> subscriptions.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("key {}", shown(&a.key));
             DeleteSubscriber(a: DeleteSubscriberArgs) -> subscriptions.delete
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             RedriveDeadLetters(a: RedriveDeadLettersArgs) -> messages.redrive [routed]

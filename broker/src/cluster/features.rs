@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use hqueue_metadata::{AddressRecord, Connections, Ordering, SubscriptionConfig, VersionRecord, is_webhook};
+use hqueue_metadata::{AddressRecord, Connections, GiveUpAfter, Ordering, SubscriptionConfig, VersionRecord, is_webhook};
 use hqueue_protocol::dial::split_tls;
 
 /// The longest backoff that 0.1.0 accepts in a subscription.
@@ -19,6 +19,7 @@ pub(super) enum Release {
     V0_1_1,
     V0_1_2,
     V0_1_3,
+    V0_1_4,
 }
 
 impl Release {
@@ -26,7 +27,7 @@ impl Release {
     pub(super) fn of_version(version: &str) -> Option<Self> {
         let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
         let version = [numbers.next()??, numbers.next()??, numbers.next()??];
-        [([0, 1, 3], Self::V0_1_3), ([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
+        [([0, 1, 4], Self::V0_1_4), ([0, 1, 3], Self::V0_1_3), ([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
             .into_iter()
             .find(|(since, _)| version >= *since)
             .map(|found| found.1)
@@ -45,6 +46,7 @@ impl fmt::Display for Release {
             Self::V0_1_1 => "0.1.1",
             Self::V0_1_2 => "0.1.2",
             Self::V0_1_3 => "0.1.3",
+            Self::V0_1_4 => "0.1.4",
         })
     }
 }
@@ -87,6 +89,9 @@ impl Feature {
     pub const PUBLIC_DESTINATIONS: Self = Self::new("the destinations option", Release::V0_1_3);
     pub const SKIP_KEY: Self = Self::new("skip --key", Release::V0_1_3);
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
+    pub const GIVE_UP_AFTER: Self = Self::new("the give-up-after option", Release::V0_1_4);
+    pub const KEEP_WAITING: Self = Self::new("seek --keep-waiting", Release::V0_1_4);
+    pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }
@@ -106,6 +111,7 @@ impl Feature {
             (Self::MAX_RUN_TIME, new.run_time_limit() != old.run_time_limit()),
             (Self::WORKER_TIMEOUT, new.worker_timeout() != old.worker_timeout()),
             (Self::PUBLIC_DESTINATIONS, new.is_public_only() && !old.is_public_only()),
+            (Self::GIVE_UP_AFTER, new.give_up_after() != old.give_up_after() && new.give_up_after() != GiveUpAfter::Never),
             (Self::NOTIFY, new.notify_queue().is_some() && old.notify_queue().is_none()),
             (Self::UNLIMITED_CALLS, new.call_limit().is_none() && old.call_limit().is_some()),
         ];
@@ -129,8 +135,9 @@ mod tests {
     #[test]
     fn later_versions_support_everything() {
         for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
-            assert_eq!(Release::of_version(version), Some(Release::V0_1_3), "{version}");
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_4), "{version}");
         }
+        assert_eq!(Release::of_version("0.1.3"), Some(Release::V0_1_3));
         assert_eq!(Release::of_version("0.1.2"), Some(Release::V0_1_2));
         assert_eq!(Release::of_version("0.1.1"), Some(Release::V0_1_1));
         assert_eq!(["0.1.0", "", "1", "next"].map(Release::of_version), [None; 4]);

@@ -44,6 +44,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     }
     answer! {
         calls::AwaitMessages => poller.await_local,
+        calls::CountWaits => subscriptions.count_waits,
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,
@@ -57,6 +58,8 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadSighting => censuses.sighting_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
+        calls::ResumeOwnedKey => subscriptions.resume_key_local,
+        calls::SeekPart => seeks.seek_part,
         calls::SkipOwnedKey => key_skips.skip_local,
     }
     handle! {

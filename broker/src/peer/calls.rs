@@ -46,11 +46,11 @@ macro_rules! methods {
 
 questions! {
     AwaitMessages = "awaitMessages" -> Vec<i16>;
+    CountWaits = "countWaits" -> u64;
     FindFormerLetters = "findFormerLetters" -> Vec<FormerLetter>;
     FindPassed = "findPassed" -> Option<PassedMessages>;
     ForgetWaiting = "forgetWaiting" -> ();
-    /// The answer is `None` if the messages could not be counted.
-    Narrowing = "countSkipped" -> Option<u64>;
+    Narrowing = "countFilteredOut" -> Skipped;
     ReadAttempts = "readAttempts" -> Vec<Attempt>;
     ReadDelayed = "readDelayed" -> DelayedMessages;
     ReadEvidence = "readEvidence" -> Option<Evidence>;
@@ -60,6 +60,10 @@ questions! {
     ReadSighting = "readSighting" -> Sighting;
     ReadUsage = "readUsage" -> Usage;
     RemoveAccepted = "removeAccepted" -> ();
+    /// The answer is the number of partitions in which the key was waiting.
+    ResumeOwnedKey = "resumeOwnedKey" -> u64;
+    /// The answer has the partitions whose new checkpoints are stored.
+    SeekPart = "seekPart" -> (Vec<i16>, Skipped);
     /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
     SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
 }
@@ -133,14 +137,25 @@ pub struct ForgetWaiting {
     pub uid: Uuid,
 }
 
+/// Counts the unfinished messages that a subscriber would skip with this filter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Narrowing {
     pub queue: String,
     pub subscriber: String,
-    /// Empty means all topics.
-    pub before: Vec<Vec<u8>>,
-    /// Those of `before` that are still delivered. Empty means none.
-    pub kept: Vec<Vec<u8>>,
+    pub topics: Vec<Vec<u8>>,
+    pub topic_prefixes: BTreeSet<Vec<u8>>,
+    pub headers: BTreeMap<String, Vec<u8>>,
+}
+
+/// The unfinished messages that a command skips.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Skipped {
+    pub messages: u64,
+    pub is_estimate: bool,
+    /// For each partition that may have some, the timestamp and sequence number from which a replay delivers them.
+    pub starts: BTreeMap<i16, (i64, i16)>,
+    /// Partitions that are not in `starts` may have some too.
+    pub omits_partitions: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -299,4 +314,30 @@ pub struct SkipOwnedKey {
     pub key: Vec<u8>,
     pub is_dry_run: bool,
     pub partitions: Vec<i16>,
+}
+
+/// Asks how many waits a `resume` would end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CountWaits {
+    pub queue: String,
+    pub subscriber: String,
+}
+
+/// One broker's part of `resumeKey`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ResumeOwnedKey {
+    pub queue: String,
+    pub subscriber: String,
+    pub key: Vec<u8>,
+    pub partitions: Vec<i16>,
+}
+
+/// Like `seekOwned`, and counts what it skips.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SeekPart {
+    pub queue: String,
+    pub subscriber: String,
+    pub position: String,
+    pub partitions: Vec<i16>,
+    pub keep_waiting: bool,
 }

@@ -1,5 +1,6 @@
 //! Decides which broker serves a partition, and calls other brokers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -168,6 +169,30 @@ impl Router {
     /// Whether the queue's partitions can move, or some are being added.
     pub fn expects_new_owners(&self, queue: &Queue) -> bool {
         self.placement.partitions_move() || queue.growing_from().is_some()
+    }
+
+    /// Whether all `partitions` are served.
+    pub fn is_online(&self, queue: &Queue, partitions: &[i16]) -> bool {
+        partitions.iter().all(|p| self.route(queue, *p, Access::Write).offline_reason().is_none())
+    }
+
+    /// Groups partitions by the address of their owner, which is `None` for this broker. The error starts with `consequence`.
+    pub fn by_owner(
+        &self,
+        queue: &Queue,
+        partitions: Vec<i16>,
+        consequence: &str,
+    ) -> Result<BTreeMap<Option<String>, Vec<i16>>, Refusal> {
+        let mut groups = BTreeMap::<_, Vec<i16>>::new();
+        for partition in partitions {
+            let owner = match self.route(queue, partition, Access::Write) {
+                Route::Local => None,
+                Route::Remote(address) => Some(address),
+                Route::Pending(why) | Route::Offline(why) => return Err(self.offline(format!("{consequence}: {why}"))),
+            };
+            groups.entry(owner).or_default().push(partition);
+        }
+        Ok(groups)
     }
 
     /// Fails unless all `partitions` are served. The error starts with `consequence`.

@@ -54,6 +54,7 @@ mod stopped;
 mod subscribe;
 pub(crate) mod subscription_options;
 mod truncate_queue;
+mod unpause;
 mod verify;
 
 use clap::{Parser, Subcommand};
@@ -123,6 +124,7 @@ pub(crate) enum Command {
     ListSubscribers(list_subscribers::ListSubscribers),
     Check(check::Check),
     Pause(pause::Pause),
+    Unpause(unpause::Unpause),
     Resume(resume::Resume),
     Seek(seek::Seek),
     Skip(skip::Skip),
@@ -193,6 +195,7 @@ impl Command {
             Self::ListSubscribers(command) => command.run().await,
             Self::Check(command) => command.run().await,
             Self::Pause(command) => command.run().await,
+            Self::Unpause(command) => command.run().await,
             Self::Resume(command) => command.run().await,
             Self::Seek(command) => command.run().await,
             Self::Jobs(command) => command.run().await,

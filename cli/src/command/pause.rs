@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Pause delivery to a subscriber. Calls in flight finish.
+/// Pause delivery to a subscriber. Calls in flight finish, and `unpause` ends the pause.
 #[derive(Args, Debug)]
 pub(crate) struct Pause {
     #[arg(value_parser = values::queue)]

@@ -1,27 +1,51 @@
 //! `hqueue resume`
 
+use std::ffi::OsString;
+
 use clap::Args;
 
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::stderr::say;
 use crate::values;
 
 /// Resume delivery to a subscriber, end all its waits, and retry a blocking message from attempt 0. Partitions that are offline follow when they return.
+///
+/// To end only a pause, use `unpause`.
 #[derive(Args, Debug)]
 pub(crate) struct Resume {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
+    /// End only the wait of this key, and leave a pause in place.
+    ///
+    /// The subscriber must have --ordering key. An empty key selects the messages that have none.
+    #[arg(long, value_name = "KEY")]
+    key: Option<OsString>,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Resume {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        self.connection.open().await?.admin().resume_subscriber(&self.queue, &self.subscriber).await?;
-        done(format_args!("resumed subscriber {} of queue {}", self.subscriber, self.queue));
+        let Self { queue, subscriber, .. } = &self;
+        let admin = self.connection.open().await?.admin();
+        let ended = if let Some(key) = &self.key {
+            admin.resume_key(queue, subscriber, key.as_encoded_bytes()).await?
+        } else {
+            let ended = admin.end_waits(queue, subscriber).await?;
+            done(format_args!("resumed subscriber {subscriber} of queue {queue}"));
+            ended
+        };
+        let bound = if ended.is_exact { "" } else { "at least " };
+        match ended.waits {
+            0 if self.key.is_some() => say("the key was not waiting"),
+            0 => {}
+            1 => say(format_args!("ended {bound}1 wait")),
+            waits => say(format_args!("ended {bound}{waits} waits")),
+        }
         Ok(())
     }
 }

@@ -20,7 +20,7 @@ use crate::values;
 /// Move a subscriber forward or back to the first message at or after a position.
 ///
 /// Works during delivery. Calls and polls that are already in flight no longer move the checkpoint. To get past one failing
-/// message, use `skip`.
+/// message, use `skip`. If the seek skips unfinished messages, it says how many, and how to get them back.
 #[derive(Args, Debug)]
 pub(crate) struct Seek {
     #[arg(value_parser = values::queue)]
@@ -37,6 +37,11 @@ pub(crate) struct Seek {
     /// Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
+    /// Replay from the position, and leave the messages before it as they are.
+    ///
+    /// Those that wait keep their due times and attempts. Without this flag, they are skipped.
+    #[arg(long)]
+    keep_waiting: bool,
     /// Print how many messages would be delivered again or skipped, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -55,9 +60,15 @@ impl Seek {
         let (admin, (position, typed)) = (self.connection.open().await?.admin(), &self.position);
         if self.dry_run {
             self.preview(&admin).await?;
+        } else if self.keep_waiting {
+            admin.replay_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
+            done(format_args!("subscriber {} of queue {} replays from {typed}", self.subscriber, self.queue));
         } else {
-            admin.seek_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
+            let skipped = admin.move_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
             done(format_args!("moved subscriber {} of queue {} to {typed}", self.subscriber, self.queue));
+            if let Some(warning) = skipped.warning {
+                warn(warning);
+            }
         }
         if matches!(position, Position::Id(_))
             && self.partitions.is_empty()
@@ -78,7 +89,10 @@ impl Seek {
             position: self.position.1.clone(),
             partitions: self.partitions.clone(),
         };
-        let preview = admin.call::<PreviewSeek>(&args).await?;
+        let mut preview = admin.call::<PreviewSeek>(&args).await?;
+        if self.keep_waiting {
+            preview.skipped = Some(0);
+        }
         if self.connection.is_json() {
             return print_json(&SeekPreview::from(preview));
         }

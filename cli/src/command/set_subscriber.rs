@@ -1,7 +1,10 @@
 //! `hqueue set_subscriber`
 
+use std::io::Write;
+
 use clap::Args;
-use hqueue::SubscriberChanges;
+use hqueue::{SkippedMessages, SubscriberChanges};
+use hqueue_protocol::generated::TSkippedMessages;
 
 use super::endpoints::{Endpoints, HEADERS_OPTION};
 use super::filter::FilterFlags;
@@ -9,6 +12,9 @@ use super::subscription_options::Options;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::print_json;
+use crate::stderr::warn;
+use crate::stdout::stdout;
 use crate::values;
 
 /// Change a subscriber's address, topics or options, keeping its backlog.
@@ -16,7 +22,8 @@ use crate::values;
 /// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
 /// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
 /// --address, --match, --secret-file and --header-file each replace the whole list. --topic and --topic-prefix together replace all
-/// topics and prefixes. A new filter applies from the checkpoint on.
+/// topics and prefixes. A new filter applies from the checkpoint on. If it skips unfinished messages, the command says how many, and
+/// how to get them back.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
     #[arg(value_parser = values::queue)]
@@ -52,6 +59,9 @@ pub(crate) struct SetSubscriber {
     /// Messages are then delivered whatever their headers are.
     #[arg(long, conflicts_with = "matches", hide_short_help = true)]
     no_match: bool,
+    /// Print how many unfinished messages would be skipped, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -73,10 +83,28 @@ impl SetSubscriber {
         if changes == SubscriberChanges::default() {
             return Err(Failure::usage("nothing to change: give at least one option, such as --batch-messages 10"));
         }
-        self.connection.open().await?.admin().update_subscriber(&self.queue, &self.subscriber, &changes).await?;
+        let admin = self.connection.open().await?.admin();
+        if self.dry_run {
+            let skipped = admin.plan_change_subscriber(&self.queue, &self.subscriber, &changes).await?;
+            return print_preview(skipped, &self.connection);
+        }
+        let skipped = admin.change_subscriber(&self.queue, &self.subscriber, &changes).await?;
         done(format_args!("changed subscriber {} of queue {}", self.subscriber, self.queue));
+        if let Some(warning) = skipped.warning {
+            warn(warning);
+        }
         Ok(())
     }
+}
+
+fn print_preview(skipped: SkippedMessages, connection: &Connection) -> Result<(), Failure> {
+    let SkippedMessages { messages, is_exact, warning, .. } = skipped;
+    if connection.is_json() {
+        return print_json(&hqueue_json::SkippedMessages::from(TSkippedMessages::new(messages, is_exact, warning)));
+    }
+    let bound = if is_exact { "" } else { "at least " };
+    let noun = if messages == 1 { "message" } else { "messages" };
+    Ok(writeln!(stdout(), "would skip {bound}{messages} unfinished {noun}")?)
 }
 
 fn replacement<T>(given: Vec<T>, clear: bool) -> Option<Vec<T>> {

@@ -168,7 +168,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         ">DEAD-LETTERED",
         ">CONNECTIONS",
     ]);
-    for SubscriptionReport { status: s, connections, filter, .. } in subscriptions {
+    for SubscriptionReport { status: s, connections, filter, total_expired, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
         let topics = if topics.is_empty() && filter.topic_prefixes.is_empty() { "all".to_owned() } else { topics.join(",") };
         // A filter can make an inexact lag too high, and an offline partition too low.
@@ -183,7 +183,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
             s.attempts.to_string(),
             s.delivered.to_string(),
             s.failed.to_string(),
-            s.expired_messages.to_string(),
+            total_expired.to_string(),
             s.dead_lettered.to_string(),
             connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
         ]);

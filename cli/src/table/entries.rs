@@ -128,6 +128,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
     of_queue("list_subscribers", Group::Subscribers, "list_subscribers 'q1'", "list_subscribers q1"),
     plain("check", Group::Subscribers, Scope::Everywhere, "check 127.0.0.1:9500 --idle 2s"),
     of_subscriber("pause", "pause 'q1', 'mailer'", "pause q1 mailer"),
+    of_subscriber("unpause", "unpause 'q1', 'mailer'", "unpause q1 mailer"),
     of_subscriber("resume", "resume 'q1', 'mailer'", "resume q1 mailer"),
     Entry {
         name: "seek",

@@ -602,8 +602,25 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Resume delivery, and retry a message that blocks it */
+        /** End a pause and every wait, and retry failed messages from their first attempt */
         post: operations["resume"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/resume-key": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End the wait of one key */
+        post: operations["resume_key"];
         delete?: never;
         options?: never;
         head?: never;
@@ -656,6 +673,23 @@ export interface paths {
         put?: never;
         /** Dead-letter all unfinished messages of a key */
         post: operations["skip_key"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/unpause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End a pause, keeping due times and attempts */
+        post: operations["unpause"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1583,6 +1617,17 @@ export interface components {
             /** @description The call has not ended yet. Repeat the request to get its result. */
             running: boolean;
         };
+        ResumeKey: {
+            /** @description An empty key selects the messages that have none. */
+            key: string;
+        };
+        ResumedKey: {
+            /**
+             * Format: int64
+             * @description The number of partitions in which the key was waiting.
+             */
+            waits: number;
+        };
         Sample: {
             /**
              * Format: float
@@ -1615,6 +1660,8 @@ export interface components {
         Seek: {
             /** @description Skip nothing: a partition with an unfinished message before the position starts again at that message. */
             backward_only?: boolean;
+            /** @description Replay from the position, and leave the messages before it as they are, finished or waiting. */
+            keep_waiting?: boolean;
             /** @description The default is all. */
             partitions?: number[] | null;
             /** @example -10m */
@@ -1675,6 +1722,17 @@ export interface components {
              */
             remaining: number;
         };
+        SkippedMessages: {
+            /** @description If false, there may be more. */
+            exact: boolean;
+            /**
+             * Format: int64
+             * @description The unfinished messages that the change would skip.
+             */
+            skipped: number;
+            /** @description How to get them back, if there may be any. */
+            warning?: string | null;
+        };
         /** @description Absent fields and options keep their values. A list replaces the old one. */
         SubscriberChanges: {
             addresses?: string[];
@@ -1728,7 +1786,7 @@ export interface components {
             /** Format: int64 */
             subscribers: number;
         };
-        /** @description A subscriber's status. Counters start at zero when a broker starts. */
+        /** @description A subscriber's status. Counters other than the totals start at zero when a broker starts. */
         Subscription: {
             /** Format: int32 */
             attempts: number;
@@ -1771,6 +1829,16 @@ export interface components {
             topic_prefixes?: string[];
             /** @description Empty means all, unless there are `topic_prefixes`. Backslashes and unprintable bytes are escaped. */
             topics: string[];
+            /**
+             * Format: int64
+             * @description Unfinished messages that the TTL or the size limit has removed. Absent if there were none.
+             */
+            total_expired?: number | null;
+            /**
+             * Format: int64
+             * @description Unfinished messages that a seek or a change of the filter has skipped. Absent if there were none.
+             */
+            total_skipped?: number | null;
             warnings?: string[];
         };
         Usage: {
@@ -1851,6 +1919,8 @@ export type QueueSummary = components['schemas']['QueueSummary'];
 export type Redriven = components['schemas']['Redriven'];
 export type Resend = components['schemas']['Resend'];
 export type Resent = components['schemas']['Resent'];
+export type ResumeKey = components['schemas']['ResumeKey'];
+export type ResumedKey = components['schemas']['ResumedKey'];
 export type Sample = components['schemas']['Sample'];
 export type ScheduleName = components['schemas']['ScheduleName'];
 export type Seek = components['schemas']['Seek'];
@@ -1861,6 +1931,7 @@ export type Skip = components['schemas']['Skip'];
 export type SkipKey = components['schemas']['SkipKey'];
 export type Skipped = components['schemas']['Skipped'];
 export type SkippedKey = components['schemas']['SkippedKey'];
+export type SkippedMessages = components['schemas']['SkippedMessages'];
 export type SubscriberChanges = components['schemas']['SubscriberChanges'];
 export type SubscriberDetails = components['schemas']['SubscriberDetails'];
 export type SubscriberList = components['schemas']['SubscriberList'];
@@ -3041,7 +3112,10 @@ export interface operations {
     };
     update_subscriber: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Report the consequences, and change nothing. */
+                dry_run?: boolean;
+            };
             header?: never;
             path: {
                 queue: string;
@@ -3055,8 +3129,21 @@ export interface operations {
             };
         };
         responses: {
+            /** @description The result of a dry run */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SkippedMessages"];
+                };
+            };
             204: {
                 headers: {
+                    /** @description The number of unfinished messages that the new filter skips */
+                    "hq-skipped"?: number;
+                    /** @description How to get them back, if there may be any */
+                    "hq-warning"?: string;
                     [name: string]: unknown;
                 };
                 content?: never;
@@ -3415,9 +3502,46 @@ export interface operations {
         responses: {
             204: {
                 headers: {
+                    /** @description The number of waits that were ended */
+                    "hq-waits-ended"?: number;
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    resume_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ResumeKey"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ResumedKey"];
+                };
             };
             /** @description An error */
             default: {
@@ -3436,6 +3560,8 @@ export interface operations {
                 /** @example -10m */
                 position: string;
                 partition?: number[];
+                /** @description Preview a seek with `keep_waiting`, which skips nothing. */
+                keep_waiting?: boolean;
             };
             header?: never;
             path: {
@@ -3483,6 +3609,10 @@ export interface operations {
         responses: {
             204: {
                 headers: {
+                    /** @description The number of unfinished messages that were skipped */
+                    "hq-skipped"?: number;
+                    /** @description How to get them back, if there may be any */
+                    "hq-warning"?: string;
                     [name: string]: unknown;
                 };
                 content?: never;
@@ -3562,6 +3692,35 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["SkippedKey"];
                 };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    unpause: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description An error */
             default: {

@@ -15,7 +15,7 @@ function Resume({ queue, name }: { queue: string; name: string }): VNode {
   const submit = (): Promise<string> => send("POST", `${subscriberPath(queue, name)}/resume`).then(() => `Resumed ${name}.`);
   return (
     <FormDialog title={`Resume ${name}?`} action="Resume" submit={submit}>
-      <p>Every message that blocks {name} is retried from its first attempt, not only this one.</p>
+      <p>Every message that blocks {name} is retried from its first attempt, not only this one. All other waits end too.</p>
     </FormDialog>
   );
 }

@@ -62,11 +62,20 @@ function BulkDialog({ subscribers, action, done, apply, children }: RenderablePr
   );
 }
 
+export function UnpauseMany({ subscribers }: Selection) {
+  const apply: Props["apply"] = ({ queue, name }) => send("POST", `${subscriberPath(queue, name)}/unpause`);
+  return (
+    <BulkDialog subscribers={subscribers} action="Unpause" done="Unpaused" apply={apply}>
+      Delivery continues. Waiting messages keep their due times and attempts.
+    </BulkDialog>
+  );
+}
+
 export function ResumeMany({ subscribers }: Selection) {
   const apply: Props["apply"] = ({ queue, name }) => send("POST", `${subscriberPath(queue, name)}/resume`);
   return (
     <BulkDialog subscribers={subscribers} action="Resume" done="Resumed" apply={apply}>
-      Paused subscribers continue, and blocked or failing messages are retried from their first attempt.
+      Every wait ends, and blocked or failing messages are retried from their first attempt.
     </BulkDialog>
   );
 }

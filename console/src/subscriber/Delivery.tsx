@@ -47,7 +47,8 @@ export function Delivery({ queue, subscriber, live }: { queue: string; subscribe
               ["Last error at", <Time at={subscriber.last_error_time ?? ""} />],
               ["Current attempts", count(subscriber.attempts)],
               ["Failed calls", count(subscriber.failed)],
-              ["Expired unread", count(subscriber.expired_messages)],
+              ["Expired unread", count(subscriber.total_expired ?? 0)],
+              ["Skipped unfinished", count(subscriber.total_skipped ?? 0)],
             ]}
           />
         </Card>

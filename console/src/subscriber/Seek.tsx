@@ -12,13 +12,18 @@ export const POSITION_HINT = "earliest, latest, -10m, a message id, or a time as
 const read = (values: FormValues) => ({
   position: withLocalZone(values.text("position")),
   partitions: parsePartitions(values.text("partitions")),
+  keep_waiting: values.text("earlier") === "keep",
 });
 
 export function Seek({ queue, name }: { queue: string; name: string }) {
   const path = `${subscriberPath(queue, name)}/seek`;
   const preview = async (values: FormValues) => {
-    const { position, partitions } = read(values);
-    const { replayed, skipped, exact } = await get<SeekPreview>(path, { position, partition: partitions });
+    const { position, partitions, keep_waiting } = read(values);
+    const { replayed, skipped, exact } = await get<SeekPreview>(path, {
+      position,
+      partition: partitions,
+      keep_waiting: String(keep_waiting),
+    });
     const amount = (messages: number) => (
       <strong>
         {!exact && messages > 0 && "up to "}
@@ -28,7 +33,7 @@ export function Seek({ queue, name }: { queue: string; name: string }) {
     return (
       <>
         This replays {amount(replayed)} and skips {amount(skipped)}.
-        {skipped > 0 && <p>Skipped messages are not delivered to {name}.</p>}
+        {skipped > 0 && <p>Skipped messages are not delivered to {name}, unless you seek back to them.</p>}
       </>
     );
   };
@@ -39,6 +44,15 @@ export function Seek({ queue, name }: { queue: string; name: string }) {
       <p>Delivery continues with the first message at or after the position.</p>
       <Field label="Position" name="position" required hint={POSITION_HINT} />
       <Field label="Partitions" name="partitions" placeholder="All" hint="Such as 0, 3." />
+      <Field
+        label="Earlier unfinished messages"
+        name="earlier"
+        choices={[
+          ["skip", "Skip them"],
+          ["keep", "Keep them waiting"],
+        ]}
+        hint="For a replay, keep them. Their due times and attempts do not change."
+      />
     </FormDialog>
   );
 }

@@ -1,5 +1,5 @@
 import { send } from "../api/client";
-import type { SubscriberDetails } from "../api/types";
+import type { SkippedMessages, SubscriberDetails } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { plural } from "../lib/format";
 import { headerLines, parseHeaders } from "../lib/headers";
@@ -110,10 +110,10 @@ export function AddSubscriber({ queue }: { queue: string }) {
 export function EditSubscriber({ queue, subscriber }: Props) {
   const { name } = subscriber;
   const options = optionsOf(subscriber);
-  const submit = async (values: FormValues) => {
+  const read = (values: FormValues) => {
     const isEdited = (field: string, lines: string[] = []) => values.raw(field) !== lines.join("\n");
     const edited = changes(options, Object.fromEntries(Object.keys(options).map((option) => [option, values.text(option)])));
-    const body = {
+    return {
       addresses: isEdited("addresses", subscriber.addresses) ? values.lines("addresses") : undefined,
       ...((isEdited("topics", subscriber.topics) || isEdited("prefixes", subscriber.topic_prefixes)) && readTopics(values)),
       match: isEdited("match", headerLines(subscriber.match)) ? (parseHeaders(values.lines("match")) ?? {}) : undefined,
@@ -121,12 +121,21 @@ export function EditSubscriber({ queue, subscriber }: Props) {
       headers: readHeaders(values),
       options: Object.keys(edited).length ? edited : undefined,
     };
+  };
+  const check = async (values: FormValues) => {
+    const body = read(values);
+    if (!body.topics && !body.match) return undefined;
+    const { warning } = await send<SkippedMessages>("PATCH", `${subscriberPath(queue, name)}?dry_run=true`, body);
+    return warning && `If you save, ${warning}.`;
+  };
+  const submit = async (values: FormValues) => {
+    const body = read(values);
     if (!Object.values(body).some(Boolean)) return "No setting was changed.";
     await send("PATCH", subscriberPath(queue, name), body);
     return `Saved ${name}.`;
   };
   return (
-    <FormDialog title={`Edit ${name}`} action="Save" submit={submit}>
+    <FormDialog title={`Edit ${name}`} action="Save" check={check} submit={submit}>
       <RoutingFields current={subscriber} />
       <OptionFields options={options} />
     </FormDialog>

@@ -11,7 +11,7 @@ import { openDialog } from "../ui/overlays";
 import { useSelection } from "../ui/selection";
 import { Empty, ErrorNotice, Notice } from "../ui/states";
 import { numberColumn, Table, type Column } from "../ui/Table";
-import { fullName, RedriveMany, ResumeMany } from "./BulkActions";
+import { fullName, RedriveMany, ResumeMany, UnpauseMany } from "./BulkActions";
 import { diagnose, lagText } from "./diagnosis";
 
 /** How many subscribers a page polls. The broker sends those in trouble first, and the filter finds the others. */
@@ -89,14 +89,19 @@ export function SubscriberList({ title, rows: firstRows, total, queue, actions }
   const mayChange = ({ queue }: ListedSubscriber) => allows(grants, "admin", queue);
   const labels = { all: "Select all that match", row: (row: ListedSubscriber) => `Select ${fullName(row)}` };
   const [selected, checkboxes] = useSelection(shown.filter(mayChange), fullName, labels);
+  const paused = selected.filter((row) => row.state === "paused");
+  const running = selected.filter((row) => row.state !== "paused");
   const withLetters = selected.filter((row) => row.dead_letters > 0);
   const columns = showsQueue ? COLUMNS.toSpliced(1, 0, QUEUE) : [...COLUMNS];
   if (shown.some(mayChange)) columns.unshift({ ...checkboxes, cell: (row) => mayChange(row) && checkboxes.cell(row) });
 
   const controls = (
     <>
-      {selected.length > 0 && (
-        <button onClick={() => openDialog(<ResumeMany subscribers={selected} />)}>Resume {selected.length} selected</button>
+      {paused.length > 0 && (
+        <button onClick={() => openDialog(<UnpauseMany subscribers={paused} />)}>Unpause {paused.length} selected</button>
+      )}
+      {running.length > 0 && (
+        <button onClick={() => openDialog(<ResumeMany subscribers={running} />)}>Resume {running.length} selected</button>
       )}
       {withLetters.length > 0 && (
         <button onClick={() => openDialog(<RedriveMany subscribers={withLetters} />)}>

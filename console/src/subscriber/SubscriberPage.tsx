@@ -113,9 +113,9 @@ function Actions({ queue, subscriber }: Props) {
         </button>
       )}
       {state === "paused" ? (
-        <button class="primary" onClick={post("resume", `Resumed ${name}.`)}>
+        <button class="primary" onClick={post("unpause", `Unpaused ${name}.`)}>
           <Icon name="play" />
-          Resume
+          Unpause
         </button>
       ) : (
         <button onClick={post("pause", `Paused ${name}.`)}>

@@ -4,7 +4,7 @@ import { age, count, plural } from "../lib/format";
 /** What each state other than `active` means for an operator. */
 export const ADVICE: Record<string, string> = {
   waiting: "No endpoint is registered. Messages wait until a consumer connects or fetches them.",
-  paused: "Delivery is paused. Messages wait until it is resumed.",
+  paused: "Delivery is paused. Messages wait until you unpause it.",
   held: "The broker was started with --hold-delivery. Nothing is pushed until it is restarted without that flag.",
   retrying: "Calls are failing, and the broker is retrying with backoff.",
   failing: "The consumer fails on every message. The broker keeps retrying and has stopped dead-lettering.",

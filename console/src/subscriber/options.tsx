@@ -10,6 +10,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   "max-run-time": { hint: "How long an SDK consumer may work on a job." },
   "worker-timeout": { hint: "How long a silent SDK consumer keeps its jobs." },
   "max-attempts": { hint: "Attempts before a message is poison." },
+  "give-up-after": { hint: "Age at which to dead-letter, or ttl or never." },
   "retry-min": { hint: "Backoff before the first retry." },
   "retry-max": { hint: "Maximum backoff." },
   "on-poison": { hint: "What happens to a poison message.", choices: ["dead-letter", "block"] },

@@ -16,11 +16,13 @@ interface Props {
   confirmName?: string;
   /** Describes the effect. `submit` then runs only for values that were previewed. */
   preview?: (values: FormValues) => Promise<ComponentChildren>;
+  /** Like `preview`, but adds a step only if it returns a warning. */
+  check?: (values: FormValues) => Promise<ComponentChildren>;
   /** Returns the success message. `closed` is aborted when the user leaves the dialog. */
   submit: (values: FormValues, closed: AbortSignal) => Promise<ComponentChildren>;
 }
 
-export function FormDialog({ title, action, danger, confirmName, preview, submit, children }: RenderableProps<Props>) {
+export function FormDialog({ title, action, danger, confirmName, preview, check, submit, children }: RenderableProps<Props>) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<Error>();
   const [previewed, setPreviewed] = useState<{ values: FormValues; effect: ComponentChildren }>();
@@ -38,6 +40,10 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
       if (values.warnings.length && !preview && !warned?.equals(values)) return;
       if (confirmName && values.text("confirm") !== confirmName) throw new Error("The name does not match.");
       if (preview && !previewed?.values.equals(values)) return setPreviewed({ values, effect: await preview(values) });
+      const effect = !previewed?.values.equals(values) && (await check?.(values));
+      if (effect) return setPreviewed({ values, effect });
+      // The user may have left during the check.
+      if (lifetime.signal.aborted) return;
       toast(await submit(values, lifetime.signal).finally(refresh));
       if (!lifetime.signal.aborted) closeDialog();
     } catch (failure) {
@@ -85,7 +91,7 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
               onClick={ignoreDoubleClick}
             >
               {busy && <span class="spinner" />}
-              {needsPreview ? "Preview" : hasWarnings ? `${action} anyway` : action}
+              {needsPreview ? "Preview" : hasWarnings || (check && previewed) ? `${action} anyway` : action}
             </button>
           </div>
         </footer>

@@ -40,6 +40,8 @@ structs! {
     TQueueChanges,
     TSubscriberChanges,
     TSeekPreview,
+    TSkippedMessages,
+    TEndedWaits,
     TKeptLetter,
     TOffered,
 }

@@ -55,6 +55,8 @@ samples! {
     TResent = TResent::new(true, false, None);
     TSkippedKey = TSkippedKey::new(1 << 40, 3);
     TOffered = TOffered::new(Vec::sample(), Vec::new(), "failed".to_owned(), None, true);
+    TEndedWaits = TEndedWaits::new(3, true);
+    TSkippedMessages = TSkippedMessages::new(3, true, "warning".to_owned());
     TSeekPreview = TSeekPreview::new(3, 4, true);
     TRegistered = TRegistered::new(9, 10_000, "id".to_owned(), Vec::sample());
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
@@ -263,6 +265,15 @@ same_bytes! {
     ListJobs list_jobs handle_list_jobs ListJobsArgs(queue_name: Text, subscriber: Text, limit: i32) -> TJobs;
     ExplainDelayed explain_delayed handle_explain_delayed
         ExplainDelayedArgs(queue_name: Text, handle: String, subscriber: Text) -> TExplanation;
+    UnpauseSubscriber unpause_subscriber handle_unpause_subscriber
+        UnpauseSubscriberArgs(queue_name: Text, subscriber: Text) -> ();
+    EndWaits end_waits handle_end_waits EndWaitsArgs(queue_name: Text, subscriber: Text) -> TEndedWaits;
+    ResumeKey resume_key handle_resume_key ResumeKeyArgs(queue_name: Text, subscriber: Text, key: Text) -> TEndedWaits;
+    MoveSubscriber move_subscriber handle_move_subscriber
+        MoveSubscriberArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>, keep_waiting: bool)
+        -> TSkippedMessages;
+    ChangeSubscriber change_subscriber handle_change_subscriber
+        ChangeSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> TSkippedMessages;
 }
 
 same_bytes! {

@@ -373,6 +373,8 @@ export const SUBSCRIPTION_STATUS_BLOCKED_PARTITIONS = 24;
 export const SUBSCRIPTION_STATUS_FILTER = 30;
 export const SUBSCRIPTION_STATUS_EXACT_TOPICS = 31;
 export const SUBSCRIPTION_STATUS_PARTITIONS = 32;
+export const SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
+export const SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
 
 // TPartitionStatus
 export const PARTITION_STATUS_PARTITION = 1;
@@ -475,6 +477,15 @@ export const SUBSCRIBER_CHANGES_FILTER = 5;
 export const SEEK_PREVIEW_REPLAYED = 1;
 export const SEEK_PREVIEW_SKIPPED = 2;
 export const SEEK_PREVIEW_EXACT = 3;
+
+// TSkippedMessages
+export const SKIPPED_MESSAGES_MESSAGES = 1;
+export const SKIPPED_MESSAGES_EXACT = 2;
+export const SKIPPED_MESSAGES_WARNING = 3;
+
+// TEndedWaits
+export const ENDED_WAITS_WAITS = 1;
+export const ENDED_WAITS_EXACT = 2;
 
 // TKeptLetter
 export const KEPT_LETTER_SUBSCRIBER = 1;
@@ -781,6 +792,32 @@ export const LIST_JOBS_ARGS_LIMIT = 3;
 export const EXPLAIN_DELAYED_ARGS_QUEUE_NAME = 1;
 export const EXPLAIN_DELAYED_ARGS_HANDLE = 2;
 export const EXPLAIN_DELAYED_ARGS_SUBSCRIBER = 3;
+
+// The arguments of unpauseSubscriber
+export const UNPAUSE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+export const UNPAUSE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+
+// The arguments of endWaits
+export const END_WAITS_ARGS_QUEUE_NAME = 1;
+export const END_WAITS_ARGS_SUBSCRIBER = 2;
+
+// The arguments of resumeKey
+export const RESUME_KEY_ARGS_QUEUE_NAME = 1;
+export const RESUME_KEY_ARGS_SUBSCRIBER = 2;
+export const RESUME_KEY_ARGS_KEY = 3;
+
+// The arguments of moveSubscriber
+export const MOVE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+export const MOVE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+export const MOVE_SUBSCRIBER_ARGS_POSITION = 3;
+export const MOVE_SUBSCRIBER_ARGS_PARTITIONS = 4;
+export const MOVE_SUBSCRIBER_ARGS_KEEP_WAITING = 5;
+
+// The arguments of changeSubscriber
+export const CHANGE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+export const CHANGE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+export const CHANGE_SUBSCRIBER_ARGS_CHANGES = 3;
+export const CHANGE_SUBSCRIBER_ARGS_DRY_RUN = 4;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

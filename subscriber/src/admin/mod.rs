@@ -8,6 +8,7 @@ mod explanation;
 mod report;
 mod spec;
 mod status;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,6 +30,7 @@ pub use self::explanation::{CallDetails, DelayedExplanation, Explanation, Messag
 pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
+pub use self::waiting::{EndedWaits, SkippedMessages};
 use crate::error::{Error, ErrorCode};
 use crate::subscriber::position_text;
 
@@ -337,13 +339,13 @@ impl Admin {
         Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
     }
 
-    /// Suspends delivery until the subscriber is resumed. Calls in flight finish.
+    /// Suspends delivery until the subscriber is [unpaused](Self::unpause_subscriber). Calls in flight finish.
     pub async fn pause_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::PauseSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::PauseSubscriber>(&args).await?)
     }
 
-    /// Resumes delivery, and retries a blocking message with its attempt count reset.
+    /// Ends a pause and every wait, and retries failed messages with their attempt counts reset.
     pub async fn resume_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::ResumeSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::ResumeSubscriber>(&args).await?)

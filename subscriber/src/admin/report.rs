@@ -76,6 +76,10 @@ pub struct SubscriptionReport {
     pub keys: Vec<KeyReport>,
     /// Connections in use, over all endpoints. `None` if the broker does not report them.
     pub connections: Option<i32>,
+    /// Unfinished messages that the TTL or the size limit has removed. From 0.1.4 on, brokers keep this count across restarts.
+    pub total_expired: i64,
+    /// Unfinished messages that a seek or a change of the filter has skipped.
+    pub total_skipped: i64,
 }
 
 /// A partition in which a message waits to be resumed or skipped.
@@ -169,6 +173,8 @@ impl SubscriptionReport {
                 .collect::<Result<_, _>>()?,
             keys: status.keys.take().into_iter().flatten().map(KeyReport::read).collect(),
             connections: status.connections,
+            total_expired: status.total_expired.or(status.expired_messages).unwrap_or_default(),
+            total_skipped: status.total_skipped.unwrap_or_default(),
             status: SubscriptionStatus::read(status)?,
         })
     }

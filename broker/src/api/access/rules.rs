@@ -94,7 +94,7 @@ macro_rules! rules {
         rules!(@filter $ty $($($flag),*)?);
 
         impl Guarded for rpc::$ty {
-            const METHOD: &'static str = rpc::$method::NAME;
+            const METHOD: &'static str = audit_name(rpc::$method::NAME);
 
             #[allow(unused_variables, reason = "a cluster-wide rule names its arguments only for the audit details")]
             fn rule(&self) -> Rule<'_> {
@@ -119,6 +119,20 @@ fn name(field: &Option<Vec<u8>>) -> &[u8] {
 
 const fn dry_run(is_dry: bool) -> &'static str {
     if is_dry { " (dry run)" } else { "" }
+}
+
+const fn keep_waiting(keeps: bool) -> &'static str {
+    if keeps { " (keep waiting)" } else { "" }
+}
+
+/// A command has one name in the audit log, whether or not the client asks for its count.
+const fn audit_name(method: &'static str) -> &'static str {
+    match method.as_bytes() {
+        b"changeSubscriber" => rpc::UpdateSubscriber::NAME,
+        b"endWaits" => rpc::ResumeSubscriber::NAME,
+        b"moveSubscriber" => rpc::SeekSubscriber::NAME,
+        _ => method,
+    }
 }
 
 fn selection(ids: usize) -> String {

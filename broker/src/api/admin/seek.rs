@@ -8,22 +8,23 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::{Checkpoint, SubscriberRecord, paths};
-use hqueue_protocol::generated::{TErrorCode, TSeekPreview};
+use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSkippedMessages};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc::{self, SeekOwnedArgs, SeekSubscriberArgs};
+use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekOwnedArgs, SeekSubscriberArgs};
 use tokio::time::{Instant, sleep};
 
+use super::seek_count::SeekCounter;
 use crate::api::context::Context;
 use crate::api::status::merge::sum;
-use crate::api::status::subscription_status::MAX_INSPECTED;
 use crate::api::subscribers::positions::{absolute, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Change, Queue};
-use crate::partition::count_between;
-use crate::peer::{Access, Route};
+use crate::cluster::Feature;
+use crate::peer::calls::{SeekPart, Skipped};
+use crate::peer::{Access, Route, ask};
 use crate::refusal::Refusal;
-use crate::subscription::{PullCursor, Unfinished};
+use crate::subscription::{PullCursor, SubscriptionWorker, Unreplayable, clear_damaged_records};
 use crate::time::Moment;
 use crate::wire::to_i64;
 
@@ -46,30 +47,60 @@ impl Seeks {
         Self { records, broker }
     }
 
-    /// Moves a subscriber's checkpoints, and succeeds only if all of them are stored. Nothing moves if a partition is known to be
-    /// offline. A partition that is being handed over is moved by its next owner.
     pub async fn seek(&self, context: RequestContext, args: SeekSubscriberArgs) -> Result<(), Refusal> {
         let SeekSubscriberArgs { queue_name, subscriber, position, partitions } = args;
-        let (queue, name) = (self.broker.registry.find(&queue_name).await?, String::from_utf8_lossy(&subscriber).into_owned());
+        let args = MoveSubscriberArgs { queue_name, subscriber, position, partitions, keep_waiting: false };
+        self.move_subscriber(context, args).await.map(drop)
+    }
+
+    /// Moves a subscriber's checkpoints, and succeeds only if all of them are stored. Nothing moves if a partition is known to be
+    /// offline. A partition that is being handed over is moved by its next owner.
+    pub async fn move_subscriber(&self, _: RequestContext, args: MoveSubscriberArgs) -> Result<TSkippedMessages, Refusal> {
+        let MoveSubscriberArgs { queue_name, subscriber, position, partitions, keep_waiting } = args;
+        let queue = self.broker.registry.find(&queue_name).await?;
+        let name = &*String::from_utf8_lossy(&subscriber);
         let (prefix, position) = split_prefix(&position);
+        if keep_waiting {
+            if prefix == BACKWARD_ONLY {
+                return Err(Refusal::invalid("`keep_waiting` and `backward_only` exclude each other"));
+            }
+            self.broker.router.placement().require_of_running(Feature::KEEP_WAITING)?;
+        }
         let position = format!("{prefix}{}", absolute(parse_position(Some(position))?, Moment::now()));
-        let partitions = self.partitions_to_seek(&queue, &name, partitions).await?;
+        let partitions = self.partitions_to_seek(&queue, name, partitions).await?;
         self.broker.router.check_online(&queue, &partitions, "nothing is moved")?;
-        let (total, deadline) = (partitions.len(), Instant::now() + self.broker.router.put_timeout(&queue));
-        let mut remaining = SeekOwnedArgs { queue_name, subscriber, position, partitions: partitions.clone() };
+        let all = SeekPart { queue: queue.name.to_string(), subscriber: name.to_owned(), position, partitions, keep_waiting };
+        let mut skipped = Skipped::default();
+        let moved = self.seek_until_stored(&queue, all.clone(), &mut skipped).await;
+        let amount = skipped.amount("about", "unfinished");
+        let remedy = skipped.remedy(&all.queue, name);
+        let report = skipped.to_wire(format!("the seek skipped {amount} before the position; to get them back, {remedy}"));
+        if let Some(warning) = &report.warning {
+            tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
+        }
+        moved.map_err(|refusal| match &report.warning {
+            Some(warning) => Refusal { message: format!("{}; {warning}", refusal.message), ..refusal },
+            None => refusal,
+        })?;
+        tracing::info!(queue = %queue.name, subscriber = name, position = all.position, keep_waiting, "subscriber moved by a seek");
+        self.forget_passed(&queue, name, &all.partitions).await;
+        Ok(report)
+    }
+
+    /// Adds to `skipped` even if it fails, because some partitions may have moved.
+    async fn seek_until_stored(&self, queue: &Queue, mut remaining: SeekPart, skipped: &mut Skipped) -> Result<(), Refusal> {
+        let total = remaining.partitions.len();
+        let deadline = Instant::now() + self.broker.router.put_timeout(queue);
         loop {
-            let outage = self.seek_at_owners(context, &queue, &mut remaining).await?;
+            let outage = self.seek_at_owners(queue, &mut remaining, skipped).await?;
             if remaining.partitions.is_empty() {
-                break;
+                return Ok(());
             }
             if Instant::now() >= deadline {
                 return Err(incomplete(&remaining.partitions, total, outage));
             }
             sleep(RETRY_DELAY).await;
         }
-        tracing::info!(queue = %queue.name, subscriber = name, position = remaining.position, "subscriber moved by a seek");
-        self.forget_passed(&queue, &name, &partitions).await;
-        Ok(())
     }
 
     /// Ends the warning about messages that a wider filter has missed in these partitions.
@@ -87,11 +118,11 @@ impl Seeks {
     /// Asks each partition's owner once, and removes the confirmed partitions from `args`. Returns the error of an unreachable owner.
     async fn seek_at_owners(
         &self,
-        context: RequestContext,
         queue: &Queue,
-        args: &mut SeekOwnedArgs,
+        args: &mut SeekPart,
+        skipped: &mut Skipped,
     ) -> Result<Option<Refusal>, Refusal> {
-        let mut moved = BTreeSet::from_iter(self.seek_owned(context, args.clone()).await?);
+        let mut moved = BTreeSet::from_iter(self.seek_here(args, skipped).await?);
         let (mut by_owner, mut outage) = (BTreeMap::<_, Vec<i16>>::new(), None);
         for &partition in args.partitions.iter().filter(|p| !moved.contains(p)) {
             if let Route::Remote(address) = self.broker.router.route(queue, partition, Access::Write) {
@@ -99,28 +130,44 @@ impl Seeks {
             }
         }
         let calls =
-            by_owner.into_iter().map(|(address, partitions)| self.seek_at(address, SeekOwnedArgs { partitions, ..args.clone() }));
+            by_owner.into_iter().map(|(address, partitions)| self.seek_at(address, SeekPart { partitions, ..args.clone() }));
+        let mut failure = None;
         for result in join_all(calls).await {
             match result {
-                Ok(partitions) => moved.extend(partitions),
+                Ok((partitions, part)) => {
+                    moved.extend(partitions);
+                    skipped.merge(part);
+                }
                 Err(refusal) if refusal.code == TErrorCode::OFFLINE => outage = Some(refusal),
-                Err(refusal) => return Err(refusal),
+                Err(refusal) => failure = Some(refusal),
             }
         }
         args.partitions.retain(|p| !moved.contains(p));
-        Ok(outage)
+        failure.map_or(Ok(outage), Err)
     }
 
-    async fn seek_at(&self, address: String, args: SeekOwnedArgs) -> Result<Vec<i16>, Refusal> {
+    async fn seek_at(&self, address: String, part: SeekPart) -> Result<(Vec<i16>, Skipped), Refusal> {
         let owner = self.broker.router.peer(&address)?.dedicated(PEER_TIMEOUT);
+        if let Some(answer) = ask(&owner, part.clone()).await? {
+            return Ok(answer);
+        }
+        let SeekPart { queue, subscriber, position, partitions, keep_waiting } = part;
+        if keep_waiting {
+            let message = format!("broker {address} does not support seek --keep-waiting: upgrade it");
+            return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
+        }
+        // A release before 0.1.4 does not count.
+        let skips_nothing = position == "earliest" || position.starts_with(BACKWARD_ONLY);
+        let skipped = if skips_nothing { Skipped::default() } else { Skipped::unknown() };
+        let args = SeekOwnedArgs { queue_name: queue.into(), subscriber: subscriber.into(), position, partitions };
         if let Some(moved) = owner.call_if_supported::<rpc::SeekOwned>(&args).await? {
-            return Ok(moved);
+            return Ok((moved, skipped));
         }
         // Release 0.1.0 does not say which partitions it has moved.
         let SeekOwnedArgs { queue_name, subscriber, position, partitions } = args;
         let args = SeekSubscriberArgs { queue_name, subscriber, position, partitions };
         owner.call::<rpc::SeekSubscriber>(&args).await?;
-        Ok(args.partitions)
+        Ok((args.partitions, skipped))
     }
 
     /// Serves a broker of release 0.1.0, which sends every partition to every broker.
@@ -129,15 +176,29 @@ impl Seeks {
         self.seek_owned(context, SeekOwnedArgs { queue_name, subscriber, position, partitions }).await.map(drop)
     }
 
-    /// Moves those of the partitions that this broker owns. Returns the ones whose new checkpoints are stored.
+    /// Serves a broker of a release before 0.1.4.
     pub async fn seek_owned(&self, _: RequestContext, args: SeekOwnedArgs) -> Result<Vec<i16>, Refusal> {
-        let queue = &*self.broker.registry.find(&args.queue_name).await?;
-        let name = &*check_name(&args.subscriber)?;
+        let SeekOwnedArgs { queue_name, subscriber, position, partitions } = args;
+        let queue = String::from_utf8_lossy(&queue_name).into_owned();
+        let part = SeekPart { queue, subscriber: check_name(&subscriber)?, position, partitions, keep_waiting: false };
+        self.seek_here(&part, &mut Skipped::default()).await
+    }
+
+    pub async fn seek_part(&self, _: RequestContext, part: SeekPart) -> Result<(Vec<i16>, Skipped), Refusal> {
+        let mut skipped = Skipped::default();
+        let moved = self.seek_here(&part, &mut skipped).await?;
+        Ok((moved, skipped))
+    }
+
+    /// Moves those of the partitions that this broker owns. Returns the ones whose new checkpoints are stored.
+    async fn seek_here(&self, args: &SeekPart, skipped: &mut Skipped) -> Result<Vec<i16>, Refusal> {
+        let queue = &*self.broker.registry.find(args.queue.as_bytes()).await?;
+        let name = &*check_name(args.subscriber.as_bytes())?;
         let (prefix, position) = split_prefix(&args.position);
         let position = parse_position(Some(position))?;
         // Every position is resolved before any checkpoint moves.
         let mut moves = Vec::new();
-        for partition in args.partitions {
+        for &partition in &args.partitions {
             // A handover waits for this guard.
             let Some(guard) = queue.ownership.enter(partition) else { continue };
             let mut id = queue.checkpoint_at(partition, &position)?;
@@ -151,44 +212,106 @@ impl Seeks {
         if let Ok(subscription) = queue.subscription(name) {
             subscription.reporter().seeks.fetch_add(moves.len() as u64, Relaxed);
         }
+        let counter = &SeekCounter::new(queue, moves.len());
         let moves = stream::iter(moves).map(|(partition, checkpoint, guard)| async move {
-            let is_stored = self.move_checkpoint(queue, name, partition, checkpoint).await?;
-            Ok((is_stored && guard.still()).then_some(partition))
+            let mut skipped = Skipped::default();
+            let is_stored = match self.open_worker(queue, name, partition).await {
+                Some(worker) if args.keep_waiting => self.replay(queue, &worker, checkpoint).await,
+                Some(worker) => {
+                    skipped = counter.skipped(&worker, checkpoint.id).await;
+                    self.move_checkpoint(queue, &worker, checkpoint, &mut skipped).await
+                }
+                // The caller asks again. Overwriting the node would discard the record of the waiting messages.
+                None if args.keep_waiting || queue.worker(name, partition).is_some() => Ok(false),
+                None => {
+                    if checkpoint.id != MessageId::MIN {
+                        skipped = Skipped::unknown();
+                    }
+                    self.overwrite_node(queue, name, partition, checkpoint).await.map(|()| true)
+                }
+            };
+            (is_stored.map(|is_stored| (is_stored && guard.still()).then_some(partition)), skipped)
         });
-        let results: Vec<_> = moves.buffer_unordered(CONCURRENT_REQUESTS).collect().await;
-        results.into_iter().filter_map(Result::transpose).collect()
+        let mut results = Vec::new();
+        for (result, part) in moves.buffer_unordered(CONCURRENT_REQUESTS).collect::<Vec<_>>().await {
+            results.extend(result.transpose());
+            skipped.merge(part);
+        }
+        clear_damaged_records(&queue.records, &queue.subscriptions()).await;
+        results.into_iter().collect()
+    }
+
+    async fn open_worker(&self, queue: &Queue, name: &str, partition: i16) -> Option<Arc<SubscriptionWorker>> {
+        queue.worker(name, partition)?;
+        // New options may be replacing the worker at this very moment.
+        let open = || queue.worker(name, partition).filter(|worker| !worker.is_closed());
+        self.broker.registry.wait_for(APPLY_TIMEOUT, open).await
+    }
+
+    /// For a node that is missing or unusable. The reconciler starts a worker once it is overwritten.
+    async fn overwrite_node(&self, queue: &Queue, name: &str, partition: i16, checkpoint: Checkpoint) -> Result<(), Refusal> {
+        let path = paths::checkpoint(queue.name.as_str(), partition, name);
+        queue.unread.begins(partition, name, checkpoint.id.successor());
+        if !self.broker.metadata.create_node(&path, &checkpoint.to_payload()).await? {
+            self.broker.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
+        }
+        // A worker may have started meanwhile, and a standalone broker does not watch the node of one that runs.
+        queue.inbox.push(Change::Checkpoint(name.into(), partition));
+        Ok(())
     }
 
     /// Returns false if the checkpoint could not be stored.
-    async fn move_checkpoint(&self, queue: &Queue, name: &str, partition: i16, checkpoint: Checkpoint) -> Result<bool, Refusal> {
-        if queue.worker(name, partition).is_none() {
-            // The node is missing or unusable. The reconciler starts a worker once it is overwritten.
-            let path = paths::checkpoint(queue.name.as_str(), partition, name);
-            queue.unread.begins(partition, name, checkpoint.id.successor());
-            if !self.broker.metadata.create_node(&path, &checkpoint.to_payload()).await? {
-                self.broker.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
-            }
-            // A worker may have started meanwhile, and a standalone broker does not watch the node of one that runs.
-            queue.inbox.push(Change::Checkpoint(name.into(), partition));
-            return Ok(true);
+    async fn move_checkpoint(
+        &self,
+        queue: &Queue,
+        worker: &Arc<SubscriptionWorker>,
+        checkpoint: Checkpoint,
+        skipped: &mut Skipped,
+    ) -> Result<bool, Refusal> {
+        if worker.is_closed() {
+            // It was replaced during the count, and the next round counts again.
+            *skipped = Skipped::default();
+            return Ok(false);
         }
-        // New options may be replacing the worker at this very moment.
-        let open = || queue.worker(name, partition).filter(|worker| !worker.is_closed());
-        let Some(worker) = self.broker.registry.wait_for(APPLY_TIMEOUT, open).await else { return Ok(false) };
         {
             let _exclusive = queue.checkpoint_moves.lock();
             worker.seek(checkpoint);
+            worker.count_skipped(skipped.messages);
         }
-        queue.waiters.wake_fetches(partition);
+        self.confirm(self.store_checkpoint(queue, worker).await)
+    }
+
+    /// Like [`move_checkpoint`](Self::move_checkpoint), but leaves the messages up to `checkpoint` as they are.
+    async fn replay(&self, queue: &Queue, worker: &Arc<SubscriptionWorker>, checkpoint: Checkpoint) -> Result<bool, Refusal> {
+        let partition = worker.partition();
+        let replayed = {
+            let _exclusive = queue.checkpoint_moves.lock();
+            worker.replay(checkpoint)
+        };
+        match replayed {
+            Ok(()) => {}
+            Err(Unreplayable::NotYet) => return Ok(false),
+            Err(Unreplayable::Damaged) => {
+                let advice = "seek there without --keep-waiting; other partitions may have moved";
+                let message = format!("the record of waiting messages of partition {partition} is damaged: {advice}");
+                return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
+            }
+        }
+        self.confirm(self.store_checkpoint(queue, worker).await && worker.is_replay_stored())
+    }
+
+    async fn store_checkpoint(&self, queue: &Queue, worker: &Arc<SubscriptionWorker>) -> bool {
+        queue.waiters.wake_fetches(worker.partition());
         // This commit moves nothing, and counts as stored once the seek is.
-        let barrier = PullCursor(&worker).commit(MessageId::MIN);
-        self.broker.checkpoints.write_now(&worker).await;
-        let is_stored = PullCursor(&worker).is_stored(barrier) && !worker.is_closed();
-        self.broker
-            .checkpoints
-            .disk_full("the seek applies, but is not stored yet")
-            .filter(|_| !is_stored)
-            .map_or(Ok(is_stored), Err)
+        let barrier = PullCursor(worker).commit(MessageId::MIN);
+        self.broker.checkpoints.write_now(worker).await;
+        PullCursor(worker).is_stored(barrier) && !worker.is_closed()
+    }
+
+    /// Fails if a full disk keeps the seek from being stored, because asking again would not help.
+    fn confirm(&self, is_stored: bool) -> Result<bool, Refusal> {
+        let full = self.broker.checkpoints.disk_full("the seek applies, but is not stored yet");
+        full.filter(|_| !is_stored).map_or(Ok(is_stored), Err)
     }
 
     /// Counts the messages that [`seek`](Self::seek) would replay and skip.
@@ -210,28 +333,15 @@ impl Seeks {
         let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
         // Only the next owner of a partition knows that it has not claimed it yet.
         self.broker.router.check_online(&queue, &args.partitions, "the seek cannot be previewed")?;
-        let filter = queue.subscription(&name).map(|found| found.filter()).unwrap_or_default();
-        let max_inspected = MAX_INSPECTED / args.partitions.len().max(1) as u64;
-        let (mut replayed, mut skipped, mut exact) = (0, 0, true);
+        let counter = SeekCounter::new(&queue, args.partitions.len());
+        let mut replayed = 0;
+        let mut skipped = 0;
+        let mut exact = true;
         for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
-            let target = queue.checkpoint_at(partition, &position)?;
-            let count = |ids| count_between(&*queue.store, partition, &filter, ids, max_inspected);
-            let Some(worker) = queue.worker(&name, partition) else {
-                // With a lost checkpoint, any message may have been delivered before.
-                replayed += count(target.successor()..MessageId::MAX).await?.messages;
-                exact = false;
-                continue;
-            };
-            let split = Unfinished::of(&worker).await.split_at(target);
-            // Of the messages that were read, those that are not unfinished are finished. All later ones are unfinished.
-            skipped += split.before;
-            exact &= split.is_exact;
-            if target != split.end {
-                let between = count(target.min(split.end).successor()..target.max(split.end).successor()).await?;
-                let total = if target < split.end { &mut replayed } else { &mut skipped };
-                *total += between.messages.saturating_sub(split.after);
-                exact &= between.exact;
-            }
+            let effect = counter.preview(&name, partition, queue.checkpoint_at(partition, &position)?).await?;
+            replayed += effect.replayed;
+            skipped += effect.skipped;
+            exact &= effect.is_exact;
         }
         Ok(TSeekPreview::new(to_i64(replayed), to_i64(skipped), exact))
     }

@@ -1,6 +1,5 @@
 //! `skip --key`. A key can have messages in any partition, so the owners of all that the subscriber reads take part.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +13,8 @@ use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
+use crate::peer::ask;
 use crate::peer::calls::SkipOwnedKey;
-use crate::peer::{Access, Route, ask};
 use crate::refusal::Refusal;
 use crate::subscription::{Commands, KeyUnskippable, SkippedKey};
 use crate::wire::to_i64;
@@ -44,15 +43,7 @@ impl KeySkips {
             return Err(not_keyed(&subscriber));
         }
         router.placement().require_of_running(Feature::SKIP_KEY)?;
-        let mut by_owner = BTreeMap::<Option<String>, Vec<i16>>::new();
-        for partition in queue.partitions_or_all(&record.partitions) {
-            let owner = match router.route(&queue, partition, Access::Write) {
-                Route::Local => None,
-                Route::Remote(address) => Some(address),
-                Route::Pending(why) | Route::Offline(why) => return Err(router.offline(format!("nothing is skipped: {why}"))),
-            };
-            by_owner.entry(owner).or_default().push(partition);
-        }
+        let by_owner = router.by_owner(&queue, queue.partitions_or_all(&record.partitions), "nothing is skipped")?;
         let key = args.key;
         let is_dry_run = args.dry_run;
         let all = SkipOwnedKey { queue: queue.name.to_string(), subscriber, key, is_dry_run, partitions: Vec::new() };

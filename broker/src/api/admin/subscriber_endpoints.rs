@@ -34,17 +34,30 @@ impl SubscriberEndpoints {
         signing: Option<Vec<String>>,
         headers: Option<FixedHeaders>,
     ) -> Result<(), Refusal> {
-        if addresses.is_none() && signing.is_none() && headers.is_none() {
-            return record.check_destinations().map_err(Refusal::invalid);
-        }
-        let old = self.read(queue, name, record.secrets).await?;
-        let resolved = self.resolve(old.as_ref(), record, addresses, signing, headers)?;
-        let Some(secrets) = resolved.filter(|new| old.as_ref() != Some(new)) else { return Ok(()) };
+        let Some(secrets) = self.check(queue, name, record, addresses, signing, headers).await? else { return Ok(()) };
         record.secrets = (secrets != Secrets::default()).then(Uuid::new_v4);
         if let Some(id) = record.secrets {
             self.metadata.create(&paths::subscriber_secrets(queue, name, id), &secrets).await?;
         }
         Ok(())
+    }
+
+    /// Like [`prepare`](Self::prepare), but stores nothing. Returns the secrets if they change.
+    pub(super) async fn check(
+        &self,
+        queue: &str,
+        name: &str,
+        record: &mut SubscriptionRecord,
+        addresses: Option<Vec<String>>,
+        signing: Option<Vec<String>>,
+        headers: Option<FixedHeaders>,
+    ) -> Result<Option<Secrets>, Refusal> {
+        if addresses.is_none() && signing.is_none() && headers.is_none() {
+            return record.check_destinations().map(|()| None).map_err(Refusal::invalid);
+        }
+        let old = self.read(queue, name, record.secrets).await?;
+        let resolved = self.resolve(old.as_ref(), record, addresses, signing, headers)?;
+        Ok(resolved.filter(|new| old.as_ref() != Some(new)))
     }
 
     /// Validates a change, sets the record's addresses and returns its secrets, without storing anything. Lost secrets are `None`.

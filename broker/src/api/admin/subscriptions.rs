@@ -1,4 +1,4 @@
-//! Subscriber commands: add, delete, reconfigure, pause and resume.
+//! Subscriber commands: add, delete, reconfigure, pause and unpause.
 
 use std::collections::BTreeMap;
 use std::future::{Ready, ready};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::{Notifications, OPTION_NAMES, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
-use hqueue_protocol::generated::{TErrorCode, TSubscriberChanges};
+use hqueue_protocol::generated::{TErrorCode, TSkippedMessages, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
 use super::subscriber_endpoints::SubscriberEndpoints;
@@ -20,16 +20,14 @@ use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit;
 use crate::peer::SETTLE_TIMEOUT;
-use crate::peer::calls::ReadEvidence;
+use crate::peer::calls::{Narrowing, ReadEvidence};
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::subscription::{Evidence, ResumeVia, Subscription};
+use crate::subscription::{Evidence, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
-/// Twice the default session timeout.
-const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(20);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Includes the time that another broker needs to drain the subscriber's calls.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -78,7 +76,7 @@ impl SubscriptionAdmin {
         let mut options = spec.options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         apply_options(&mut record, &options).map_err(Refusal::invalid)?;
-        self.records.check_notify(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
+        self.records.check_options(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
         let mut features = Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options);
         features.extend(spec.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
         features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
@@ -139,11 +137,16 @@ impl SubscriptionAdmin {
             .await
     }
 
+    pub async fn update(&self, context: RequestContext, args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
+        let rpc::UpdateSubscriberArgs { queue_name, subscriber, changes } = args;
+        self.change(context, rpc::ChangeSubscriberArgs { queue_name, subscriber, changes, dry_run: false }).await.map(drop)
+    }
+
     /// Changes addresses, topics, options and secrets together. Once this returns, this broker starts no call with the old ones.
-    pub async fn update(&self, context: RequestContext, mut args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
+    pub async fn change(&self, context: RequestContext, args: rpc::ChangeSubscriberArgs) -> Result<TSkippedMessages, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
-        let TSubscriberChanges { addresses, topics, options, secrets, filter } = std::mem::take(&mut args.changes);
+        let TSubscriberChanges { addresses, topics, options, secrets, filter } = args.changes;
         let mut options = options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         let only_options = addresses.is_none() && topics.is_none() && filter.is_none() && secrets.is_none() && headers.is_none();
@@ -168,16 +171,26 @@ impl SubscriptionAdmin {
         // Naming the present filter again says that the messages it has missed are not wanted.
         let confirms_filter = topics.as_ref() == Some(&next.topics) && filter == next.options.filter;
         let unchanged = |error| Refusal::invalid(format!("nothing is changed: {error}"));
-        let old_options = next.options.clone();
+        let old = next.clone();
+        next.topics = topics.clone().unwrap_or(next.topics);
         next.options.filter = filter;
         apply_options(&mut next, &options).map_err(unchanged)?;
-        self.records.check_notify(context, &queue, &old_options, &next.options).await?;
-        let mut features = Feature::of_options(&old_options, &next.options);
+        self.records.check_options(context, &queue, &old.options, &next.options).await?;
+        let mut features = Feature::of_options(&old.options, &next.options);
         features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
         features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
         self.broker.router.placement().require(&features).await?;
         let added = addresses.as_ref().map_or(0, Vec::len).saturating_sub(next.addresses.len());
         let _memory = (added > 0).then(|| self.positions.admit(&queue, name, &[], added)).transpose()?;
+        let sets_filter = topics.is_some() || next.options.filter != old.options.filter;
+        let skipped = match Narrowing::by_operator(&queue, name, &old, &next).filter(|_| sets_filter) {
+            Some(narrowing) => narrowing.report(&queue, &self.broker.router).await,
+            None => TSkippedMessages::new(0, true, None),
+        };
+        if args.dry_run {
+            self.endpoints.check(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
+            return Ok(skipped);
+        }
         self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
         let change = |record: &mut SubscriberRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
@@ -195,20 +208,26 @@ impl SubscriptionAdmin {
         let updated = self.records.update(&queue, name, change).await;
         let mut applied = Ok(());
         if let Ok(SubscriptionRecord { addresses, .. }) = &updated {
+            if let Some(warning) = &skipped.warning {
+                tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
+            }
+            let args = no_changes(&queue, name);
             let local = self.update_local(context, args.clone()).await;
             if only_options {
                 self.settle(&queue, name).await;
             } else {
                 // A broker with the old topics would skip a message that is put after we report success.
-                applied = local.and(self.broker.router.broadcast_all::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await);
+                applied = local.and(self.broker.router.broadcast_all::<rpc::UpdateSubscriber>(&args, UPDATE_TIMEOUT).await);
             }
             tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "subscriber settings changed");
         }
         self.endpoints.prune(queue.name.as_str(), name).await;
         updated?;
         applied.map_err(|why| {
-            Refusal::in_progress(format!("subscriber {name} is changed, but not every broker has confirmed it: {why}"))
-        })
+            let effect = skipped.warning.as_ref().map(|warning| format!("; {warning}")).unwrap_or_default();
+            Refusal::in_progress(format!("subscriber {name} is changed, but not every broker has confirmed it: {why}{effect}"))
+        })?;
+        Ok(skipped)
     }
 
     /// Waits until this broker has applied the stored record.
@@ -229,44 +248,8 @@ impl SubscriptionAdmin {
         Ok(())
     }
 
-    /// Resumes delivery, and ends the waits on every broker. A partition that has no owner finds the command in the record later.
-    pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        self.records.note_resume(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;
-        self.set_paused(&args.queue_name, &args.subscriber, false).await?;
-        self.resume_local(context, args.clone()).await?;
-        let Some(cluster) = self.broker.router.placement().cluster() else { return Ok(()) };
-        let members = cluster.members.brokers();
-        let mut silent = Vec::new();
-        for (broker, result) in self.broker.router.broadcast::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await {
-            match result {
-                Err(refusal) if refusal.code == TErrorCode::OFFLINE => silent.push((broker, refusal)),
-                other => other?,
-            }
-        }
-        // A broker that has just died is a member until its session ends.
-        let may_be_blocked = |(broker, _): &&(String, Refusal)| {
-            let current = cluster.members.brokers();
-            current.get(broker).zip(members.get(broker)).is_some_and(|(now, before)| now.session == before.session)
-                && queue.assignment().is_some_and(|assignment| assignment.partitions_of(broker).next().is_some())
-        };
-        self.broker.registry.wait_until(DEPARTURE_TIMEOUT, || !silent.iter().any(|peer| may_be_blocked(&peer))).await;
-        let Some((broker, why)) = silent.iter().find(may_be_blocked) else { return Ok(()) };
-        let name = String::from_utf8_lossy(&args.subscriber);
-        Err(Refusal::offline(format!(
-            "subscriber {name} is resumed, but may still be blocked on {broker}; repeat the command: {why}"
-        )))
-    }
-
-    pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
-        let queue = self.broker.registry.find(&args.queue_name).await?;
-        let name = &*String::from_utf8_lossy(&args.subscriber);
-        if let Ok(subscription) = queue.subscription(name) {
-            subscription.resume(ResumeVia::Call, self.records.last_resume(&queue, name).await?);
-            // The waits would come back after a crash until their end is stored.
-            subscription.store_checkpoints().await;
-        }
-        Ok(())
+    pub async fn unpause(&self, _: RequestContext, args: rpc::UnpauseSubscriberArgs) -> Result<(), Refusal> {
+        self.set_paused(&args.queue_name, &args.subscriber, false).await
     }
 
     /// Answers at once, because a failed call on the other broker waits for it.
@@ -276,7 +259,7 @@ impl SubscriptionAdmin {
         ready(Ok(queue.and_then(|queue| Some(queue.subscription(&subscriber).ok()?.evidence()))))
     }
 
-    async fn set_paused(&self, queue: &[u8], name: &[u8], paused: bool) -> Result<(), Refusal> {
+    pub(super) async fn set_paused(&self, queue: &[u8], name: &[u8], paused: bool) -> Result<(), Refusal> {
         let (queue, name) = (self.broker.registry.find(queue).await?, &*String::from_utf8_lossy(name));
         let _lock = self.records.lock(&queue, name).await?;
         let change = |record: &mut SubscriberRecord| {
@@ -295,11 +278,7 @@ impl SubscriptionAdmin {
 
     /// Waits until every broker runs the subscriber as stored.
     async fn settle(&self, queue: &Queue, name: &str) {
-        let args = rpc::UpdateSubscriberArgs {
-            queue_name: queue.wire_name(),
-            subscriber: name.into(),
-            changes: TSubscriberChanges::default(),
-        };
+        let args = no_changes(queue, name);
         tokio::join!(self.wait_until_running(queue, name), self.broker.router.settle::<rpc::UpdateSubscriber>(&args));
     }
 
@@ -325,6 +304,11 @@ impl SubscriptionAdmin {
         subscription.reporter().calls.forget();
         Ok(true)
     }
+}
+
+/// The arguments of `update_local`, which reads the changes from the record.
+fn no_changes(queue: &Queue, name: &str) -> rpc::UpdateSubscriberArgs {
+    rpc::UpdateSubscriberArgs { queue_name: queue.wire_name(), subscriber: name.into(), changes: TSubscriberChanges::default() }
 }
 
 /// Removes the webhook headers from the options, which are logged and stored in the open.

@@ -22,6 +22,9 @@ use crate::peer::calls::Narrowing;
 use crate::reconcile::{shown_until, unapplied_options};
 use crate::refusal::Refusal;
 
+/// The subscriber to which the task layer of every SDK attaches its workers.
+const TASKS_SUBSCRIBER: &str = "tasks";
+
 /// The subscription that a registration asks for.
 #[derive(Debug)]
 pub struct Wanted {
@@ -30,6 +33,7 @@ pub struct Wanted {
     options: BTreeMap<String, String>,
     /// The process has been registered before.
     is_returning: bool,
+    runs_tasks: bool,
     start: Position,
     partition_starts: BTreeMap<i16, Position>,
 }
@@ -57,7 +61,8 @@ impl Wanted {
         };
         record.options.filter = filters::of_subscriber(request.filter)?;
         check_size(&record)?;
-        Ok(Self { name, record, options: request.options.unwrap_or_default(), is_returning, start, partition_starts })
+        let runs_tasks = name == TASKS_SUBSCRIBER && request.worker_i_d.is_some();
+        Ok(Self { name, record, options: request.options.unwrap_or_default(), is_returning, runs_tasks, start, partition_starts })
     }
 
     /// The topics for the registration's znodes. With a filter there are none, since an older broker would skip all others.
@@ -123,10 +128,16 @@ impl Enrollment {
 
     async fn create(&self, context: RequestContext, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
         let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
+        let mut defaults = SubscriptionConfig::for_new_subscription();
+        if wanted.runs_tasks && queue.name.dead_letter_of().is_none() {
+            // An older broker ignores the option until it is upgraded, so as a default it does not keep a worker from starting.
+            for options in [&mut defaults, &mut record.options] {
+                options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
+            }
+        }
         apply_options(&mut record, &wanted.options).map_err(Refusal::invalid)?;
         record.consumer_options = record.options.texts_of(wanted.options.keys().map(String::as_str));
-        let defaults = SubscriptionConfig::for_new_subscription();
-        self.records.check_notify(context, queue, &defaults, &record.options).await?;
+        self.records.check_options(context, queue, &defaults, &record.options).await?;
         self.router.placement().require(&Feature::of_options(&defaults, &record.options)).await?;
         let _memory =
             self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
@@ -150,7 +161,7 @@ impl Enrollment {
             }
             Err(error) => return Err(Refusal::invalid(error)),
         };
-        let warning = match Narrowing::of(queue, name, stored, &wanted.record.topics) {
+        let warning = match Narrowing::by_process(queue, name, stored, &wanted.record.topics) {
             // While other processes run, their topics are still delivered.
             Some(change) if !self.records.is_registered(queue, name).await? => change.warning(queue, &self.router).await,
             _ => None,

@@ -18,7 +18,7 @@ use crate::catalog::Queue;
 use crate::cluster::{Feature, Lease};
 use crate::memory::ConsumerMemory;
 use crate::peer::RegistrationArgs;
-use crate::peer::calls::{FindPassed, ForwardedRenew, ForwardedUnsubscribe, Narrowing};
+use crate::peer::calls::{FindPassed, ForwardedRenew, ForwardedUnsubscribe, Narrowing, Skipped};
 use crate::refusal::Refusal;
 use crate::subscription::{AttachedConsumers, Subscription};
 use crate::wire::to_i64;
@@ -139,8 +139,9 @@ impl Registrations {
         Ok(TPrepared::new(wanted.member_topics(), wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
     }
 
-    pub async fn count_skipped(&self, _: RequestContext, change: Narrowing) -> Result<Option<u64>, Refusal> {
-        change.count(&*self.broker.registry.find(change.queue.as_bytes()).await?, &self.broker.router).await
+    pub async fn count_skipped(&self, _: RequestContext, change: Narrowing) -> Result<Skipped, Refusal> {
+        let queue = self.broker.registry.find(change.queue.as_bytes()).await?;
+        Ok(change.count_local(&queue, &self.broker.router).await)
     }
 
     pub async fn find_passed(&self, _: RequestContext, question: FindPassed) -> Result<Option<PassedMessages>, Refusal> {

@@ -90,6 +90,9 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         delivered: sum(a.delivered, b.delivered),
         failed: sum(a.failed, b.failed),
         expired_messages: sum(a.expired_messages, b.expired_messages),
+        // A broker before 0.1.4 has only the count since its start.
+        total_expired: sum(a.total_expired.or(a.expired_messages), b.total_expired.or(b.expired_messages)),
+        total_skipped: sum(a.total_skipped, b.total_skipped),
         dead_lettered: sum(a.dead_lettered, b.dead_lettered),
         last_error,
         last_error_time,

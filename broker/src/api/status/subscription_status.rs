@@ -90,6 +90,8 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         delivered: read(&counters.delivered),
         failed: read(&counters.failed),
         expired_messages: read(&counters.expired),
+        total_expired: Some(to_i64(workers.iter().map(|worker| worker.discards().expired).fold(0, u64::saturating_add))),
+        total_skipped: Some(to_i64(workers.iter().map(|worker| worker.discards().skipped).fold(0, u64::saturating_add))),
         dead_lettered: Some(to_i64(counters.dead_lettered.load(Ordering::Relaxed))),
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),

@@ -4,5 +4,7 @@ pub mod filters;
 pub mod narrowing;
 pub mod notify_target;
 pub mod positions;
+mod skipped;
 pub mod subscriber_records;
+pub mod unfinished;
 pub mod widening;

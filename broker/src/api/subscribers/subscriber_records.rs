@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
-use hqueue_metadata::{OptionError, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
+use hqueue_metadata::{GiveUpAfter, OptionError, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::{MutexGuard, oneshot};
@@ -88,13 +88,16 @@ impl SubscriberRecords {
     }
 
     /// Checks that the request may change a subscriber's options from `old` to `new`.
-    pub async fn check_notify(
+    pub async fn check_options(
         &self,
         context: RequestContext,
         queue: &Queue,
         old: &SubscriptionConfig,
         new: &SubscriptionConfig,
     ) -> Result<(), Refusal> {
+        if new.give_up_after() != GiveUpAfter::Never && queue.name.dead_letter_of().is_some() {
+            return Err(Refusal::invalid(format!("give-up-after needs a dead-letter queue, and {} has none", queue.name)));
+        }
         let Some(target) = NotifyTarget::of_change(old, new) else { return Ok(()) };
         target.check(&self.broker, context, queue.name.as_str()).await
     }

@@ -3,11 +3,15 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use hqueue_json::{NewSubscriber, SeekPreview, SubscriberChanges, SubscriberDetails, SubscriberList};
+use axum::response::{IntoResponse, Response};
+use hqueue_json::{NewSubscriber, SeekPreview, SkippedMessages, SubscriberChanges, SubscriberDetails, SubscriberList};
+use hqueue_protocol::generated::TSkippedMessages;
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset};
+use super::extract::{
+    Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, boolean, call, restore_offset,
+};
 use super::invalid_body::Example;
 use crate::api::BACKWARD_ONLY;
 use crate::refusal::Refusal;
@@ -17,7 +21,9 @@ routes! {
     "/queues/{queue}/subscribers" => get(list_subscribers).post(add_subscriber),
     "/queues/{queue}/subscribers/{subscriber}" => get(describe_subscriber).patch(update_subscriber).delete(delete_subscriber),
     "/queues/{queue}/subscribers/{subscriber}/pause" => post(pause),
+    "/queues/{queue}/subscribers/{subscriber}/unpause" => post(unpause),
     "/queues/{queue}/subscribers/{subscriber}/resume" => post(resume),
+    "/queues/{queue}/subscribers/{subscriber}/resume-key" => post(resume_key),
     "/queues/{queue}/subscribers/{subscriber}/seek" => get(preview_seek).post(seek),
     "/queues/{queue}/subscribers/{subscriber}/skip" => post(skip),
     "/queues/{queue}/subscribers/{subscriber}/skip-key" => post(skip_key),
@@ -71,20 +77,30 @@ pub(super) async fn details(client: &Client, SubscriberPath { queue, subscriber 
 #[cfg_attr(test, utoipa::path(
     patch,
     path = "/queues/{queue}/subscribers/{subscriber}",
-    params(SubscriberPath),
+    params(SubscriberPath, DryRun),
     request_body = SubscriberChanges,
-    responses((status = 204))
+    responses(
+        (status = 200, description = "The result of a dry run", body = SkippedMessages),
+        (status = 204, headers(
+            ("hq-skipped" = i64, description = "The number of unfinished messages that the new filter skips"),
+            ("hq-warning" = String, description = "How to get them back, if there may be any")
+        ))
+    )
 ))]
 async fn update_subscriber(
     client: Client,
     Path(path): Path<SubscriberPath>,
-    _: NoQuery,
+    Query(query): Query<DryRun>,
     JsonBody(body): JsonBody<SubscriberChanges>,
-) -> Result<StatusCode> {
-    let args =
-        rpc::UpdateSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), changes: body.into() };
-    call!(client.subscriptions.update(args))?;
-    Ok(StatusCode::NO_CONTENT)
+) -> Result<Response> {
+    let args = rpc::ChangeSubscriberArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        changes: body.into(),
+        dry_run: query.dry_run,
+    };
+    let skipped = call!(client.subscriptions.change(args))?;
+    Ok(if query.dry_run { Json(SkippedMessages::from(skipped)).into_response() } else { skipped_in_headers(skipped) })
 }
 
 /// Delete a subscriber and its checkpoints
@@ -103,12 +119,62 @@ async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: 
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Resume delivery, and retry a message that blocks it
-#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/resume", params(SubscriberPath), responses((status = 204))))]
-async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
-    let args = rpc::ResumeSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
-    call!(client.subscriptions.resume(args))?;
+/// End a pause, keeping due times and attempts
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/unpause", params(SubscriberPath), responses((status = 204))))]
+async fn unpause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
+    let args = rpc::UnpauseSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+    call!(client.subscriptions.unpause(args))?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// End a pause and every wait, and retry failed messages from their first attempt
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/resume",
+    params(SubscriberPath),
+    responses((status = 204, headers(("hq-waits-ended" = i64, description = "The number of waits that were ended"))))
+))]
+async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<Response> {
+    let args = rpc::EndWaitsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+    let waits = call!(client.subscriptions.end_waits(args))?.waits.unwrap_or_default();
+    Ok((StatusCode::NO_CONTENT, [("hq-waits-ended", waits.to_string())]).into_response())
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+struct ResumeKey {
+    /// An empty key selects the messages that have none.
+    key: String,
+}
+
+impl Example for ResumeKey {
+    const EXAMPLE: &'static str = r#"{"key": "customer-7"}"#;
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct ResumedKey {
+    /// The number of partitions in which the key was waiting.
+    waits: i64,
+}
+
+/// End the wait of one key
+#[cfg_attr(test, utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/resume-key",
+    params(SubscriberPath),
+    request_body = ResumeKey,
+    responses((status = 200, body = ResumedKey))
+))]
+async fn resume_key(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    _: NoQuery,
+    JsonBody(body): JsonBody<ResumeKey>,
+) -> Result<Json<ResumedKey>> {
+    let args = rpc::ResumeKeyArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), key: body.key.into() };
+    Ok(Json(ResumedKey { waits: call!(client.subscriptions.resume_key(args))?.waits.unwrap_or_default() }))
 }
 
 #[derive(Deserialize)]
@@ -120,6 +186,9 @@ struct SeekQuery {
     position: String,
     #[serde(default)]
     partition: Vec<i16>,
+    /// Preview a seek with `keep_waiting`, which skips nothing.
+    #[serde(default, deserialize_with = "boolean")]
+    keep_waiting: bool,
 }
 
 /// Count the messages that a seek would replay and skip
@@ -140,7 +209,11 @@ async fn preview_seek(
         position: restore_offset(query.position),
         partitions: query.partition,
     };
-    Ok(Json(call!(client.seeks.preview_seek(args))?.into()))
+    let mut preview = call!(client.seeks.preview_seek(args))?;
+    if query.keep_waiting {
+        preview.skipped = Some(0);
+    }
+    Ok(Json(preview.into()))
 }
 
 #[derive(Deserialize)]
@@ -154,6 +227,9 @@ struct Seek {
     /// Skip nothing: a partition with an unfinished message before the position starts again at that message.
     #[serde(default)]
     backward_only: bool,
+    /// Replay from the position, and leave the messages before it as they are, finished or waiting.
+    #[serde(default)]
+    keep_waiting: bool,
 }
 
 impl Example for Seek {
@@ -166,25 +242,30 @@ impl Example for Seek {
     path = "/queues/{queue}/subscribers/{subscriber}/seek",
     params(SubscriberPath),
     request_body = Seek,
-    responses((status = 204))
+    responses((status = 204, headers(
+        ("hq-skipped" = i64, description = "The number of unfinished messages that were skipped"),
+        ("hq-warning" = String, description = "How to get them back, if there may be any")
+    )))
 ))]
-async fn seek(
-    client: Client,
-    Path(path): Path<SubscriberPath>,
-    _: NoQuery,
-    JsonBody(body): JsonBody<Seek>,
-) -> Result<StatusCode> {
+async fn seek(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, JsonBody(body): JsonBody<Seek>) -> Result<Response> {
     if body.partitions.as_ref().is_some_and(Vec::is_empty) {
         return Err(Refusal::invalid("`partitions` is empty: omit it to move all partitions").into());
     }
-    let args = rpc::SeekSubscriberArgs {
+    let args = rpc::MoveSubscriberArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
         position: if body.backward_only { format!("{BACKWARD_ONLY}{}", body.position) } else { body.position },
         partitions: body.partitions.unwrap_or_default(),
+        keep_waiting: body.keep_waiting,
     };
-    call!(client.seeks.seek(args))?;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(skipped_in_headers(call!(client.seeks.move_subscriber(args))?))
+}
+
+/// Clients expect the status 204 from these routes, which allows no body.
+fn skipped_in_headers(skipped: TSkippedMessages) -> Response {
+    let count = [("hq-skipped", skipped.messages.unwrap_or_default().to_string())];
+    let warning = skipped.warning.map(|warning| [("hq-warning", warning)]);
+    (StatusCode::NO_CONTENT, count, warning, ()).into_response()
 }
 
 #[derive(Deserialize)]

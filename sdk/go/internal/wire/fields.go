@@ -459,6 +459,8 @@ const (
 	SubscriptionStatusFilter            = 30
 	SubscriptionStatusExactTopics       = 31
 	SubscriptionStatusPartitions        = 32
+	SubscriptionStatusTotalExpired      = 33
+	SubscriptionStatusTotalSkipped      = 34
 )
 
 // TPartitionStatus
@@ -587,6 +589,19 @@ const (
 	SeekPreviewReplayed = 1
 	SeekPreviewSkipped  = 2
 	SeekPreviewExact    = 3
+)
+
+// TSkippedMessages
+const (
+	SkippedMessagesMessages = 1
+	SkippedMessagesExact    = 2
+	SkippedMessagesWarning  = 3
+)
+
+// TEndedWaits
+const (
+	EndedWaitsWaits = 1
+	EndedWaitsExact = 2
 )
 
 // TKeptLetter
@@ -1033,6 +1048,42 @@ const (
 	ExplainDelayedArgsQueueName  = 1
 	ExplainDelayedArgsHandle     = 2
 	ExplainDelayedArgsSubscriber = 3
+)
+
+// The arguments of unpauseSubscriber
+const (
+	UnpauseSubscriberArgsQueueName  = 1
+	UnpauseSubscriberArgsSubscriber = 2
+)
+
+// The arguments of endWaits
+const (
+	EndWaitsArgsQueueName  = 1
+	EndWaitsArgsSubscriber = 2
+)
+
+// The arguments of resumeKey
+const (
+	ResumeKeyArgsQueueName  = 1
+	ResumeKeyArgsSubscriber = 2
+	ResumeKeyArgsKey        = 3
+)
+
+// The arguments of moveSubscriber
+const (
+	MoveSubscriberArgsQueueName   = 1
+	MoveSubscriberArgsSubscriber  = 2
+	MoveSubscriberArgsPosition    = 3
+	MoveSubscriberArgsPartitions  = 4
+	MoveSubscriberArgsKeepWaiting = 5
+)
+
+// The arguments of changeSubscriber
+const (
+	ChangeSubscriberArgsQueueName  = 1
+	ChangeSubscriberArgsSubscriber = 2
+	ChangeSubscriberArgsChanges    = 3
+	ChangeSubscriberArgsDryRun     = 4
 )
 
 // The arguments of addDeadLetter

@@ -9,6 +9,7 @@ use hqueue_protocol::duration;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 
+use super::moved_keys;
 use crate::api::CONCURRENT_REQUESTS;
 use crate::catalog::Queue;
 use crate::time::Moment;
@@ -65,6 +66,9 @@ pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str, i
     if may_expire && expiring > 0 {
         let when = if is_held { "at the next start without --hold-delivery" } else { "immediately" };
         sentences.push(format!("Messages of {name}{place} that expire {when}: about {expiring}."));
+    }
+    if new.partitions > old.partitions {
+        sentences.extend(moved_keys::sentence(queue, new.partitions, place).await);
     }
     if new.partitions > old.partitions && (!queue.delayed.wait_until_loaded().await || queue.delayed.summary().messages > 0) {
         sentences.push(format!(

@@ -4,6 +4,7 @@
 //! interrupted command completes it.
 
 mod consequences;
+mod moved_keys;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

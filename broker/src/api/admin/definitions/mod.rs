@@ -164,7 +164,12 @@ impl Definitions<'_> {
                     .notices
                     .push(format!("subscriber {subscriber} keeps the topics and partitions that its consumers have chosen"));
             }
-            let (new, settings, consequences) = (plan.is_new, plan.differences(), plan.consequences());
+            let new = plan.is_new;
+            let settings = plan.differences();
+            let consequences = match &open {
+                Some(queue) if !new => plan.consequences(queue, &subscriber, &self.subscriptions.broker.router).await,
+                _ => Vec::new(),
+            };
             if new || !settings.is_empty() {
                 report.changes.push(Change {
                     queue: name.clone(),
@@ -277,7 +282,7 @@ impl Definitions<'_> {
         Ok(plan)
     }
 
-    /// Disables and pauses first, and enables and resumes last, so that nothing is delivered under settings that are half applied.
+    /// Disables and pauses first, and enables and unpauses last, so that nothing is delivered under settings that are half applied.
     /// Schedules are puts, so they are declared while the queue is enabled.
     async fn execute(
         self,
@@ -324,8 +329,8 @@ impl Definitions<'_> {
             caller.run(args, |context, args| admin.update(context, args)).await?;
         }
         if pause == Some(false) {
-            let args = rpc::ResumeSubscriberArgs { queue_name: queue.into(), subscriber: name.into() };
-            caller.run(args, |context, args| admin.resume(context, args)).await?;
+            let args = rpc::UnpauseSubscriberArgs { queue_name: queue.into(), subscriber: name.into() };
+            caller.run(args, |context, args| admin.unpause(context, args)).await?;
         }
         Ok(())
     }

@@ -14,8 +14,11 @@ use crate::api::admin::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::notify_target::NotifyTarget;
 use crate::api::subscribers::positions::parse_position;
+use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit;
+use crate::peer::Router;
+use crate::peer::calls::Narrowing;
 use crate::refusal::Refusal;
 use crate::webhook::{FixedHeaders, HEADERS_OPTION, Secrets};
 
@@ -195,14 +198,20 @@ impl SubscriberPlan {
         all
     }
 
-    pub(super) fn consequences(&self) -> Vec<String> {
-        let (old, new) = (&self.old.record, &self.new.record);
-        let unblocks = (old.options.on_poison, new.options.on_poison) == (OnPoison::Block, OnPoison::DeadLetter);
-        let sentences = [
-            (!selects_all_of(new, old), "Messages that no longer match are skipped, including those that are waiting."),
-            (unblocks, "Messages that block a partition become dead letters, and later ones overtake them."),
-        ];
-        sentences.into_iter().filter(|(applies, _)| *applies && !self.is_new).map(|(_, sentence)| sentence.to_owned()).collect()
+    /// For a subscriber that exists.
+    pub(super) async fn consequences(&self, queue: &Queue, name: &str, router: &Router) -> Vec<String> {
+        let old = &self.old.record;
+        let new = &self.new.record;
+        let mut sentences = Vec::new();
+        let sets_filter = new.topics != old.topics || new.options.filter != old.options.filter;
+        if let Some(narrowing) = Narrowing::by_operator(queue, name, old, new).filter(|_| sets_filter) {
+            sentences.push("Messages that no longer match are skipped, including those that are waiting.".to_owned());
+            sentences.extend(narrowing.report(queue, router).await.warning.map(|warning| format!("At present, {warning}.")));
+        }
+        if (old.options.on_poison, new.options.on_poison) == (OnPoison::Block, OnPoison::DeadLetter) {
+            sentences.push("Messages that block a partition become dead letters, and later ones overtake them.".to_owned());
+        }
+        sentences
     }
 
     /// What every broker must support.
@@ -225,7 +234,7 @@ impl SubscriberPlan {
                 || (!self.is_new && (new.topics != old.topics || new.options.filter != old.options.filter)))
     }
 
-    /// Whether to pause or to resume it.
+    /// Whether to pause or to unpause it.
     pub(super) fn pause(&self) -> Option<bool> {
         Some(self.new.record.paused).filter(|paused| *paused != self.old.record.paused)
     }
@@ -264,18 +273,6 @@ impl SubscriberPlan {
             filter,
         }
     }
-}
-
-/// Whether every message that `old` selects is also selected by `new`.
-fn selects_all_of(new: &SubscriptionRecord, old: &SubscriptionRecord) -> bool {
-    let (filter, before, topics) = (&new.options.filter, &old.options.filter, BTreeSet::from_iter(&new.topics));
-    let has_all_topics =
-        |record: &SubscriptionRecord| record.topics.is_empty() && record.options.filter.topic_prefixes.is_empty();
-    let has_prefix = |topic: &Vec<u8>| filter.topic_prefixes.iter().any(|prefix| topic.starts_with(prefix));
-    let keeps_listed = old.topics.iter().all(|topic| topics.contains(topic) || has_prefix(topic))
-        && before.topic_prefixes.iter().all(has_prefix);
-    (has_all_topics(new) || (!has_all_topics(old) && keeps_listed))
-        && filter.headers.iter().all(|(name, value)| before.headers.get(name) == Some(value))
 }
 
 /// Returns `None` for the mask, which keeps what is stored.

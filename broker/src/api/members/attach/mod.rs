@@ -126,9 +126,9 @@ impl Attachments {
 /// Takes a worker's id and jobs out of the request, which is kept for as long as the stream.
 fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory: Reservation) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
-    let Some(id) = request.worker_i_d.take() else { return Ok(Link::default()) };
+    let Some(id) = &request.worker_i_d else { return Ok(Link::default()) };
     if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Err(Refusal::invalid(format!("invalid worker id: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
     }
-    Ok(Link::for_worker(Worker::new(&id, consumer_id, host), running, memory))
+    Ok(Link::for_worker(Worker::new(id, consumer_id, host), running, memory))
 }

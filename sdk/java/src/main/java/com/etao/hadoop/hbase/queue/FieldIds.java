@@ -377,6 +377,8 @@ final class FieldIds {
   static final int SUBSCRIPTION_STATUS_FILTER = 30;
   static final int SUBSCRIPTION_STATUS_EXACT_TOPICS = 31;
   static final int SUBSCRIPTION_STATUS_PARTITIONS = 32;
+  static final int SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
+  static final int SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
 
   // TPartitionStatus
   static final int PARTITION_STATUS_PARTITION = 1;
@@ -479,6 +481,15 @@ final class FieldIds {
   static final int SEEK_PREVIEW_REPLAYED = 1;
   static final int SEEK_PREVIEW_SKIPPED = 2;
   static final int SEEK_PREVIEW_EXACT = 3;
+
+  // TSkippedMessages
+  static final int SKIPPED_MESSAGES_MESSAGES = 1;
+  static final int SKIPPED_MESSAGES_EXACT = 2;
+  static final int SKIPPED_MESSAGES_WARNING = 3;
+
+  // TEndedWaits
+  static final int ENDED_WAITS_WAITS = 1;
+  static final int ENDED_WAITS_EXACT = 2;
 
   // TKeptLetter
   static final int KEPT_LETTER_SUBSCRIBER = 1;
@@ -785,6 +796,32 @@ final class FieldIds {
   static final int EXPLAIN_DELAYED_ARGS_QUEUE_NAME = 1;
   static final int EXPLAIN_DELAYED_ARGS_HANDLE = 2;
   static final int EXPLAIN_DELAYED_ARGS_SUBSCRIBER = 3;
+
+  // The arguments of unpauseSubscriber
+  static final int UNPAUSE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+  static final int UNPAUSE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+
+  // The arguments of endWaits
+  static final int END_WAITS_ARGS_QUEUE_NAME = 1;
+  static final int END_WAITS_ARGS_SUBSCRIBER = 2;
+
+  // The arguments of resumeKey
+  static final int RESUME_KEY_ARGS_QUEUE_NAME = 1;
+  static final int RESUME_KEY_ARGS_SUBSCRIBER = 2;
+  static final int RESUME_KEY_ARGS_KEY = 3;
+
+  // The arguments of moveSubscriber
+  static final int MOVE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+  static final int MOVE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+  static final int MOVE_SUBSCRIBER_ARGS_POSITION = 3;
+  static final int MOVE_SUBSCRIBER_ARGS_PARTITIONS = 4;
+  static final int MOVE_SUBSCRIBER_ARGS_KEEP_WAITING = 5;
+
+  // The arguments of changeSubscriber
+  static final int CHANGE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
+  static final int CHANGE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
+  static final int CHANGE_SUBSCRIBER_ARGS_CHANGES = 3;
+  static final int CHANGE_SUBSCRIBER_ARGS_DRY_RUN = 4;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
