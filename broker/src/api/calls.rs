@@ -102,12 +102,12 @@ macro_rules! client_calls {
                 audit format!("{}{}", details::subscriber_changes(&a.changes), dry_run(a.dry_run));
             PauseSubscriber(a: PauseSubscriberArgs) -> subscriptions.pause
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-            ResumeSubscriber(a: ResumeSubscriberArgs) -> subscriptions.resume
+            ResumeSubscriber(a: ResumeSubscriberArgs) -> resumes.resume
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             UnpauseSubscriber(a: UnpauseSubscriberArgs) -> subscriptions.unpause
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-            EndWaits(a: EndWaitsArgs) -> subscriptions.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
-            ResumeKey(a: ResumeKeyArgs) -> subscriptions.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
+            EndWaits(a: EndWaitsArgs) -> resumes.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            ResumeKey(a: ResumeKeyArgs) -> resumes.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}", shown(&a.key));
             DeleteSubscriber(a: DeleteSubscriberArgs) -> subscriptions.delete
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";

@@ -35,6 +35,7 @@ use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
 use self::admin::named_puts::NamedPuts;
 use self::admin::queues::QueueAdmin;
+use self::admin::resume::Resumes;
 pub use self::admin::seek::BACKWARD_ONLY;
 use self::admin::seek::Seeks;
 use self::admin::skip_key::KeySkips;
@@ -97,7 +98,8 @@ pub struct Api {
     queues: QueueAdmin,
     alter: QueueAlter,
     leftovers: Arc<Leftovers>,
-    subscriptions: SubscriptionAdmin,
+    subscriptions: Arc<SubscriptionAdmin>,
+    resumes: Resumes,
     positions: Arc<Positions>,
     seeks: Seeks,
     key_skips: KeySkips,
@@ -144,6 +146,8 @@ impl Api {
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
+        let subscriptions =
+            Arc::new(SubscriptionAdmin::new(broker(), records(), endpoints, Arc::clone(&positions), Arc::clone(&registrations)));
         Self {
             producer: Producer::new(broker()),
             max_message_bytes: memory.max_message_bytes,
@@ -156,13 +160,8 @@ impl Api {
             queues: QueueAdmin::new(broker(), Arc::clone(&leftovers), Arc::clone(&delayed)),
             alter: QueueAlter::new(broker(), records()),
             leftovers,
-            subscriptions: SubscriptionAdmin::new(
-                broker(),
-                records(),
-                endpoints,
-                Arc::clone(&positions),
-                Arc::clone(&registrations),
-            ),
+            resumes: Resumes::new(broker(), records(), Arc::clone(&subscriptions)),
+            subscriptions,
             attempts: Attempts::new(broker(), records(), Arc::clone(&messages)),
             jobs: JobLists::new(broker(), records()),
             delayed_explainer: DelayedExplainer::new(broker(), records(), Arc::clone(&messages)),
@@ -258,6 +257,10 @@ impl Api {
 
     pub fn seeks(&self) -> &Seeks {
         &self.seeks
+    }
+
+    pub fn resumes(&self) -> &Resumes {
+        &self.resumes
     }
 
     pub fn key_skips(&self) -> &KeySkips {

@@ -44,7 +44,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
     }
     answer! {
         calls::AwaitMessages => poller.await_local,
-        calls::CountWaits => subscriptions.count_waits,
+        calls::CountWaits => resumes.count_waits,
         calls::FindFormerLetters => messages.find_former_letters,
         calls::FindPassed => registrations.find_passed,
         calls::ForgetWaiting => leftovers.forget_local,
@@ -58,7 +58,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadSighting => censuses.sighting_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
-        calls::ResumeOwnedKey => subscriptions.resume_key_local,
+        calls::ResumeOwnedKey => resumes.resume_key_local,
         calls::SeekPart => seeks.seek_part,
         calls::SkipOwnedKey => key_skips.skip_local,
     }
@@ -76,7 +76,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         rpc::SeekOwned => seeks.seek_owned,
         rpc::PreviewSeek => seeks.preview_seek_local,
         rpc::DeleteSubscriber => subscriptions.delete_local,
-        rpc::ResumeSubscriber => subscriptions.resume_local,
+        rpc::ResumeSubscriber => resumes.resume_local,
         rpc::UpdateSubscriber => subscriptions.update_local,
         rpc::QueueStatus => status.queue_local,
         rpc::SubscriberStatus => status.subscriber_local,

@@ -14,7 +14,7 @@ pub mod leftovers;
 pub mod messages;
 pub mod named_puts;
 pub mod queues;
-mod resume;
+pub mod resume;
 pub mod seek;
 mod seek_count;
 pub mod skip_key;

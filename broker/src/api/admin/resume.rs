@@ -1,5 +1,6 @@
 //! `resume`, which ends the waits of a subscriber or of one of its keys.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,6 +11,8 @@ use hqueue_protocol::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::subscriptions::SubscriptionAdmin;
+use crate::api::context::Context;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
 use crate::cluster::Feature;
@@ -28,7 +31,18 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-impl SubscriptionAdmin {
+#[derive(Debug)]
+pub struct Resumes {
+    broker: Arc<Context>,
+    records: Arc<SubscriberRecords>,
+    subscriptions: Arc<SubscriptionAdmin>,
+}
+
+impl Resumes {
+    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, subscriptions: Arc<SubscriptionAdmin>) -> Self {
+        Self { broker, records, subscriptions }
+    }
+
     /// Like [`resume`](Self::resume). The waits are counted first, because a broker ends them as soon as it sees the record.
     pub async fn end_waits(&self, context: RequestContext, args: rpc::EndWaitsArgs) -> Result<TEndedWaits, Refusal> {
         let rpc::EndWaitsArgs { queue_name, subscriber } = args;
@@ -53,7 +67,7 @@ impl SubscriptionAdmin {
     pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         self.records.note_resume(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;
-        self.set_paused(&args.queue_name, &args.subscriber, false).await?;
+        self.subscriptions.set_paused(&args.queue_name, &args.subscriber, false).await?;
         self.resume_local(context, args.clone()).await?;
         let Some(cluster) = self.broker.router.placement().cluster() else { return Ok(()) };
         let members = cluster.members.brokers();

@@ -297,7 +297,19 @@ impl Seeks {
                 return Err(Refusal::new(TErrorCode::WRONG_STATE, message));
             }
         }
-        self.confirm(self.store_checkpoint(queue, worker).await && worker.is_replay_stored())
+        // Only the write is repeated here. Another round of the seek would deliver the messages once more.
+        let deadline = Instant::now() + APPLY_TIMEOUT;
+        while !self.confirm(self.store_checkpoint(queue, worker).await && worker.is_replay_stored())? {
+            if worker.is_closed() {
+                return Ok(false);
+            } else if Instant::now() >= deadline {
+                return Err(Refusal::in_progress(format!(
+                    "partition {partition} replays, but that is not stored yet: see the status; other partitions may have moved"
+                )));
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(true)
     }
 
     async fn store_checkpoint(&self, queue: &Queue, worker: &Arc<SubscriptionWorker>) -> bool {

@@ -136,7 +136,7 @@ async fn unpause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _
 ))]
 async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<Response> {
     let args = rpc::EndWaitsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
-    let waits = call!(client.subscriptions.end_waits(args))?.waits.unwrap_or_default();
+    let waits = call!(client.resumes.end_waits(args))?.waits.unwrap_or_default();
     Ok((StatusCode::NO_CONTENT, [("hq-waits-ended", waits.to_string())]).into_response())
 }
 
@@ -174,7 +174,7 @@ async fn resume_key(
     JsonBody(body): JsonBody<ResumeKey>,
 ) -> Result<Json<ResumedKey>> {
     let args = rpc::ResumeKeyArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), key: body.key.into() };
-    Ok(Json(ResumedKey { waits: call!(client.subscriptions.resume_key(args))?.waits.unwrap_or_default() }))
+    Ok(Json(ResumedKey { waits: call!(client.resumes.resume_key(args))?.waits.unwrap_or_default() }))
 }
 
 #[derive(Deserialize)]
