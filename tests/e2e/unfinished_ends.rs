@@ -103,6 +103,7 @@ fn a_damaged_or_missing_table_stops_the_partition_until_a_seek() {
 
         // The table works again.
         broker.run(&["delete_subscriber", "q", "s", "--yes"]).text();
+        broker.run(&["truncate_queue", "q", "--yes"]).text();
         let waits = Waits::begin(&broker);
         broker.kill();
         broker.restart();

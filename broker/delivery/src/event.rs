@@ -59,6 +59,8 @@ pub enum Event<'a> {
     Expired(MessageId),
     /// The unfinished messages below this id are too old, and become dead letters unless a call in flight consumes them.
     GiveUp(MessageId),
+    /// Those of them below this id are about to expire, so they cannot wait for a running job that is ordered before them.
+    Expiring(MessageId),
     /// The running number of the message after the read position has changed.
     Renumbered(Option<u64>),
 

@@ -119,6 +119,7 @@ impl Delivery {
                 self.bodies.forget_below(ordinal(below));
             }
             Event::GiveUp(below) => self.lanes.give_up(ordinal(below)),
+            Event::Expiring(below) => poison::set_running_aside(&mut self.lanes, &mut self.calls, ordinal(below)),
             Event::Renumbered(number) => {
                 self.cursor.renumber(number);
                 if let Some(record) = &mut self.record {

@@ -179,7 +179,8 @@ impl<'a> Subscriber<'a> {
             subscription.end(worker.partition());
         }
         let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX).await;
-        let pause = record.pause_reason.filter(|_| record.paused).map(|reason| format!("paused until resumed, because {reason}"));
+        let pause =
+            record.pause_reason.filter(|_| record.paused).map(|reason| format!("paused until `unpause`, because {reason}"));
         subscription.status().set_warnings(
             [pause, warning, self.slots.values().find_map(CheckpointSlot::warning)].into_iter().flatten().collect(),
         );

@@ -97,7 +97,7 @@ impl Status<'_> {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let partitions = self.summaries();
-        let of_partitions = warnings::of_partitions(&self.context.reporter, self.context.options().max_span, partitions);
+        let of_partitions = warnings::of_partitions(&self.context.reporter, &self.context.options(), partitions);
         let reporter = &self.context.reporter;
         let notices = [
             reporter.stored_notice.get(),

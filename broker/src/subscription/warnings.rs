@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_delivery::{MessageState, Obstacle};
+use hqueue_metadata::{GiveUpAfter, SubscriptionConfig};
 use hqueue_protocol::duration;
 use hqueue_protocol::text::{escaped, trim};
 
@@ -88,7 +89,8 @@ fn and_more(count: usize) -> String {
 }
 
 /// One line per kind of problem, about the first partition that has it.
-pub fn of_partitions(reporter: &Reporter, max_span: u32, partitions: &[(i16, Summary)]) -> Vec<String> {
+pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitions: &[(i16, Summary)]) -> Vec<String> {
+    let max_span = options.max_span;
     let Reporter { queue, name, .. } = reporter;
     let line = |matches: &dyn Fn(&Summary, &Obstacle) -> bool, problem: &str| {
         let find =
@@ -109,7 +111,7 @@ pub fn of_partitions(reporter: &Reporter, max_span: u32, partitions: &[(i16, Sum
             &|summary, obstacle| can_skip(obstacle) && summary.is_span_full,
             &format!("and its span of {max_span} messages is full (--max-span)"),
         ),
-        of_outlasting(reporter, partitions),
+        if options.give_up_after() == GiveUpAfter::Never { of_outlasting(reporter, partitions) } else { None },
         of_records(partitions),
         of_expired(partitions),
     ];

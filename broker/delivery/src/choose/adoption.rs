@@ -88,7 +88,7 @@ fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redeliv
     match lane.class {
         Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
         Class::FORMER => Err(Unadopted::NotYet),
-        _ if lane.is_lent => Err(Unadopted::NotYet),
+        _ if lane.is_lent || lane.flight.is_some() => Err(Unadopted::NotYet),
         _ if lane.kind == Kind::Loose => Ok(lanes.split(lane_id, id).unwrap_or(lane_id)),
         _ => Ok(lane_id),
     }

@@ -6,7 +6,7 @@ use hqueue_metadata::{OnPoison, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 
 use crate::ids::{Mark, Ordinal, id_of, ordinal};
-use crate::lanes::{Class, Kind, Lane, Lanes};
+use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 
 const SKIPPED: &str = "skipped by an operator";
 
@@ -114,23 +114,43 @@ pub fn finish_letter(lanes: &mut Lanes, message: MessageId) {
 pub fn set_aside(lanes: &mut Lanes) {
     let ordered = lanes.filed(Class::DEAD, 0).filter(|(_, lane)| lane.kind != Kind::Loose);
     for id in ordered.map(|(id, _)| id).collect::<Vec<_>>() {
-        let aside = lanes.update(id, |lane| {
-            let dead_to = lane.setback().dead_to;
-            let run = lane.backlog.head().below(dead_to);
-            let mut aside = Lane::new(Kind::Loose, lane.generation);
-            aside.backlog.push(run);
-            aside.setback = lane.setback.clone();
-            aside.is_changed = true;
-            aside.is_linked = true;
-            lane.is_linked = true;
-            lane.finish_below(run.end());
-            aside
-        });
-        if let Some(aside) = aside {
-            // Later messages may now be finished first, so the record has to cover it.
-            let head = aside.backlog.head();
-            lanes.touch(head.from(head.end()).start);
-            lanes.insert_unnamed(aside);
+        let dead_to = lanes.get(id).and_then(|lane| lane.setback.as_ref()).map_or(0, |setback| setback.dead_to);
+        move_aside(lanes, id, dead_to, |_| ());
+    }
+}
+
+/// Sets a running job aside if later messages of its lane are below this id, so that those can be given up. It may still finish first.
+pub fn set_running_aside(lanes: &mut Lanes, calls: &mut Calls, below: Ordinal) {
+    // A job that runs for long is alone in its call.
+    for call in calls.iter_mut().filter(|call| !call.is_redelivery && call.messages() == 1) {
+        let [(id, to)] = *call.lanes.as_slice() else { continue };
+        let next = lanes.get(id).and_then(|lane| lane.backlog.front().iter().find(|run| run.end() > to));
+        if next.is_some_and(|run| run.first.max(to) < below) {
+            let aside = move_aside(lanes, id, to, |aside| {
+                aside.flight = Some(to);
+                condemn(aside, to, GIVEN_UP);
+            });
+            call.lanes.extend(aside.map(|aside| (aside, to)));
         }
     }
+}
+
+/// Moves the part of a lane's first run that is below `to` into a new loose lane, and returns that.
+fn move_aside(lanes: &mut Lanes, id: LaneId, to: Ordinal, prepare: impl FnOnce(&mut Lane)) -> Option<LaneId> {
+    let mut aside = lanes.update(id, |lane| {
+        let run = lane.backlog.head().below(to);
+        let mut aside = Lane::new(Kind::Loose, lane.generation);
+        aside.backlog.push(run);
+        aside.setback = lane.setback.clone();
+        aside.is_changed = true;
+        aside.is_linked = true;
+        lane.is_linked = true;
+        lane.finish_below(run.end());
+        aside
+    })?;
+    prepare(&mut aside);
+    // Later messages may now be finished first, so the record has to cover it.
+    let head = aside.backlog.head();
+    lanes.touch(head.from(head.end()).start);
+    Some(lanes.insert_unnamed(aside))
 }

@@ -93,6 +93,10 @@ impl Calls {
         self.tracked.iter()
     }
 
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut OpenCall> {
+        self.tracked.iter_mut()
+    }
+
     pub const fn next_id(&self) -> CallId {
         self.last + 1
     }

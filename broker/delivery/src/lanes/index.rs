@@ -79,7 +79,8 @@ impl Entry {
         let is_active = !class.is_timed() && *class != Class::BLOCKED;
         let sent_to = lane.flight.unwrap_or(0);
         let has_next = backlog.front().back().is_some_and(|run| run.end() > sent_to);
-        let is_free = has_messages && lane.is_resolved && lane.flight.is_none() && !(lane.is_lent && class.is_ready());
+        let awaits_call = if *class == Class::DEAD { lane.is_first_in_call() } else { lane.flight.is_some() };
+        let is_free = has_messages && lane.is_resolved && !awaits_call && !(lane.is_lent && class.is_ready());
         let is_filed = is_free && (has_next || !is_active || *class == Class::FORMER);
         let is_quiet = class.is_quiet() && has_messages;
         let bytes = lane.bytes();

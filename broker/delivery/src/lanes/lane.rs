@@ -13,7 +13,7 @@ pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
 const MAX_KEY_BYTES: usize = 256;
 /// The generation of a lane of unsorted messages. It is never the current one, so any release regroups such a lane after a restart.
 const UNSORTED: u32 = u32::MAX;
-const GIVEN_UP: &str = "it was not finished in time (--give-up-after)";
+pub const GIVEN_UP: &str = "it was not finished in time (--give-up-after)";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -44,7 +44,7 @@ pub struct Lane {
     pub setback: Option<Box<Setback>>,
     /// When its last message counts as sent, for `--rate-per-key`.
     pub sent: Option<Instant>,
-    /// The id after its last message in a call.
+    /// The id after its last message in a call. If that message has been set aside, this still keeps the lane out of other calls.
     pub flight: Option<Ordinal>,
     /// Its key has both an ordinary and a redriven lane, and the other one goes first.
     pub is_lent: bool,
@@ -122,6 +122,10 @@ impl Lane {
         self.setback.as_ref()?.trouble
     }
 
+    pub fn is_first_in_call(&self) -> bool {
+        self.flight.is_some_and(|to| self.first() < to)
+    }
+
     pub fn is_isolated(&self) -> bool {
         self.trouble().is_some_and(|trouble| trouble.is_isolated)
     }
@@ -168,7 +172,7 @@ impl Lane {
     /// Makes dead letters of the messages that are too old. Those of a former lane follow once they are regrouped.
     pub(super) fn give_up(&mut self, rules: &Rules) {
         let first = self.first();
-        let is_free = self.flight.is_none() && self.is_resolved && self.generation == rules.naming.generation;
+        let is_free = !self.is_first_in_call() && self.is_resolved && self.generation == rules.naming.generation;
         if !is_free || self.backlog.is_empty() || self.setback().dead_to > first {
             return;
         }
@@ -186,7 +190,12 @@ impl Lane {
 
     /// Whether nothing needs it to stay in memory.
     pub(super) const fn is_vacant(&self) -> bool {
-        self.backlog.is_empty() && self.stored.is_none() && self.is_resolved && !self.is_in_write && !self.is_lent
+        self.backlog.is_empty()
+            && self.stored.is_none()
+            && self.is_resolved
+            && !self.is_in_write
+            && !self.is_lent
+            && self.flight.is_none()
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -31,7 +31,7 @@ pub use calls::{Calls, OpenCall};
 pub use class::{Class, Classes, RANK_GAP, Rules, Timeline};
 #[cfg(test)]
 pub use index::MISCOUNTS_FAILURES;
-pub use lane::{Kind, LANE_BYTES, Lane, Stored};
+pub use lane::{GIVEN_UP, Kind, LANE_BYTES, Lane, Stored};
 pub use naming::{LaneId, Naming, key_of};
 pub use pacer::Pacer;
 pub use set::Lanes;

@@ -40,7 +40,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
             if lanes.index().tally().bytes <= target {
                 break;
             }
-            let is_evictable = lanes.get(id).is_some_and(|lane| lane.is_stored() && !lane.is_lent && !lane.is_unsorted())
+            let is_evictable = lanes
+                .get(id)
+                .is_some_and(|lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted())
                 && !staying.contains(&id);
             if is_evictable && let Some(stored) = lanes.remove(id).and_then(|lane| lane.stored) {
                 record.absent.add(id, stored);

@@ -44,7 +44,7 @@ pub struct Obstacle {
 impl MessageState {
     pub(super) fn of(lane: &Lane) -> Self {
         match &lane.setback {
-            _ if lane.flight.is_some() => Self::InFlight,
+            _ if lane.is_first_in_call() => Self::InFlight,
             _ if lane.class == Class::DEAD => Self::DeadLettering,
             Some(setback) if setback.is_blocked => Self::Blocked,
             Some(setback) if setback.wait.is_some() => Self::Backoff,

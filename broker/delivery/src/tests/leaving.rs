@@ -98,3 +98,28 @@ fn a_deleted_record_is_written_again_from_memory() {
     model.run(5000);
     assert_eq!((deliveries(&model), model.delivery.report().unfinished), (20, 20));
 }
+
+#[test]
+fn messages_behind_a_running_job_are_given_up_and_its_key_stays_busy() {
+    for ordering in [Ordering::Key, Ordering::Partition] {
+        for reply in [Reply::All, FAILED] {
+            let mut fixture = Fixture::new(ordering, 1, 1);
+            let (call, _) = fixture.next_call().unwrap();
+            fixture.stored = 1..=3;
+            fixture.delivery.handle(Event::Read(fixture.chunk(id(2), 3)), fixture.now);
+            fixture.delivery.handle(Event::GiveUp(id(4)), fixture.now);
+            fixture.delivery.handle(Event::Expiring(id(4)), fixture.now);
+            for expected in [id(2), id(3)] {
+                assert_eq!(fixture.delivery.letters(1, fixture.now)[0].id, expected);
+                assert_eq!(fixture.delivery.details().state_of(expected), Some(MessageState::DeadLettering));
+                fixture.delivery.handle(Event::DeadLettered(expected), fixture.now);
+            }
+            fixture.disk.flush(&mut fixture.delivery, fixture.now);
+            fixture.stored = 1..=4;
+            assert_eq!((fixture.next_call(), fixture.checkpoint()), (None, id(0)));
+            fixture.complete(call, reply);
+            let letters = fixture.drain(|_| Reply::All);
+            assert_eq!((letters.len(), fixture.checkpoint()), (usize::from(reply == FAILED), id(4)), "{ordering:?}");
+        }
+    }
+}

@@ -166,6 +166,7 @@ impl Model {
     pub(super) fn give_up(&mut self, below: usize) {
         self.given_up_below = self.given_up_below.max(below);
         self.handle(Event::GiveUp(id_of(below)));
+        self.handle(Event::Expiring(id_of(below)));
     }
 
     /// The unfinished messages that have been read, in memory or not.

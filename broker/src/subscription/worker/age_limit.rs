@@ -40,7 +40,12 @@ impl AgeLimit {
         // A broker may start with a wrong clock. Only the messages that are about to expire cannot wait for that to be corrected.
         let by_age = self.age_ms.filter(|age_ms| now.may_delete(*age_ms)).map_or(0, |age_ms| now.cutoff_ms(age_ms));
         let by_age = self.recent_replay(now).map_or(by_age, |replayed| by_age.min(replayed.from));
-        by_age.max(now.cutoff_ms(self.before_expiry_ms)).max(0)
+        by_age.max(self.expiring_ms(now))
+    }
+
+    /// Messages with a lower timestamp are about to expire.
+    pub(super) fn expiring_ms(self, now: &GuardedTime) -> i64 {
+        now.cutoff_ms(self.before_expiry_ms).max(0)
     }
 
     /// How long it takes until a message with this timestamp is too old.

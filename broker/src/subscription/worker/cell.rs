@@ -18,6 +18,7 @@ use super::state::WorkerState;
 use crate::memory::{Charge, Size};
 use crate::subscription::checkpoint::{CheckpointState, Past};
 use crate::subscription::flow::Lookahead;
+use crate::time::Moment;
 
 /// A worker that is woken twice within this time is busy, and keeps its state with what it has learned about its consumer.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,7 +106,9 @@ impl StateCell {
 fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold, last_resume: i64) -> Box<Awake> {
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();
-    let past = Past { discards: progress.discards, replayed: progress.replayed };
+    let mut past = Past { discards: progress.discards, replayed: progress.replayed };
+    // A clock that was days ahead must not fail the check for days.
+    past.discards.expired_at = past.discards.expired_at.min(Moment::now().0);
     let start =
         Start { checkpoint, progress, filter: filter.fingerprint(), last_resume, can_dead_letter, seed: fastrand::u64(..) };
     let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());

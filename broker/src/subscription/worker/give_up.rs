@@ -111,6 +111,9 @@ async fn run(worker: Arc<impl Host>) {
         let has_old_unread = unread.is_some_and(|unread| unread < below);
         let read_end = state.delivery.report().read_position.id.successor();
         state.handle(Event::GiveUp(if has_old_unread { below } else { below.min(read_end) }));
+        if let Some(limit) = age_limit(context, state) {
+            state.handle(Event::Expiring(below.min(MessageId::new(limit.expiring_ms(&context.store.now()), 0))));
+        }
         let action = if can_read(state, Instant::now()) { state.poll(Demand::GivenUp) } else { None };
         (action, state.reading.epoch)
     });
