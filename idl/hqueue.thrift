@@ -907,7 +907,7 @@ struct TSubscriptionStatus {
   32: optional list<i16> partitions,
   /** Unfinished messages that the TTL or the size limit has removed. Unlike expiredMessages, this count survives restarts. */
   33: optional i64 totalExpired,
-  /** Unfinished messages that a seek or a change of the filter has skipped. This count survives restarts too. */
+  /** Unfinished messages that a seek, a new filter or a truncation has skipped. This count survives restarts too. */
   34: optional i64 totalSkipped
 }
 
@@ -1235,7 +1235,7 @@ struct TKeptLetter {
   4: string error
 }
 
-/** The results of offerLetters. Each is reported once. A message in neither list is still waiting or running. */
+/** The results of offerLetters. A failure is reported once. A message in neither list is still waiting or running. */
 struct TOffered {
   1: list<TDeadLetterID> accepted,
   2: list<TDeadLetterID> failed,

@@ -54,7 +54,7 @@ pub struct Subscription {
     /// Unfinished messages that the TTL or the size limit has removed. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     total_expired: Option<i64>,
-    /// Unfinished messages that a seek or a change of the filter has skipped. Absent if there were none.
+    /// Unfinished messages that a seek, a new filter or a truncation has skipped. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     total_skipped: Option<i64>,
     dead_lettered: i64,

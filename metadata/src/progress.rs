@@ -50,7 +50,7 @@ pub struct Discards {
     pub expired: u64,
     /// When the last of those was counted, in milliseconds since 1970.
     pub expired_at: i64,
-    /// Passed by a seek, or excluded by a new filter.
+    /// Passed by a seek, excluded by a new filter, or truncated.
     pub skipped: u64,
 }
 

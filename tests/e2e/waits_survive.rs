@@ -54,6 +54,7 @@ fn truncated_jobs_beyond_memory_do_not_count_as_expired() {
     broker.put("q", 0, &["new"]);
     broker.wait_for_no_lag("q", "s");
     assert_eq!(broker.subscription("q", "s").0.expired_messages.unwrap_or(0), 0);
+    assert_eq!(broker.subscription("q", "s").0.total_skipped, Some(4000));
 }
 
 #[test]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hqueue_storage::delayed::{Change, DelayTable};
 use hqueue_storage::store::{MessageStore, StoreError};
-use hqueue_tests::PATIENCE;
-use hqueue_tests::cluster::SHORT;
+use hqueue_tests::cluster::{SESSION, SHORT};
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::waiting::Waits;
+use hqueue_tests::{PATIENCE, wait};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -108,4 +108,17 @@ fn waits_survive_a_failover() {
     brokers[victim].kill();
     waits.check_survived(&brokers[1 - victim]);
     waits.finish(&brokers[1 - victim]);
+}
+
+#[test]
+fn a_truncation_counts_what_was_waiting_or_unread() {
+    let brokers = start([&Postgres::shared_url()], SESSION);
+    let broker = &brokers[0];
+    broker.create("q", 1);
+    let _waits = Waits::begin(broker);
+    broker.run(&["pause", "q", "s"]).text();
+    broker.put("q", 0, &["unread"; 5]);
+    broker.run(&["truncate_queue", "q", "--yes"]).text();
+    wait_until_even(&brokers, "q");
+    wait("they are counted", PATIENCE, || broker.subscription("q", "s").0.total_skipped == Some(8));
 }

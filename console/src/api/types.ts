@@ -1836,7 +1836,7 @@ export interface components {
             total_expired?: number | null;
             /**
              * Format: int64
-             * @description Unfinished messages that a seek or a change of the filter has skipped. Absent if there were none.
+             * @description Unfinished messages that a seek, a new filter or a truncation has skipped. Absent if there were none.
              */
             total_skipped?: number | null;
             warnings?: string[];

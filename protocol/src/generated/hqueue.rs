@@ -6805,7 +6805,7 @@ pub struct TSubscriptionStatus {
   pub partitions: Option<Vec<i16>>,
   /// Unfinished messages that the TTL or the size limit has removed. Unlike expiredMessages, this count survives restarts.
   pub total_expired: Option<i64>,
-  /// Unfinished messages that a seek or a change of the filter has skipped. This count survives restarts too.
+  /// Unfinished messages that a seek, a new filter or a truncation has skipped. This count survives restarts too.
   pub total_skipped: Option<i64>,
 }
 
@@ -9607,7 +9607,7 @@ impl Default for TKeptLetter {
 // TOffered
 //
 
-/// The results of offerLetters. Each is reported once. A message in neither list is still waiting or running.
+/// The results of offerLetters. A failure is reported once. A message in neither list is still waiting or running.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TOffered {
   pub accepted: Option<Vec<TDeadLetterID>>,

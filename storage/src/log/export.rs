@@ -177,6 +177,10 @@ impl ExportedRows {
     async fn open(table: Option<Arc<dyn DelayTable>>, has_bodies: bool) -> Result<Self, StoreError> {
         let table = table.ok_or(StoreError::Closed)?;
         let partitions = table.partitions().await?.into();
+        // Only a broker's repair can say what the damage has cost.
+        if table.generation() > 0 {
+            return Err(StoreError::Damaged { path: "delayed messages".into(), reason: "a block is damaged".to_owned() });
+        }
         Ok(Self { table, has_bodies, partitions, from: Bytes::new() })
     }
 

@@ -78,7 +78,7 @@ pub struct SubscriptionReport {
     pub connections: Option<i32>,
     /// Unfinished messages that the TTL or the size limit has removed. From 0.1.4 on, brokers keep this count across restarts.
     pub total_expired: i64,
-    /// Unfinished messages that a seek or a change of the filter has skipped.
+    /// Unfinished messages that a seek, a new filter or a truncation has skipped.
     pub total_skipped: i64,
 }
 

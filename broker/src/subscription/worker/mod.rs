@@ -39,6 +39,7 @@ mod source;
 mod state;
 mod subscription_worker;
 mod timers;
+mod truncation;
 mod unfinished;
 
 pub use commands::{Commands, KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};

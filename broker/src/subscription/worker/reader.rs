@@ -182,6 +182,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
         let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
         self.if_current(epoch, |state| {
             let losses = state.handle(Event::Regrouped { from, chunk });
+            // A truncation has counted its messages already.
             if missing.truncated == 0 && !state.reading.filter.hides_messages() {
                 state.discard(Discard::Skipped, losses.excluded.saturating_sub(missing.damaged));
             }

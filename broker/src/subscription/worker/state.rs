@@ -59,7 +59,7 @@ pub struct Summary {
 pub(super) enum Discard {
     /// By the TTL or the size limit.
     Expired,
-    /// By a seek or a new filter.
+    /// By a seek, a new filter or a truncation.
     Skipped,
 }
 

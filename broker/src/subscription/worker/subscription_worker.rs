@@ -13,7 +13,7 @@ use super::context::WorkerContext;
 use super::hold::Hold;
 use super::host::{Host, Waits};
 use super::state::{Discard, Summary, Turn, WorkerState};
-use super::{adoption, ahead, dead_letter, expiry, give_up, keeper, record_loss, removal};
+use super::{adoption, ahead, dead_letter, expiry, give_up, keeper, record_loss, removal, truncation};
 use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
 
@@ -98,9 +98,10 @@ impl SubscriptionWorker {
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
         if self.token().is_none() {
-            return;
+            return truncation::count_at_start(self);
         }
         keeper::open(self).await;
+        truncation::count_at_start(self);
         // A crash may have come before the record could follow a truncation.
         if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
             Box::pin(expiry::drop_expired(self, true)).await;
@@ -221,6 +222,9 @@ impl SubscriptionWorker {
 
     /// Applies the subscription's current filter. `is_truncated`: the queue's messages have been deleted.
     pub fn rescan(self: &Arc<Self>, is_truncated: bool) {
+        if is_truncated {
+            truncation::count(self);
+        }
         self.update(|state| {
             if is_truncated {
                 state.handle(Event::Renumbered(None));
