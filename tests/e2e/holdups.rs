@@ -32,8 +32,8 @@ const HOLDING: [(&str, &str); 11] = [
     ("subscription", "A subscriber has no consumer"),
 ];
 /// The modules that keep no message beyond a call, whose failure they report to the caller.
-const PASSING: &str = "descriptors explain gateway http lib no_postgres options origin placement refusal simulation startup tasks \
-                       tests time trace webhook wire";
+const PASSING: &str = "descriptors explain gateway http lib migrate no_postgres options origin placement refusal simulation startup \
+                       tasks tests time trace webhook wire";
 
 fn read(path: &str) -> String {
     fs::read_to_string(format!("{ROOT}/{path}")).unwrap()

@@ -121,3 +121,21 @@ fn deleting_the_table_with_its_marker_repeats_messages_and_says_so() {
     warning(&broker, "lost its record of waiting messages");
     wait("everything is repeated", PATIENCE, || receiver.requests().len() == 62);
 }
+
+#[test]
+fn a_seek_does_not_forget_what_has_just_expired() {
+    let broker = Broker::start();
+    broker.create_with_ttl("q", 1, 2);
+    let seeks = [("a", &["earliest"][..]), ("b", &["latest"]), ("c", &["latest", "--keep-waiting"])];
+    for (name, _) in seeks {
+        broker.run(&["add_subscriber", "q", name]).text();
+    }
+    broker.put("q", 0, &["job"; 40]);
+    wait("they expire", PATIENCE, || broker.scan("q", 0).is_empty());
+    for (name, words) in seeks {
+        broker.run(&[&["seek", "q", name], words].concat()).text();
+    }
+    for (name, _) in seeks {
+        assert_eq!(broker.subscription("q", name).0.total_expired, Some(40), "{name}");
+    }
+}

@@ -1,6 +1,7 @@
 //! The queues that are open on this broker. `reconcile` writes this state; everything else reads it and waits on it.
 
 mod create;
+pub mod expired;
 mod inbox;
 pub mod letter_format;
 mod letter_index;

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::MetadataStore;
-use hqueue_protocol::id::MessageId;
 
 use super::letter_expiry::LetterExpiry;
-use crate::catalog::{Queue, QueueRegistry};
+use crate::catalog::{Queue, QueueRegistry, expired};
 use crate::subscription::{Janitor, Subscription, SubscriptionWorker, clear_damaged_records, lag};
 use crate::time::Moment;
 
@@ -58,7 +57,7 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         // Store errors are reported by the next read.
         let Ok(backlog) = queue.backlog(&worker, 0).await else { continue };
         lag::drop_missing(&worker, backlog.oldest).await;
-        count_expired(queue, &worker, last).await;
+        expired::count_unread(queue, &worker).await;
         let Some(oldest) = backlog.oldest else { continue };
         behind_seconds = behind_seconds.max(now.saturating_sub(oldest.timestamp) / 1000);
         if is_stalled {
@@ -75,23 +74,6 @@ async fn check(queue: &Queue, subscription: &Subscription) {
             queue = %name, subscriber, behind_seconds, ttl_seconds,
             event = "messages_expiring", "it is so far behind that messages are about to expire unread"
         );
-    }
-}
-
-/// Counts what expires unread while nobody asks for the status. A store error is reported by the next read.
-async fn count_expired(queue: &Queue, worker: &Arc<SubscriptionWorker>, last: Option<MessageId>) {
-    if worker.is_resting() || worker.awaits_survey() {
-        return;
-    }
-    let report = worker.report();
-    let read = report.read_position;
-    if last <= Some(read.id) || !report.phase.reads() {
-        return;
-    }
-    match queue.number_after(worker.partition(), read.id).await {
-        Ok(Some(first)) if read.number.is_some() => lag::count_expired(worker, read, first),
-        Ok(Some(first)) => _ = lag::count_expired_unnumbered(worker, read, first).await,
-        _ => {}
     }
 }
 

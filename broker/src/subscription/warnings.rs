@@ -151,7 +151,7 @@ fn of_damage(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Vec<String> 
         let RecordDamage { reason, first, messages } = summary.damage.as_ref()?;
         let messages = messages.map_or_else(|| "any".to_owned(), |messages| format!("up to {messages}"));
         Some(format!(
-            "partition {partition} is stopped, because its record of waiting messages is damaged; \
+            "partition {partition} is stopped, because its record of waiting messages is damaged, and its messages still expire; \
              `seek {queue} {name} {first} --partition {partition}` skips nothing and repeats {messages} finished messages: {reason}"
         ))
     };

@@ -10,7 +10,7 @@ use super::intake::{Intake, from_id, split};
 use super::overflow::Overflow;
 use super::reload;
 use crate::chunk::Chunk;
-use crate::ids::{Ordinal, Run, ordinal};
+use crate::ids::{Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Class, Classes, Lane, LaneId, Lanes, Setback};
 use crate::record::{Record, Replay};
 
@@ -29,7 +29,10 @@ pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneI
 /// The messages to read for the next step, up to `depth` from each lane.
 pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<RangeInclusive<MessageId>> {
     let (_, lane) = next_lane(lanes, record)?;
-    Some(reload::range(lanes, lane, Classes::of(Class::FORMER), depth))
+    let (first, last) = reload::range(lanes, lane, Classes::of(Class::FORMER), depth).into_inner();
+    // The step ends at the first lane that is not in memory, so reading further would be in vain.
+    let limit = record.map_or(Ordinal::MAX, Record::former_from).max(lane.backlog.head().end() - 1);
+    Some(first..=id_of(ordinal(last).min(limit)))
 }
 
 /// The messages that a step has finished, because its chunk lacks them.

@@ -60,8 +60,9 @@ pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<
         }
         lanes.adjust(id, |lane| writer.store(id, lane, end.next()));
     }
-    // A lane that lies beyond the end is written whole once the end reaches it.
-    let is_beyond = |lane: &Lane| lane.is_linked && lane.stored.is_none() && lane.first() >= end.next();
+    // A lane that lies beyond the end is written whole once the end reaches it. So is an empty one that is kept for its key.
+    let is_beyond =
+        |lane: &Lane| lane.is_linked && lane.stored.is_none() && (lane.first() >= end.next() || lane.backlog.is_empty());
     lanes.adjust_where(is_beyond, |lane| lane.is_linked = false);
     let mut totals: BTreeMap<u8, u64> = record.absent.parts.iter().map(|(class, part)| (class.number(), part.count)).collect();
     let mut messages = record.absent.messages;

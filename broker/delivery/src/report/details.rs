@@ -124,6 +124,11 @@ impl<'a> Details<'a> {
         self.room.record.is_none_or(|record| record.is_in_memory(self.room.lanes))
     }
 
+    /// Whether some expired messages have yet to be loaded and counted.
+    pub fn is_expiring(&self) -> bool {
+        self.floor.oldest().is_some_and(|oldest| ordinal(oldest) < self.room.lanes.rules().expired_below)
+    }
+
     /// How many waits a `resume` would end. Of the lanes that are only in the record, this includes those that a rate limit holds.
     pub fn waits(&self) -> u64 {
         let Room { lanes, record, .. } = self.room;

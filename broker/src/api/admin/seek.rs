@@ -11,7 +11,7 @@ use hqueue_metadata::{Checkpoint, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSkippedMessages};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekOwnedArgs, SeekSubscriberArgs};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::seek_count::SeekCounter;
 use crate::api::context::Context;
@@ -19,7 +19,7 @@ use crate::api::status::merge::sum;
 use crate::api::subscribers::positions::{absolute, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
-use crate::catalog::{Change, Queue};
+use crate::catalog::{Change, Queue, expired};
 use crate::cluster::Feature;
 use crate::peer::calls::{SeekPart, Skipped};
 use crate::peer::{Access, Route, ask};
@@ -29,6 +29,8 @@ use crate::time::Moment;
 use crate::wire::to_i64;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Leaves most of the time that is allowed for counting to the messages that the seek skips.
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// This broker is not notified when another one has claimed a partition, so it asks again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -215,7 +217,12 @@ impl Seeks {
         let counter = &SeekCounter::new(queue, moves.len());
         let moves = stream::iter(moves).map(|(partition, checkpoint, guard)| async move {
             let mut skipped = Skipped::default();
-            let is_stored = match self.open_worker(queue, name, partition).await {
+            let worker = self.open_worker(queue, name, partition).await;
+            if let Some(worker) = &worker {
+                // A seek is also the way past a store that hangs.
+                let _ = timeout(EXPIRY_TIMEOUT, Box::pin(expired::count_before_seek(queue, worker))).await;
+            }
+            let is_stored = match worker {
                 Some(worker) if args.keep_waiting => self.replay(queue, &worker, checkpoint).await,
                 Some(worker) => {
                     skipped = counter.skipped(&worker, checkpoint.id).await;

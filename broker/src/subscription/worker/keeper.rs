@@ -277,7 +277,12 @@ impl<'a, W: Host> Keeper<'a, W> {
                     "the record of waiting messages cannot be {verb}: {error}"
                 );
             }
-            let reason = format!("cannot be {verb}: {error}");
+            let mut reason = format!("cannot be {verb}: {error}");
+            if matches!(error, RecordError::Damaged(_)) {
+                reason.push_str(
+                    "; do not restart before every stopped partition of the queue has had its seek, which replaces the table",
+                );
+            }
             *slot(&mut state.keeping) = Some(Box::new(RecordFault { retry_at: Instant::now() + RETRY_DELAY, reason }));
         });
         None

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hqueue_delivery::{Event, Position};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, StoreError};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::expiry;
 use super::host::Host;
@@ -16,6 +16,9 @@ use crate::partition::{MessageScanner, Shortcut, Tally, TopicFilter, count_betwe
 
 /// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
+/// Enough to load tens of thousands of expired lanes, and a small part of the time that a seek has.
+const EXPIRY_WAIT: Duration = Duration::from_secs(1);
+const EXPIRY_CHECK: Duration = Duration::from_millis(10);
 
 /// The unfinished messages that a worker has read, which are at least part of its backlog.
 pub fn known_backlog(worker: &SubscriptionWorker) -> Backlog {
@@ -142,21 +145,42 @@ pub fn count_expired(worker: &Arc<SubscriptionWorker>, read: Position, first_sto
 /// The same for a position without a running number, which a filter leaves in the middle of a backlog.
 ///
 /// The store can tell what has expired only until it deletes it, so the position gets its number here.
-pub async fn count_expired_unnumbered(
-    worker: &Arc<SubscriptionWorker>,
-    read: Position,
-    first_stored: u64,
-) -> Result<(), StoreError> {
-    let store = Arc::clone(&worker.context.store);
-    let mut scanner = MessageScanner::new(store, worker.partition(), TopicFilter::default(), read.id.successor(), MessageId::MAX);
-    scanner.fill_cold(1, 1).await?;
+pub async fn count_expired_unnumbered(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
+    let Ok(expired) = expired_after(worker, read.id).await else { return };
     worker.update(|state| {
         if state.delivery.report().read_position == read {
             state.handle(Event::Renumbered(Some(first_stored)));
-            state.count_missing(&worker.context, worker.partition(), read.id, scanner.missing().expired, 0);
+            state.count_missing(&worker.context, worker.partition(), read.id, expired, 0);
         }
     });
-    Ok(())
+}
+
+/// Counts the expired messages that have been read, which a seek would forget. `first_stored` is the running number of the first stored
+/// message after the checkpoint.
+pub async fn count_expired_before_seek(worker: &Arc<SubscriptionWorker>, first_stored: u64) {
+    let context = &worker.context;
+    let checkpoint = worker.checkpoint().id;
+    if worker.lock().is_stopped() {
+        // Only the damaged record knew which of them were unfinished. The first one after the checkpoint was.
+        let has_removed = first_stored > context.store.truncated_below(worker.partition());
+        let at_least = u64::from(has_removed && context.retention.time_left(checkpoint).is_zero());
+        let expired = expired_after(worker, checkpoint).await.unwrap_or(0).max(at_least);
+        return worker.update(|state| state.count_missing(context, worker.partition(), checkpoint, expired, 0));
+    }
+    worker.lock().timers.expiry_stored = None;
+    expiry::drop_expired(worker, true).await;
+    let deadline = Instant::now() + EXPIRY_WAIT;
+    while worker.lock().delivery.details().is_expiring() && Instant::now() < deadline {
+        sleep(EXPIRY_CHECK).await;
+    }
+}
+
+/// How many messages of any topic the store remembers to have expired after this id.
+async fn expired_after(worker: &SubscriptionWorker, id: MessageId) -> Result<u64, StoreError> {
+    let store = Arc::clone(&worker.context.store);
+    let mut scanner = MessageScanner::new(store, worker.partition(), TopicFilter::default(), id.successor(), MessageId::MAX);
+    scanner.fill_cold(1, 1).await?;
+    Ok(scanner.missing().expired)
 }
 
 /// Finishes the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.

@@ -1,0 +1,33 @@
+//! Brings a worker's count of expired messages up to date without waiting for it to read. A store error is reported by its next read.
+
+use std::sync::Arc;
+
+use super::queue::Queue;
+use crate::subscription::{SubscriptionWorker, lag};
+
+pub async fn count_unread(queue: &Queue, worker: &Arc<SubscriptionWorker>) {
+    if worker.is_resting() || worker.awaits_survey() {
+        return;
+    }
+    let report = worker.report();
+    let read = report.read_position;
+    let has_unread = queue.store.committed(worker.partition()).is_ok_and(|committed| committed.last > Some(read.id));
+    if !has_unread || !report.phase.reads() {
+        return;
+    }
+    match queue.number_after(worker.partition(), read.id).await {
+        Ok(Some(first)) if read.number.is_some() => lag::count_expired(worker, read, first),
+        Ok(Some(first)) => lag::count_expired_unnumbered(worker, read, first).await,
+        _ => {}
+    }
+}
+
+/// A seek forgets the old position, and with it what has just expired there.
+pub async fn count_before_seek(queue: &Queue, worker: &Arc<SubscriptionWorker>) {
+    let report = worker.report();
+    if report.oldest.is_some() || report.token.is_some() {
+        let first_stored = queue.number_after(worker.partition(), report.checkpoint.id).await.unwrap_or_default();
+        lag::count_expired_before_seek(worker, first_stored.unwrap_or(0)).await;
+    }
+    count_unread(queue, worker).await;
+}
