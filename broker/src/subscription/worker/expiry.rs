@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::context::WorkerContext;
 use super::host::Host;
 use super::state::WorkerState;
+use super::truncation;
 use crate::partition::MessageScanner;
 use crate::subscription::report::What;
 
@@ -55,7 +56,7 @@ pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
     // Store errors are reported by the next read, and so are damaged messages.
     let Ok(live) = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX)) else { return };
     let to = live.first().map_or(end.successor(), |slice| slice.first);
-    let is_truncated = scanner.missing().truncated > 0;
+    let is_truncated = truncation::has_deleted(worker, from) || scanner.missing().truncated > 0;
     // A change in progress finishes truncated messages. Until it ends, `from` may be older than every pending message.
     if to <= from || (!has_expired && scanner.missing().damaged > 0) || (is_truncated && is_changing) {
         return;

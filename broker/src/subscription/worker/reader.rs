@@ -14,6 +14,7 @@ use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::host::Host;
 use super::state::{Discard, Turn, WorkerState};
+use super::truncation;
 use crate::partition::{Hole, MessageScanner, MissingCounts};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
@@ -199,6 +200,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
         scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
         let mut scan = Scan::run(&mut scanner, u32::MAX, bytes).await?;
         self.worker.context().reporter.counters.reread.fetch_add(scan.chunk.messages().into(), Relaxed);
+        scan.missing.truncated = scan.missing.truncated.max(truncation::has_deleted(self.worker, from).into());
         scan.chunk.end.id = if scan.chunk.at_end { to } else { scan.chunk.end.id.min(to) };
         Ok(scan)
     }

@@ -26,6 +26,7 @@ pub(super) struct Reading {
     pub(super) reported_to: MessageId,
     /// Expired messages that are counted, but that the worker has not reached.
     pub(super) expired_ahead: u64,
+    pub(super) truncation: Option<Counted>,
 }
 
 impl Reading {
@@ -40,6 +41,7 @@ impl Reading {
             is_ahead_running: false,
             reported_to: MessageId::MIN,
             expired_ahead: 0,
+            truncation: None,
         }
     }
 
@@ -71,4 +73,12 @@ impl Reading {
     pub(super) fn buffered_bytes(&self) -> usize {
         self.buffer.as_ref().map_or(0, |buffer| buffer.bytes())
     }
+}
+
+/// A truncation that the worker has counted.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Counted {
+    /// The running number at which the partition was truncated, or 0 if the store does not say.
+    pub(super) end: u64,
+    pub(super) read_to: MessageId,
 }

@@ -98,10 +98,10 @@ impl SubscriptionWorker {
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
         if self.token().is_none() {
-            return truncation::count_at_start(self);
+            return truncation::count_missed(self);
         }
         keeper::open(self).await;
-        truncation::count_at_start(self);
+        truncation::count_missed(self);
         // A crash may have come before the record could follow a truncation.
         if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
             Box::pin(expiry::drop_expired(self, true)).await;

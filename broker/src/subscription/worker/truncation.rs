@@ -3,9 +3,17 @@
 use std::sync::Arc;
 
 use hqueue_delivery::Event;
+use hqueue_protocol::id::MessageId;
 
 use super::host::Host;
+use super::reading::Counted;
 use super::state::Discard;
+
+/// Whether a truncation has deleted this message after it was read. A shared store cannot tell that from expiry when it reads by id.
+pub(super) fn has_deleted(worker: &Arc<impl Host>, id: MessageId) -> bool {
+    count_missed(worker);
+    worker.lock().reading.truncation.is_some_and(|counted| id <= counted.read_to)
+}
 
 /// Call this after the store has been truncated, and before the state machine learns of it.
 pub(super) fn count(worker: &Arc<impl Host>) {
@@ -15,14 +23,18 @@ pub(super) fn count(worker: &Arc<impl Host>) {
     let end = context.store.truncated_below(worker.partition());
     let numbers = read.number.map(|number| number..end).filter(|numbers| !numbers.is_empty());
     let unread = numbers.map_or(0, |numbers| worker.guide().count(&context.filter(), read.id.successor(), numbers));
-    worker
-        .update(|state| state.discard(Discard::Skipped, report.unfinished + unread.saturating_sub(state.reading.expired_ahead)));
+    worker.update(|state| {
+        if end == 0 || state.reading.truncation.is_none_or(|counted| counted.end != end) {
+            state.reading.truncation = Some(Counted { end, read_to: read.id });
+            state.discard(Discard::Skipped, report.unfinished + unread.saturating_sub(state.reading.expired_ahead));
+        }
+    });
 }
 
 /// The same for a worker that starts after the truncation, as all do on a shared store.
-pub(super) fn count_at_start(worker: &Arc<impl Host>) {
+pub(super) fn count_missed(worker: &Arc<impl Host>) {
     let end = worker.context().store.truncated_below(worker.partition());
-    if end == 0 {
+    if end == 0 || worker.lock().reading.truncation.is_some_and(|counted| counted.end == end) {
         return;
     }
     let report = worker.lock().delivery.report();
