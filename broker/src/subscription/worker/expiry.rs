@@ -48,7 +48,8 @@ pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
     }
     let end = report.read_position.id;
     let is_changing = !report.phase.reads();
-    let has_expired = context.retention.time_left(from).is_zero();
+    let is_deleted = truncation::has_deleted(worker, from);
+    let has_expired = !is_deleted && context.retention.time_left(from).is_zero();
     if !has_expired && (!is_suspected || is_changing) {
         return;
     }
@@ -56,7 +57,7 @@ pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
     // Store errors are reported by the next read, and so are damaged messages.
     let Ok(live) = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX)) else { return };
     let to = live.first().map_or(end.successor(), |slice| slice.first);
-    let is_truncated = truncation::has_deleted(worker, from) || scanner.missing().truncated > 0;
+    let is_truncated = is_deleted || scanner.missing().truncated > 0;
     // A change in progress finishes truncated messages. Until it ends, `from` may be older than every pending message.
     if to <= from || (!has_expired && scanner.missing().damaged > 0) || (is_truncated && is_changing) {
         return;
