@@ -9,7 +9,7 @@ use hqueue_protocol::filter::Filter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::options::SubscriptionOptions;
+use crate::options::{Ordering, SubscriptionOptions};
 use crate::rate::Rate;
 
 const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
@@ -45,6 +45,11 @@ pub struct SubscriptionConfig {
     pub(crate) give_up_after: Option<GiveUpAfter>,
     #[serde(rename = "rate-per-key", skip_serializing_if = "Option::is_none")]
     pub(crate) rate_per_key: Option<Rate>,
+    /// An older broker keeps this and `keyless` when it changes the ordering, so both are void unless that is `key`.
+    #[serde(rename = "concurrency-per-key", skip_serializing_if = "Option::is_none")]
+    pub(crate) concurrency_per_key: Option<Concurrency>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keyless: Option<Keyless>,
     /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
     #[serde(rename = "exact-rate-messages", skip_serializing_if = "Option::is_none")]
     pub(crate) exact_rate: Option<Rate>,
@@ -84,6 +89,29 @@ pub enum GiveUpAfter {
 pub(crate) enum Destinations {
     Any,
     Public,
+}
+
+/// How many calls a key may have at once. Stored as `"unlimited"` or a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Value", into = "Value")]
+pub(crate) struct Concurrency(pub(crate) u32);
+
+impl Concurrency {
+    pub(crate) const UNLIMITED: Self = Self(u32::MAX);
+}
+
+impl From<Concurrency> for Value {
+    fn from(limit: Concurrency) -> Self {
+        if limit == Concurrency::UNLIMITED { "unlimited".into() } else { limit.0.into() }
+    }
+}
+
+/// How key ordering treats messages without a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Keyless {
+    Ordered,
+    Parallel,
 }
 
 impl SubscriptionConfig {
@@ -134,6 +162,20 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn key_interval(&self) -> Option<Duration> {
         self.rate_per_key?.interval()
+    }
+
+    /// The most calls that a key may have at once: the `concurrency-per-key` option. `u32::MAX` means no limit.
+    ///
+    /// It is 1 unless the ordering is `key`.
+    #[must_use]
+    pub fn concurrency_per_key(&self) -> u32 {
+        self.concurrency_per_key.filter(|_| self.ordering == Ordering::Key).map_or(1, |limit| limit.0)
+    }
+
+    /// Whether the ordering is `key` and messages without a key run in parallel: the `keyless` option.
+    #[must_use]
+    pub fn is_keyless_parallel(&self) -> bool {
+        self.ordering == Ordering::Key && self.keyless == Some(Keyless::Parallel)
     }
 
     /// The average time between two messages, if the `rate-messages` option sets a limit.

@@ -10,7 +10,7 @@ use hqueue_protocol::{duration, size};
 use serde_json::Value;
 
 use crate::address::MAX_CONNECTIONS;
-use crate::config::{Connections, Destinations, GiveUpAfter, SubscriptionConfig, WebhookFormat};
+use crate::config::{Concurrency, Connections, Destinations, GiveUpAfter, Keyless, SubscriptionConfig, WebhookFormat};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
 use crate::rate::{self, Rate};
 
@@ -167,6 +167,12 @@ table! {
         "Choose which messages are delivered in order. With partition, each partition has one call at a time, and a failing \
          message holds up the rest of it. With key, that applies to each key (the hq-key header), and different keys run in \
          parallel. With none, any messages can run in parallel.";
+    "concurrency-per-key" N: CONCURRENCY_PER_KEY,
+        "Let each key have this many calls at once. Above 1, its messages start oldest first but are not ordered, and one that \
+         fails waits alone. Keys still share the consumers fairly. It needs --ordering key.";
+    "keyless" WHAT: KEYLESS,
+        "Choose how --ordering key delivers messages without a key. With ordered, they count as one ordered key. With parallel, \
+         they run in parallel, and their topics share the consumers fairly. A new subscriber for tasks has parallel.";
     "calls" N: CALLS,
         "With --ordering none, keep at most this many calls in flight per partition. With unlimited, one partition can use all \
          connections.";
@@ -263,6 +269,27 @@ const RATE_PER_KEY: Values = Values {
     get: |config| Some(config.rate_per_key.map_or_else(|| digits(0), String::from)),
 };
 
+const CONCURRENCY_PER_KEY: Values = Values {
+    wanted: "unlimited or a number from 1 to 1000000",
+    keywords: &[],
+    set: |config, text| {
+        let limit = Concurrency::try_from(Value::from(text)).ok()?;
+        config.concurrency_per_key = (limit.0 > 1).then_some(limit);
+        Some(())
+    },
+    get: |config| Some(text_of(&Concurrency(config.concurrency_per_key()).into())),
+};
+
+const KEYLESS: Values = Values {
+    wanted: "ordered or parallel",
+    keywords: &["ordered", "parallel"],
+    set: |config, text| {
+        config.keyless = keyword(text, &[("ordered", None), ("parallel", Some(Keyless::Parallel))])?;
+        Some(())
+    },
+    get: |config| Some(if config.is_keyless_parallel() { "parallel" } else { "ordered" }.to_owned()),
+};
+
 const CALLS: Values = Values {
     wanted: "unlimited or a number from 1 to 16",
     keywords: &[],
@@ -339,6 +366,32 @@ impl SubscriptionConfig {
         })
     }
 
+    /// Sets the named options, and validates them together with the others.
+    ///
+    /// `keyless` ends with key ordering, because a subscriber can have it without anyone having asked for it.
+    pub fn apply(&mut self, named: &BTreeMap<String, String>) -> Result<(), OptionError> {
+        if self.ordering != Ordering::Key {
+            self.concurrency_per_key = None;
+            self.keyless = None;
+        }
+        for (name, value) in named {
+            self.set(name, value)?;
+        }
+        if self.ordering != Ordering::Key {
+            if let Some(limit) = self.concurrency_per_key {
+                let value = text_of(&limit.into());
+                let wanted = "1, because the ordering is not key (--ordering key)";
+                return Err(OptionError::BadValue { name: "concurrency-per-key".to_owned(), value, wanted });
+            }
+            if self.keyless.is_some() && named.keys().any(|name| is_keyword(name, "keyless")) {
+                let wanted = "ordered, because the ordering is not key (--ordering key)";
+                return Err(OptionError::BadValue { name: "keyless".to_owned(), value: "parallel".to_owned(), wanted });
+            }
+            self.keyless = None;
+        }
+        self.check()
+    }
+
     /// Validates every option's limits, and the rules between options.
     pub fn check(&self) -> Result<(), OptionError> {
         let mut config = self.clone();
@@ -361,7 +414,16 @@ impl SubscriptionOptions {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut config = self.to_config();
         // The other options that only `SubscriptionConfig` has are unset.
-        let newer = ["max-run-time", "worker-timeout", "rate-per-key", "notify", "notify-after", "give-up-after"];
+        let newer = [
+            "max-run-time",
+            "worker-timeout",
+            "rate-per-key",
+            "notify",
+            "notify-after",
+            "give-up-after",
+            "concurrency-per-key",
+            "keyless",
+        ];
         let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
             return Err(OptionError::Unknown(name.to_owned()));
@@ -407,6 +469,19 @@ impl TryFrom<Value> for Connections {
     }
 }
 
+impl TryFrom<Value> for Concurrency {
+    type Error = OptionError;
+
+    fn try_from(value: Value) -> Result<Self, OptionError> {
+        let value = text_of(&value);
+        match number(&value) {
+            Some(limit @ 1..=1_000_000) => Ok(Self(limit)),
+            _ if is_keyword(&value, "unlimited") => Ok(Self::UNLIMITED),
+            _ => Err(OptionError::BadValue { name: "concurrency-per-key".to_owned(), value, wanted: CONCURRENCY_PER_KEY.wanted }),
+        }
+    }
+}
+
 impl TryFrom<Value> for GiveUpAfter {
     type Error = OptionError;
 
@@ -447,6 +522,9 @@ mod tests {
             worker_timeout_ms: Some(5000),
             give_up_after: Some(GiveUpAfter::Ttl),
             rate_per_key: Rate::parse("1"),
+            concurrency_per_key: Some(Concurrency(2)),
+            keyless: Some(Keyless::Ordered),
+            base: SubscriptionOptions { ordering: Ordering::Key, ..SubscriptionOptions::default() },
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
         };
@@ -485,6 +563,39 @@ mod tests {
         let by_hand = SubscriptionRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
         assert_eq!(by_hand.options.give_up_after(), three_days);
         assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
+    }
+
+    /// The limit per key and whether keyless messages are parallel, after the `stored` options have been changed and stored again.
+    fn parallelism(stored: &str, named: &[(&str, &str)]) -> Result<(u32, bool), OptionError> {
+        let mut record = SubscriptionRecord::from_payload(format!(r#"{{"options":{stored}}}"#).as_bytes()).unwrap();
+        record.options.apply(&named.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect())?;
+        let options = SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options;
+        Ok((options.concurrency_per_key(), options.is_keyless_parallel()))
+    }
+
+    #[test]
+    fn parallel_lanes_need_key_ordering() {
+        let by_key = r#"{"ordering":"key"}"#;
+        for (option, expected) in [
+            (("concurrency-per-key", "3"), (3, false)),
+            (("concurrency-per-key", " Unlimited"), (u32::MAX, false)),
+            (("keyless", "Parallel"), (1, true)),
+        ] {
+            assert_eq!(parallelism(by_key, &[option]), Ok(expected));
+            assert!(parallelism("{}", &[option]).is_err());
+        }
+        for text in ["0", "-1", "1.5", "1000001", "many", ""] {
+            assert!(parallelism(by_key, &[("concurrency-per-key", text)]).is_err(), "{text}");
+        }
+        assert!(parallelism(r#"{"ordering":"key","concurrency-per-key":3}"#, &[("ordering", "none")]).is_err());
+        assert_eq!(parallelism(r#"{"ordering":"key","keyless":"parallel"}"#, &[("ordering", "none")]), Ok((1, false)));
+    }
+
+    #[test]
+    fn parallel_lanes_end_when_an_older_broker_changes_the_ordering() {
+        let stored = r#"{"ordering":"none","concurrency-per-key":3,"keyless":"parallel"}"#;
+        assert_eq!(parallelism(stored, &[]), Ok((1, false)));
+        assert_eq!(parallelism(stored, &[("ordering", "key")]), Ok((1, false)));
     }
 
     #[test]

@@ -3,6 +3,15 @@
 /// The header that carries the key of a keyed put. A subscription with `ordering=key` keeps the messages of each key in order.
 pub const KEY_HEADER: &str = "hq-key";
 
+/// Starts the unique key that a task layer invents for a job without one. Brokers before 0.1.4 need it to run such jobs in parallel.
+pub const INVENTED_KEY_PREFIX: &str = "hq-any-";
+
+/// Whether the key starts with [`INVENTED_KEY_PREFIX`]. Such a key neither orders its message nor ties it to a partition.
+#[must_use]
+pub fn is_invented(key: &[u8]) -> bool {
+    key.starts_with(INVENTED_KEY_PREFIX.as_bytes())
+}
+
 /// The 64-bit FNV-1a hash: begins with `cbf29ce484222325`; each byte is xored in, then the hash is multiplied by `100000001b3`.
 #[must_use]
 pub fn key_hash(key: &[u8]) -> u64 {
