@@ -6,7 +6,7 @@ import select
 import signal
 import time
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from paths import INSTALLED
 from processes import Failure, Processes
@@ -18,6 +18,11 @@ CONCURRENCY = 16
 PATIENCE_SECONDS = 30
 # Only the pace of the run depends on this, because the programs take all times themselves.
 POLL_SECONDS = 0.01
+# A backlog is asked for in parts, each of which takes a few seconds at most.
+FILL_JOBS = 25_000
+# A few large bulk calls at a time keep both the producer and the server busy.
+FILL_BATCH = 1000
+FILL_CALLERS = 4
 
 
 @dataclass(frozen=True)
@@ -42,8 +47,17 @@ class Times:
     """Further runs of jobs that had already run."""
 
 
+class Run(NamedTuple):
+    """A line of the worker's report."""
+
+    number: int
+    started: int
+    finished: int
+
+
 class ClientPair:
-    def __init__(self, system: System, url: str, processes: Processes) -> None:
+    def __init__(self, system: System, url: str, processes: Processes, backlog: int = 0) -> None:
+        """`backlog` is a number of empty jobs that are enqueued before the worker starts."""
         self._report = processes.directory / f"{system.name}.report"
         self._report.touch()
         self._report_offset = 0
@@ -58,31 +72,45 @@ class ClientPair:
         self._producer = processes.start(f"{system.name}-producer", [*command, "produce"], environment=environment, piped=True)
         # The producer answers once it has created the queue or the tables, which the worker needs.
         self.version = str(self._read_reply()["version"])
+        self.fill(backlog, work_ms=0)
         self._worker = processes.start(f"{system.name}-worker", [*command, "work"], environment=environment)
 
     def run(self, load: Load) -> Times:
         """Returns when every job has finished."""
-        numbers = range(self._next_number, self._next_number + load.jobs)
-        self._next_number = numbers.stop
         if load.pauses_worker:
             self._worker.send(signal.SIGSTOP)
-        self._ask(load, numbers.start)
-        reply = self._read_reply()
+        numbers, reply = self.enqueue(load)
         if load.pauses_worker:
             self._worker.send(signal.SIGCONT)
-        return self._collect(numbers, reply["called_us"], reply["acknowledged_us"])
+        runs, repeated = self.wait_for(numbers)
+        return Times(
+            called=reply["called_us"],
+            started=[run.started for run in runs],
+            finished=[run.finished for run in runs],
+            last_acknowledged=reply["acknowledged_us"],
+            repeated=repeated,
+        )
+
+    def fill(self, jobs: int, work_ms: int) -> None:
+        """Enqueues a backlog with bulk calls."""
+        for done in range(0, jobs, FILL_JOBS):
+            self.enqueue(Load(min(FILL_JOBS, jobs - done), FILL_CALLERS, work_ms=work_ms), batch=FILL_BATCH)
 
     def stop(self) -> None:
         self._producer.stop()
         self._worker.stop()
 
-    def _ask(self, load: Load, first: int) -> None:
+    def enqueue(self, load: Load, **more: int) -> tuple[range, dict[str, Any]]:
+        """Returns the numbers of the jobs and the producer's reply. `more` is added to the request."""
+        first = self._next_number
+        self._next_number += load.jobs
         request = {"first": first, "jobs": load.jobs, "callers": load.callers, "interval_us": load.interval_us, "work_ms": load.work_ms}
         assert self._producer.popen.stdin is not None
         try:
-            os.write(self._producer.popen.stdin.fileno(), json.dumps(request).encode() + b"\n")
+            os.write(self._producer.popen.stdin.fileno(), json.dumps(request | more).encode() + b"\n")
         except BrokenPipeError:
             raise self._producer.failure("has ended") from None
+        return range(first, self._next_number), self._read_reply()
 
     def _read_reply(self) -> dict[str, Any]:
         output = self._producer.popen.stdout
@@ -98,35 +126,29 @@ class ClientPair:
         except ValueError:
             raise Failure(f"{self._producer.name} has printed {line!r} instead of a reply") from None
 
-    def _collect(self, numbers: range, called: list[int], last_acknowledged: int) -> Times:
-        runs: dict[int, tuple[int, int]] = {}
+    def wait_for(self, numbers: range) -> tuple[list[Run], int]:
+        """Returns the first run of each job, and the number of other runs."""
+        runs: dict[int, Run] = {}
         repeated = 0
         deadline = time.monotonic() + PATIENCE_SECONDS
         while len(runs) < len(numbers):
             time.sleep(POLL_SECONDS)
-            for line in self._new_report_lines():
-                number, started, finished = map(int, line.split())
-                if number in runs or number not in numbers:
+            for run in self.new_runs():
+                if run.number in runs or run.number not in numbers:
                     repeated += 1
                 else:
-                    runs[number] = (started, finished)
+                    runs[run.number] = run
                     deadline = time.monotonic() + PATIENCE_SECONDS
-            if self._worker.has_ended():
-                raise self._worker.failure("has ended")
             if time.monotonic() > deadline:
                 raise self._worker.failure(f"has not run {len(numbers) - len(runs)} of {len(numbers)} jobs")
-        return Times(
-            called=called,
-            started=[runs[number][0] for number in numbers],
-            finished=[runs[number][1] for number in numbers],
-            last_acknowledged=last_acknowledged,
-            repeated=repeated,
-        )
+        return [runs[number] for number in numbers], repeated
 
-    def _new_report_lines(self) -> list[bytes]:
+    def new_runs(self) -> list[Run]:
+        if self._worker.has_ended():
+            raise self._worker.failure("has ended")
         with self._report.open("rb") as report:
             report.seek(self._report_offset)
             text = report.read()
         whole_lines = text[: text.rfind(b"\n") + 1]
         self._report_offset += len(whole_lines)
-        return whole_lines.splitlines()
+        return [Run(*map(int, line.split())) for line in whole_lines.splitlines()]

@@ -1,15 +1,13 @@
 """Measures HQueue beside job queues, and prints Markdown. Exits with 1 if a measurement is void."""
 
 import argparse
-import os
-import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import tables
-from paths import INSTALLED, SOURCE
-from processes import INTERRUPTS, Processes
+from paths import DATA, INSTALLED, SOURCE
+from processes import Processes
 from rounds import Rounds
 from systems import SYSTEMS, System
 
@@ -30,15 +28,13 @@ def parse_systems(text: str) -> list[System]:
 
 def parse_options() -> argparse.Namespace:
     names = ", ".join(system.name for system in SYSTEMS)
-    # Unlike /tmp, /var/tmp is on a disk on most systems.
-    directory = Path(os.environ.get("TMPDIR", "/var/tmp"))
     parser = argparse.ArgumentParser("bench/run job-queues", description=__doc__, epilog="The broker is $HQUEUE_BIN, or the release build.")
     parser.add_argument("--systems", type=parse_systems, default=SYSTEMS, metavar="LIST", help=f"some of {names}; default: all")
     parser.add_argument("--rounds", type=int, metavar="N", help=f"default: {DEFAULT_ROUNDS}, or 1 with --short")
     parser.add_argument("--scale", type=float, metavar="FACTOR", help=f"make each measurement this many times as long, up to {MAX_SCALE}")
     parser.add_argument("--short", action="store_true", help="a smoke test; its figures mean nothing")
     parser.add_argument("--json", type=Path, default=INSTALLED / "rounds.json", metavar="FILE", help="every round; default: %(default)s")
-    parser.add_argument("--dir", type=Path, default=directory, help="where the servers keep their data; default: %(default)s")
+    parser.add_argument("--dir", type=Path, default=DATA, help="where the servers keep their data; default: %(default)s")
     options = parser.parse_args()
     if options.rounds is None:
         options.rounds = 1 if options.short else DEFAULT_ROUNDS
@@ -62,8 +58,6 @@ def install(systems: list[System]) -> None:
 
 def main() -> int:
     options = parse_options()
-    for number in INTERRUPTS:
-        signal.signal(number, signal.default_int_handler)
     install(options.systems)
     with Processes(options.dir) as processes:
         rounds = Rounds(processes, options.scale)

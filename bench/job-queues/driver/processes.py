@@ -37,6 +37,13 @@ class Process:
         # The process is not reaped before `stop`, so its id cannot pass to another program.
         return os.waitid(os.P_PID, self.popen.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
 
+    def peak_memory_mib(self) -> float:
+        """The largest resident size so far, without the children."""
+        if self.has_ended():
+            raise self.failure("has ended")
+        words = Path(f"/proc/{self.popen.pid}/status").read_text().split()
+        return int(words[words.index("VmHWM:") + 1]) / 1024
+
     def stop(self) -> None:
         if self.popen.returncode is None:
             self.send(self.stop_signal)
@@ -52,7 +59,7 @@ class Processes:
 
     def __init__(self, parent: Path) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="hqueue-bench-", dir=parent)).resolve()
-        self._started: list[Process] = []
+        self.started: list[Process] = []
 
     def start(
         self,
@@ -79,16 +86,18 @@ class Processes:
                 start_new_session=True,
             )
         process = Process(name, popen, log, stop_signal)
-        self._started.append(process)
+        self.started.append(process)
         return process
 
     def __enter__(self) -> Self:
+        for number in INTERRUPTS:
+            signal.signal(number, signal.default_int_handler)
         return self
 
     def __exit__(self, *_: object) -> None:
         # A second interrupt must not cut this short.
         for number in INTERRUPTS:
             signal.signal(number, signal.SIG_IGN)
-        for process in reversed(self._started):
+        for process in reversed(self.started):
             process.stop()
         shutil.rmtree(self.directory)

@@ -26,9 +26,11 @@ POSTGRES_SETTINGS = [
 class Servers:
     """Each method returns a URL. Redis and PostgreSQL start when they are first needed, and are shared."""
 
-    def __init__(self, processes: Processes) -> None:
+    def __init__(self, processes: Processes, broker: Path | None = None, broker_flags: tuple[str, ...] = ()) -> None:
         self.versions: dict[str, str] = {}
         self._processes = processes
+        self._broker_program = str(broker or os.environ["HQUEUE_BIN"])
+        self._broker_flags = broker_flags
         self._redis_ports: dict[str, int] = {}
         self._postgres_port: int | None = None
 
@@ -54,10 +56,10 @@ class Servers:
         return f"postgres://bench@127.0.0.1:{port}/{name}"
 
     def _broker(self, name: str, arguments: list[str]) -> str:
-        program = os.environ["HQUEUE_BIN"]
+        program = self._broker_program
         self.versions["HQueue"] = version_of(program)
         address = f"127.0.0.1:{free_port()}"
-        flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0"]
+        flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0", *self._broker_flags]
         broker = self._processes.start(f"{name}-broker", [program, *arguments, *flags])
         wait_for_line(broker, "serving on")
         return f"hqueue://{address}"

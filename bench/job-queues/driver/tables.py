@@ -55,7 +55,7 @@ def medians(results: Results, systems: list[System], columns: list[Column]) -> s
     rows = []
     for system in systems:
         rows.append([system.title, *(median_cell(results, system, column) for column in columns)])
-    return table(columns, rows)
+    return table([column.title for column in columns], rows)
 
 
 def median_cell(results: Results, system: System, column: Column) -> str:
@@ -70,7 +70,7 @@ def ratios(results: Results, systems: list[System], columns: list[Column]) -> st
             cells = [ratio_cell(results, system, peer, column) for column in columns]
             if any(cells):
                 rows.append([f"{system.title} / {peer.title}", *cells])
-    return table(columns, rows) if rows else ""
+    return table([column.title for column in columns], rows) if rows else ""
 
 
 def ratio_cell(results: Results, system: System, peer: System, column: Column) -> str:
@@ -84,8 +84,8 @@ def environment(results: Results) -> str:
     return f"Rounds: {len(results.rounds)}. Machine: {results.machine}.\nServers: {servers}.\nClients: {clients}."
 
 
-def table(columns: list[Column], rows: list[list[str]]) -> str:
-    header = ["", *(column.title for column in columns)]
+def table(titles: list[str], rows: list[list[str]]) -> str:
+    header = ["", *titles]
     lines = ["| " + " | ".join(cells) + " |" for cells in [header, *rows]]
     lines.insert(1, "|---" * len(header) + "|")
     return "\n".join(lines)

@@ -7,6 +7,7 @@ import { type Job, nowUs } from "./job.ts";
 
 /** Resolves when the server has acknowledged the job. */
 type Enqueue = (job: Job) => Promise<unknown>;
+type EnqueueMany = (jobs: Job[]) => Promise<unknown>;
 
 interface Load {
   first: number;
@@ -14,6 +15,8 @@ interface Load {
   callers: number;
   interval_us: number;
   work_ms: number;
+  /** Asks for bulk calls of this many jobs. */
+  batch?: number;
 }
 
 export function versionOf(name: string): string {
@@ -21,11 +24,26 @@ export function versionOf(name: string): string {
   return (JSON.parse(manifest) as { version: string }).version;
 }
 
-export async function serveLoads(version: string, enqueue: Enqueue): Promise<void> {
+export async function serveLoads(version: string, enqueue: Enqueue, enqueueMany?: EnqueueMany): Promise<void> {
   console.log(JSON.stringify({ version: `${version} on Node.js ${process.versions.node}` }));
   for await (const line of createInterface({ input: process.stdin })) {
-    console.log(JSON.stringify(await run(JSON.parse(line) as Load, enqueue)));
+    const load = JSON.parse(line) as Load;
+    const reply = load.batch && enqueueMany ? fill(load, load.batch, enqueueMany) : run(load, enqueue);
+    console.log(JSON.stringify(await reply));
   }
+}
+
+async function fill(load: Load, batch: number, enqueueMany: EnqueueMany): Promise<object> {
+  const jobs = Array.from({ length: load.jobs }, (_, index) => ({ number: load.first + index, work_ms: load.work_ms }));
+
+  async function callInTurn(): Promise<void> {
+    while (jobs.length > 0) {
+      await enqueueMany(jobs.splice(0, batch));
+    }
+  }
+
+  await Promise.all(Array.from({ length: load.callers }, callInTurn));
+  return {};
 }
 
 async function run(load: Load, enqueue: Enqueue): Promise<object> {

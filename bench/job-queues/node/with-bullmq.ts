@@ -12,7 +12,8 @@ const connection = new Redis(url, { maxRetriesPerRequest: null });
 if (isProducer) {
   // By default every finished job stays in Redis. BullMQ's guide to production recommends removing them.
   const queue = new Queue<Job>("jobs", { connection, defaultJobOptions: { removeOnComplete: true } });
-  await serveLoads(`BullMQ ${versionOf("bullmq")}`, (job) => queue.add("job", job));
+  const addBulk = (jobs: Job[]) => queue.addBulk(jobs.map((data) => ({ name: "job", data })));
+  await serveLoads(`BullMQ ${versionOf("bullmq")}`, (job) => queue.add("job", job), addBulk);
 } else {
   new Worker<Job>("jobs", (job) => runJob(job.data), { connection, concurrency });
 }
