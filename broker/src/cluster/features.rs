@@ -89,6 +89,8 @@ impl Feature {
     pub const PUBLIC_DESTINATIONS: Self = Self::new("the destinations option", Release::V0_1_3);
     pub const SKIP_KEY: Self = Self::new("skip --key", Release::V0_1_3);
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
+    pub const CONCURRENCY_PER_KEY: Self = Self::new("the concurrency-per-key option", Release::V0_1_4);
+    pub const KEYLESS: Self = Self::new("the keyless option", Release::V0_1_4);
     pub const GIVE_UP_AFTER: Self = Self::new("the give-up-after option", Release::V0_1_4);
     pub const KEEP_WAITING: Self = Self::new("seek --keep-waiting", Release::V0_1_4);
     pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
@@ -102,6 +104,8 @@ impl Feature {
         let is_per_second = new.message_interval() == Duration::from_secs(1).checked_div(new.rate_messages);
         let uses = [
             (Self::RATE_PER_KEY, new.key_interval().is_some() && old.key_interval().is_none()),
+            (Self::CONCURRENCY_PER_KEY, new.concurrency_per_key() > 1 && old.concurrency_per_key() == 1),
+            (Self::KEYLESS, new.is_keyless_parallel() && !old.is_keyless_parallel()),
             (Self::SLOW_RATES, !is_per_second && new.message_interval() != old.message_interval()),
             (Self::FILTERS, new.filter != old.filter && !new.filter.is_empty()),
             (Self::KEY_ORDERING, new.ordering == Ordering::Key && old.ordering != Ordering::Key),

@@ -50,7 +50,7 @@ pub(crate) struct AddSubscriber {
 /// Rejects options that conflict, and warns about those that have no effect.
 fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), Failure> {
     let mut all = SubscriptionConfig::default();
-    given.iter().try_for_each(|(name, value)| all.set(name, value)).and_then(|()| all.check()).map_err(Failure::usage)?;
+    all.apply(given).map_err(Failure::usage)?;
     let conditions = [
         ("calls", all.ordering == Ordering::None, "--ordering none"),
         ("max-span", all.ordering != Ordering::Partition, "--ordering key or none"),

@@ -64,6 +64,7 @@ fn wrong_usage_is_named() {
         (&["add_subscriber", "q", "s", "--batch-messages", "0"], "from 1 to 100000"),
         (&["add_subscriber", "q", "s", "--max-attempts", "many"], "from 1 to 1000000"),
         (&["add_subscriber", "q", "s", "--max-dead-in-a-row", "0"], "from 1 to 1000000"),
+        (&["add_subscriber", "q", "s", "--concurrency-per-key", "0"], "unlimited or a number from 1"),
         (&["add_subscriber", "q", "s", "--window-messages", "-"], "from 0 to 10000000"),
         (&["add_subscriber", "q", "s", "--window-bytes", "0"], "from 1024 to 1073741824"),
         (&["add_subscriber", "q", "s", "--linger", "6s"], "from 0ms to 5s"),

@@ -15,7 +15,7 @@ use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, parse_position};
-use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists, apply_options};
+use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists};
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit;
@@ -75,7 +75,7 @@ impl SubscriptionAdmin {
         record.options.filter = filters::of_subscriber(spec.filter)?;
         let mut options = spec.options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
-        apply_options(&mut record, &options).map_err(Refusal::invalid)?;
+        record.options.apply(&options).map_err(Refusal::invalid)?;
         self.records.check_options(context, &queue, &SubscriptionConfig::for_new_subscription(), &record.options).await?;
         let mut features = Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options);
         features.extend(spec.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
@@ -174,7 +174,7 @@ impl SubscriptionAdmin {
         let old = next.clone();
         next.topics = topics.clone().unwrap_or(next.topics);
         next.options.filter = filter;
-        apply_options(&mut next, &options).map_err(unchanged)?;
+        next.options.apply(&options).map_err(unchanged)?;
         self.records.check_options(context, &queue, &old.options, &next.options).await?;
         let mut features = Feature::of_options(&old.options, &next.options);
         features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
@@ -203,7 +203,7 @@ impl SubscriptionAdmin {
             if next.options.notify_queue().is_none() {
                 record.notifications = Notifications::default();
             }
-            apply_options(record, &options).map_err(unchanged)
+            record.options.apply(&options).map_err(unchanged)
         };
         let updated = self.records.update(&queue, name, change).await;
         let mut applied = Ok(());
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn options_are_validated_together_with_those_that_keep_their_value() {
         let mut record = SubscriptionRecord::default();
-        let mut set = |name: &str, value: &str| apply_options(&mut record, &[(name.to_owned(), value.to_owned())].into());
+        let mut set = |name: &str, value: &str| record.options.apply(&[(name.to_owned(), value.to_owned())].into());
         set("retry-max", "2s").unwrap();
         let error = set("retry-min", "3s").unwrap_err().to_string();
         assert!(error.contains("retry-min") && error.contains("retry-max"), "{error}");

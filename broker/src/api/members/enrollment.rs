@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hqueue_metadata::{SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{Ordering, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
@@ -11,7 +11,7 @@ use super::options;
 use crate::api::RequestContext;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
-use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, apply_options};
+use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords};
 use crate::api::subscribers::widening;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
@@ -135,10 +135,14 @@ impl Enrollment {
                 options.set("give-up-after", "ttl").map_err(Refusal::failed)?;
             }
         }
-        apply_options(&mut record, &wanted.options).map_err(Refusal::invalid)?;
+        record.options.apply(&wanted.options).map_err(Refusal::invalid)?;
         record.consumer_options = record.options.texts_of(wanted.options.keys().map(String::as_str));
         self.records.check_options(context, queue, &defaults, &record.options).await?;
         self.router.placement().require(&Feature::of_options(&defaults, &record.options)).await?;
+        if wanted.runs_tasks && record.options.ordering == Ordering::Key && !record.consumer_options.contains_key("keyless") {
+            // This default is not required of the cluster either.
+            record.options.set("keyless", "parallel").map_err(Refusal::failed)?;
+        }
         let _memory =
             self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
         Ok(Enrolled { options: record.subscription.options, warnings: None })

@@ -9,10 +9,7 @@ pub(super) fn normalize(
     named: &BTreeMap<String, String>,
     stored: &SubscriptionConfig,
 ) -> Result<BTreeMap<String, String>, OptionError> {
-    let apply_to = |mut options: SubscriptionConfig| {
-        named.iter().try_for_each(|(name, value)| options.set(name, value))?;
-        options.check().map(|()| options)
-    };
+    let apply_to = |mut options: SubscriptionConfig| options.apply(named).map(|()| options);
     // One option may need another that only the operator has set, and an operator's change must not lock the consumer out.
     let options = apply_to(stored.clone()).or_else(|_| apply_to(SubscriptionConfig::for_new_subscription()))?;
     Ok(options.texts_of(named.keys().map(String::as_str)))

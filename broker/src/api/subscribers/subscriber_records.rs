@@ -1,12 +1,11 @@
 //! Subscription records, and the lock that serializes the commands on one subscriber across the cluster.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
-use hqueue_metadata::{GiveUpAfter, OptionError, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
+use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::{MutexGuard, oneshot};
@@ -228,12 +227,6 @@ impl SubscriberRecords {
     pub async fn delete(&self, queue: &Queue, name: &str) -> Result<bool, Refusal> {
         Ok(self.broker.metadata.delete(&record_path(queue, name)?).await?)
     }
-}
-
-/// Sets the named options and validates them together with the others.
-pub fn apply_options(record: &mut SubscriptionRecord, options: &BTreeMap<String, String>) -> Result<(), OptionError> {
-    options.iter().try_for_each(|(name, value)| record.options.set(name, value))?;
-    record.options.check()
 }
 
 /// Fails for an invalid name, which could otherwise address another znode.

@@ -122,13 +122,15 @@ impl SubscriberPlan {
         plan.read_selection(&mut given, partitions)?;
         let Subscriber { record, secrets, .. } = &mut plan.new;
         record.paused = given.parse("paused", values::boolean)?.unwrap_or(record.paused);
+        let mut named = BTreeMap::new();
         for option in OPTIONS {
             given.parse(option.name, |text| {
-                option.values.apply(&mut record.options, text).map_err(|wanted| format!("expected {wanted}"))
+                named.insert(option.name.to_owned(), text.to_owned());
+                option.values.apply(&mut SubscriptionConfig::default(), text).map_err(|wanted| format!("expected {wanted}"))
             })?;
         }
         let omitted = given.finish()?;
-        record.options.check().map_err(Refusal::invalid)?;
+        record.options.apply(&named).map_err(Refusal::invalid)?;
         let headers =
             plan.headers.as_deref().map(FixedHeaders::parse).transpose().map_err(|why| PlanError::invalid("headers", why))?;
         if plan.addresses.is_some() || plan.signing.is_some() || headers.is_some() {
