@@ -178,6 +178,12 @@ impl SubscriptionConfig {
         self.ordering == Ordering::Key && self.keyless == Some(Keyless::Parallel)
     }
 
+    /// Whether either of those two options lets messages run at once that key ordering alone would not.
+    #[must_use]
+    pub fn relaxes_key_order(&self) -> bool {
+        self.concurrency_per_key() > 1 || self.is_keyless_parallel()
+    }
+
     /// The average time between two messages, if the `rate-messages` option sets a limit.
     #[must_use]
     pub fn message_interval(&self) -> Option<Duration> {

@@ -14,7 +14,7 @@ use super::dispatcher::Dispatcher;
 use super::flight::Flight;
 use super::server::Endpoint;
 use super::source::Source;
-use super::supervisor::{CHECK_INTERVAL, Supervisor};
+use super::supervisor::{CHECK_INTERVAL, HUNG_AFTER, Supervisor};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{EndpointSpec, Job, Link, NamedJob};
 use crate::time::Moment;
@@ -37,6 +37,13 @@ pub async fn adopt(
     let mut batch = match Arc::clone(&source).adopt(named.ids, Arc::clone(&endpoint.address), began).await {
         Ok(batch) => batch,
         Err(Unadopted::NotYet) if named.named_at.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
+        Err(_) if dispatcher.context.options().relaxes_key_order() => {
+            // The job is in no lane, so any push could have its key.
+            if let Some(handle) = link.take_named_exclusively(named.id) {
+                scope.spawn(handle.cancel(HUNG_AFTER));
+            }
+            return;
+        }
         Err(_) => return drop(link.take_named(named.id)),
     };
     let handle = link.take_named(named.id);

@@ -25,6 +25,9 @@ pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(3);
 /// A job gets this long to finish before it is released, which spares the next owner its wait.
 const RELEASE_AFTER: Duration = Duration::from_secs(1);
+/// A worker holds the key of a cancelled job for this long, and then takes the job for hung. If its pushes do not name key
+/// ordering, the broker has to wait instead.
+pub const HUNG_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Supervisor<'a>(pub Flight<'a>);
 
@@ -62,6 +65,9 @@ impl Supervisor<'_> {
             }
             let limit = context.options().run_time_limit();
             if age.saturating_add(since.elapsed()) >= limit {
+                if context.options().relaxes_key_order() {
+                    job.handle.cancel(HUNG_AFTER).await;
+                }
                 let limit = duration::format(limit);
                 break (Outcome::Overrun(format!("{} did not finish within {limit} (--max-run-time)", endpoint.address)), 0);
             }

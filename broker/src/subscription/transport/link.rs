@@ -60,6 +60,8 @@ pub struct Link {
     slots: AtomicU32,
     /// The named jobs that have been taken and are still running.
     adopted: AtomicU32,
+    /// Those of them that keep all pushes from the worker.
+    exclusive: AtomicU32,
     state: Mutex<State>,
     has_news: Notify,
     has_output: Notify,
@@ -136,7 +138,15 @@ impl Link {
     pub fn take_named(self: &Arc<Self>, id: i64) -> Option<PushHandle> {
         let is_taken = self.state.lock().results.take_named(id);
         self.adopted.fetch_add(is_taken.into(), Relaxed);
-        is_taken.then(|| PushHandle { link: Arc::clone(self), id, is_open: true })
+        is_taken.then(|| PushHandle::new(self, id))
+    }
+
+    /// Like [`take_named`](Self::take_named), and the worker has no free slot until the handle is dropped.
+    pub fn take_named_exclusively(self: &Arc<Self>, id: i64) -> Option<PushHandle> {
+        let mut handle = self.take_named(id)?;
+        handle.is_exclusive = true;
+        self.exclusive.fetch_add(1, Relaxed);
+        Some(handle)
     }
 
     pub fn push(self: &Arc<Self>, push: Push) -> PushHandle {
@@ -149,7 +159,7 @@ impl Link {
         }
         drop(state);
         self.has_output.notify_one();
-        PushHandle { link: Arc::clone(self), id, is_open: true }
+        PushHandle::new(self, id)
     }
 
     pub fn announce_connections(&self, connections: i32) {
@@ -322,7 +332,7 @@ impl Link {
 
 impl Slots for Link {
     fn available(&self, limit: u32) -> u32 {
-        if self.is_silent() {
+        if self.is_silent() || self.exclusive.load(Relaxed) > 0 {
             return 0;
         }
         limit.saturating_sub(self.adopted.load(Relaxed)).min(self.slots.load(Relaxed))
@@ -339,9 +349,15 @@ pub struct PushHandle {
     link: Arc<Link>,
     id: i64,
     is_open: bool,
+    is_cancelled: bool,
+    is_exclusive: bool,
 }
 
 impl PushHandle {
+    fn new(link: &Arc<Link>, id: i64) -> Self {
+        Self { link: Arc::clone(link), id, is_open: true, is_cancelled: false, is_exclusive: false }
+    }
+
     pub fn link(&self) -> &Link {
         &self.link
     }
@@ -372,6 +388,18 @@ impl PushHandle {
         self.close(|state| &mut state.moved);
     }
 
+    /// Cancels the push, and waits up to `grace` for its handler to return. Not every consumer reports that.
+    pub async fn cancel(mut self, grace: Duration) {
+        if !self.is_open || !self.is_sent() {
+            return;
+        }
+        self.is_cancelled = true;
+        self.link.state.lock().cancelled.push(self.id);
+        self.link.has_output.notify_one();
+        let ended = async { while self.result().await.is_ok_and(|result| !result.is_last()) {} };
+        let _ = timeout(grace, ended).await;
+    }
+
     fn close(&mut self, notices: fn(&mut State) -> &mut Vec<i64>) {
         if !std::mem::take(&mut self.is_open) {
             return;
@@ -380,7 +408,7 @@ impl PushHandle {
         state.results.forget(self.id);
         if self.id > state.last_framed {
             state.queued.retain(|(id, _)| *id != self.id);
-        } else if state.end.is_none() {
+        } else if state.end.is_none() && !self.is_cancelled {
             notices(&mut state).push(self.id);
             self.link.has_output.notify_one();
         }
@@ -392,6 +420,7 @@ impl Drop for PushHandle {
         self.close(|state| &mut state.cancelled);
         if self.id < 0 {
             self.link.adopted.fetch_sub(1, Relaxed);
+            self.link.exclusive.fetch_sub(self.is_exclusive.into(), Relaxed);
             self.link.has_news.notify_one();
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_metadata::{Ordering, SubscriptionOptions};
+use hqueue_metadata::{Ordering, SubscriptionConfig};
 use hqueue_protocol::client::{Deadline, FrameStream};
 use hqueue_protocol::dial::{Dialer, Lease};
 use hqueue_protocol::rpc::{OpenStream, OpenStreamArgs};
@@ -38,6 +38,9 @@ pub struct StreamEndpoint {
     queue: Arc<str>,
     ordering: &'static str,
     call_timeout: Duration,
+    /// Set if the consumer is not told of key ordering. It still declines the retry of a push that is running, but after this
+    /// attempt the key's next message follows instead.
+    last_attempt: Option<u32>,
     /// Owned by the pushers, so that a dialed stream closes with the last of them.
     slot: Mutex<Weak<Slot>>,
 }
@@ -52,13 +55,26 @@ struct Dialed {
 }
 
 impl StreamEndpoint {
-    pub fn new(address: String, opener: Opener, queue: &str, options: &SubscriptionOptions) -> Self {
+    pub fn new(address: String, opener: Opener, queue: &str, options: &SubscriptionConfig) -> Self {
         let ordering = match options.ordering {
             Ordering::Partition => "partition",
+            // An SDK answers busy to a second push of a key, and to pushes of one partition that name different orderings.
+            Ordering::Key if options.relaxes_key_order() => "none",
             Ordering::Key => "key",
             Ordering::None => "none",
         };
-        Self { address, opener, queue: queue.into(), ordering, call_timeout: options.call_timeout, slot: Mutex::default() }
+        // A consumer that is dialed keeps the ordering in its code, whatever a push says.
+        let is_attached = matches!(opener, Opener::Attached(_));
+        let last_attempt = (is_attached && options.relaxes_key_order()).then_some(options.max_attempts);
+        Self {
+            address,
+            opener,
+            queue: queue.into(),
+            ordering,
+            call_timeout: options.call_timeout,
+            last_attempt,
+            slot: Mutex::default(),
+        }
     }
 
     async fn dial(&self, dialer: &Dialer) -> Result<Dialed, String> {
@@ -104,7 +120,7 @@ struct Pusher {
 impl Pusher {
     /// Returns the outcome and the messages acknowledged before it. Fails with the outcome of a push that has no result.
     async fn push(&mut self, partition: i16, attempt: u32, call: Option<&Outgoing<'_>>) -> Result<(Outcome, u32), Outcome> {
-        let StreamEndpoint { address, opener, queue, ordering, call_timeout, .. } = &*self.endpoint;
+        let StreamEndpoint { address, opener, queue, ordering, call_timeout, last_attempt, .. } = &*self.endpoint;
         let dialed;
         let link = match opener {
             Opener::Attached(link) => link.as_ref().ok_or_else(|| Outcome::Unsent(format!("{address} has left")))?,
@@ -150,6 +166,9 @@ impl Pusher {
                     // A health check runs no handler, so it is the stream that hangs.
                     if call.is_none() && matches!(opener, Opener::Dialer(_)) {
                         link.abandon();
+                    }
+                    if call.is_some() && last_attempt.is_some_and(|last| attempt >= last) {
+                        Box::pin(handle.cancel(*call_timeout)).await;
                     }
                     return Err(doubtful(format!("no reply from {address} within {call_timeout:?} (timeout)"), true));
                 }
