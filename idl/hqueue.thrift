@@ -149,7 +149,7 @@ struct TPublishRequest {
   1: list<TMessage> messages,
   /** Absent or negative: chosen by key, then by idempotencyKey, otherwise at random. */
   2: optional i16 partitionID,
-  /** Selects the partition, and is stored in each message's hq-key header. */
+  /** Selects the partition, and is stored in each message's hq-key header. One that starts with hq-any- stands for no key. */
   3: optional binary key,
   /** Up to 255 bytes. A repeat within the queue's deduplication window stores nothing and returns the original result. */
   4: optional binary idempotencyKey,
@@ -348,7 +348,7 @@ struct TPush {
   3: i16 partitionID,
   /** Which attempt this is, from 1. A message that has failed before is pushed alone. */
   4: i32 attempt,
-  /** The subscription's ordering: partition, key or none. Treat any other value as partition. */
+  /** The order to keep: partition, key or none (also with concurrency-per-key or keyless). Treat any other value as partition. */
   5: string ordering,
   /** Empty: a health check. Answer it at once, with consumed = 0. */
   6: list<TMessage> messages
@@ -786,7 +786,7 @@ struct TJob {
   2: TMessageID id,
   /** Absent: the message is no longer stored. */
   3: optional binary topic,
-  /** Left out if the message has none, and for a caller that may not consume. */
+  /** Left out if the message has none or an invented one (hq-any-...), and for a caller that may not consume. */
   4: optional binary key,
   /** The number of the attempt that is running or comes next, from 1. */
   5: i32 attempt,
@@ -887,7 +887,7 @@ struct TSubscriptionStatus {
   16: list<TCheckpoint> checkpoints,
   /** Conditions that need an operator's attention, as sentences. */
   17: optional list<string> warnings,
-  /** With ordering by key: keys whose oldest message is failing. The list may be truncated. */
+  /** With ordering by key: keys that have a failing message. The list may be truncated. */
   18: optional list<binary> blockedKeys,
   /** Connections in use, over all endpoints. */
   19: optional i32 connections,

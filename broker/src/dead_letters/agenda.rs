@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use hqueue_delivery::MAX_OFFERS;
-use hqueue_metadata::Ordering;
+use hqueue_metadata::{Ordering, SubscriptionConfig};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::key::{KEY_HEADER, key_hash};
+use hqueue_protocol::key::{KEY_HEADER, is_invented, key_hash};
+use hqueue_protocol::stored::NAME_HEADER;
 
 use super::selection::Letter;
 
@@ -20,7 +21,7 @@ const QUOTA: usize = 100;
 /// These ids take 1 MiB.
 pub(super) const MAX_HELD: usize = 1 << 16;
 
-/// A partition, and a hash of whatever orders its letters.
+/// A partition, and a hash of whatever names the lane of its letters.
 type GroupId = (i16, u64);
 /// The partition and the id of a letter's message.
 pub(super) type Origin = (i16, MessageId);
@@ -37,6 +38,7 @@ struct Group {
 #[derive(Debug)]
 pub(super) struct Agenda {
     ordering: Ordering,
+    is_keyless_parallel: bool,
     next: MessageId,
     /// No letter is stored at or after `next`.
     is_at_end: bool,
@@ -47,9 +49,10 @@ pub(super) struct Agenda {
 }
 
 impl Agenda {
-    pub(super) const fn new(ordering: Ordering, start: MessageId) -> Self {
+    pub(super) fn new(options: &SubscriptionConfig, start: MessageId) -> Self {
         Self {
-            ordering,
+            ordering: options.ordering,
+            is_keyless_parallel: options.is_keyless_parallel(),
             next: start,
             is_at_end: false,
             groups: BTreeMap::new(),
@@ -168,10 +171,15 @@ impl Agenda {
     }
 
     fn group_of(&self, letter: &Letter) -> GroupId {
-        let key = letter.message.headers.as_ref().and_then(|headers| headers.get(KEY_HEADER));
+        let header = |name: &str| letter.message.headers.as_ref()?.get(name).map(Vec::as_slice);
+        let key = header(KEY_HEADER).unwrap_or_default();
         let hash = match self.ordering {
             Ordering::Partition => 0,
-            Ordering::Key => key_hash(key.map_or(&[][..], Vec::as_slice)),
+            Ordering::Key if is_invented(key) || (key.is_empty() && self.is_keyless_parallel) => {
+                // Inverted, so that it differs from that of a key with the same text.
+                !key_hash(header(NAME_HEADER).or(letter.message.topic.as_deref()).unwrap_or_default())
+            }
+            Ordering::Key => key_hash(key),
             Ordering::None => key_hash(letter.key.id.to_string().as_bytes()),
         };
         (letter.key.partition, hash)
@@ -189,6 +197,12 @@ mod tests {
 
     /// The key of each stored letter, by its number.
     type Stored = BTreeMap<i64, u8>;
+
+    fn agenda(ordering: Ordering) -> Agenda {
+        let mut options = SubscriptionConfig::default();
+        options.ordering = ordering;
+        Agenda::new(&options, MessageId::MIN)
+    }
 
     fn page(stored: &Stored, from: MessageId, bytes: usize) -> Vec<Letter> {
         let letter = |(&number, &key): (&i64, &u8)| {
@@ -210,16 +224,32 @@ mod tests {
     fn keys_that_wait_leave_room_for_one_that_is_stored_behind_them() {
         let stored: Stored = (0..6000).map(|number| (number, (number / 200) as u8)).chain([(6000, 99)]).collect();
         for bytes in [10, 20_000] {
-            let window = fill(&mut Agenda::new(Ordering::Key, MessageId::MIN), &stored, bytes);
+            let window = fill(&mut agenda(Ordering::Key), &stored, bytes);
             assert!(window.iter().any(|(_, id)| id.timestamp == 6000), "{bytes}");
             assert!(window.len() <= MAX_OFFERS && (window.len() - 1) * bytes < WINDOW_BYTES, "{bytes}");
         }
     }
 
     #[test]
+    fn a_parallel_topic_leaves_room_for_one_that_is_stored_behind_it() {
+        for has_invented_keys in [false, true] {
+            let letter = |number| {
+                let id = MessageId::new(number, 0);
+                let topic = if number < 2000 { "flood" } else { "quiet" };
+                let key = has_invented_keys.then(|| (KEY_HEADER.to_owned(), format!("hq-any-{number}").into_bytes()));
+                let message = TMessage::new(None, None, Vec::from(topic), None, BTreeMap::from_iter(key));
+                Letter { stored_id: id, bytes: 10, key: Key { subscriber: Vec::new(), partition: 0, id }, message }
+            };
+            let mut agenda = Agenda { is_keyless_parallel: !has_invented_keys, ..agenda(Ordering::Key) };
+            agenda.add(MessageId::MIN, (1..=2000).map(letter).collect());
+            assert_eq!(agenda.window().count(), QUOTA + 1);
+        }
+    }
+
+    #[test]
     fn the_held_ids_are_bounded() {
         let stored: Stored = (0..MAX_HELD as i64 + 1000).map(|number| (number, 0)).collect();
-        let mut agenda = Agenda::new(Ordering::Key, MessageId::MIN);
+        let mut agenda = agenda(Ordering::Key);
         assert_eq!(fill(&mut agenda, &stored, 10).len(), QUOTA);
         assert_eq!(agenda.held(), MAX_HELD);
     }
@@ -236,7 +266,7 @@ mod tests {
             let mut tried = Vec::new();
             let mut dropped = BTreeSet::new();
             let ordering = [Ordering::Key, Ordering::Partition, Ordering::None][seed as usize % 3];
-            let mut agenda = Agenda::new(ordering, MessageId::MIN);
+            let mut agenda = agenda(ordering);
             while agenda.oldest().is_some() {
                 let window = fill(&mut agenda, &stored, bytes);
                 let key = random.u8(..keys);

@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use hqueue_metadata::Ordering;
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::generated::{TDeadLetterID, TOffered, TRedriven};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -72,7 +72,7 @@ impl Redrives {
         &self,
         router: &Router,
         queue: &Queue,
-        ordering: Ordering,
+        options: &SubscriptionConfig,
         mut selection: Selection<'_>,
     ) -> Result<TRedriven, Refusal> {
         let mut totals = Totals::default();
@@ -80,7 +80,7 @@ impl Redrives {
         let Ok(_slot) = timeout(TIME_LIMIT, slot).await else {
             return Ok(totals.result(Some(selection.resumed_at().unwrap_or(selection.start))));
         };
-        let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(ordering, selection.start));
+        let mut agenda = self.resume(&selection).unwrap_or_else(|| Agenda::new(options, selection.start));
         let mut owners = Owners::new(router, queue, selection.subscriber);
         let deadline = Instant::now() + TIME_LIMIT;
         let mut moved_at = Instant::now();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hqueue_postgres::outbox::Row;
-use hqueue_protocol::key::KEY_HEADER;
+use hqueue_protocol::key::{KEY_HEADER, is_invented};
 use hqueue_protocol::limits::{MAX_STORED_MESSAGE_BYTES, MAX_TOPIC_BYTES};
 use hqueue_protocol::stored::PutBatch;
 
@@ -40,6 +40,11 @@ impl Message {
             return Ok(message);
         };
         Err((id, error))
+    }
+
+    /// Its key, unless that is an invented one.
+    pub fn partition_key(&self) -> Option<&[u8]> {
+        self.row.key.as_deref().map(str::as_bytes).filter(|key| !is_invented(key))
     }
 
     pub fn bytes(&self) -> usize {

@@ -65,14 +65,14 @@ impl<'a> Target<'a> {
         let is_online =
             |p: &i16| matches!(self.broker.router.route(&self.queue, *p, Access::Write), Route::Local | Route::Remote(_));
         let first = fastrand::i16(0..count.max(1));
-        let keyless = messages.iter().filter(|message| message.row.key.is_none()).count();
+        let keyless = messages.iter().filter(|message| message.partition_key().is_none()).count();
         let online: Vec<_> = (first..count).chain(0..first).filter(is_online).take(keyless).collect();
         let mut turns = online.into_iter().cycle();
-        let mut choose = |key: Option<&String>| match key {
-            Some(key) => partition_of_key(key.as_bytes(), count.unsigned_abs()),
+        let mut choose = |key: Option<&[u8]>| match key {
+            Some(key) => partition_of_key(key, count.unsigned_abs()),
             None => turns.next().unwrap_or(first),
         };
-        messages.iter().map(|message| (message.row.id, choose(message.row.key.as_ref()))).collect()
+        messages.iter().map(|message| (message.row.id, choose(message.partition_key()))).collect()
     }
 
     pub async fn ends(&self, partitions: BTreeSet<i16>) -> Result<BTreeMap<i16, MessageId>, Refusal> {

@@ -1,12 +1,13 @@
 //! What `status`, `explain` and the metrics report about a running subscription.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use hqueue_delivery::{Blockage, KeyStanding, MessageState};
 use hqueue_metadata::Ordering;
+use hqueue_protocol::key::is_invented;
 use parking_lot::{Mutex, RwLock};
 
 use super::endpoint::EndpointGroup;
@@ -190,13 +191,15 @@ impl Status<'_> {
             .sum()
     }
 
-    /// Under key ordering, keys whose oldest message has failed.
+    /// Under key ordering, the keys that have a failing message.
     #[must_use]
     pub fn blocked_keys(&self) -> Vec<Vec<u8>> {
         let failed = self.summaries().iter().flat_map(|(_, summary)| &summary.obstacles);
         let failed =
             failed.filter(|obstacle| obstacle.attempts + obstacle.uncounted > 0 && obstacle.state != MessageState::DeadLettering);
-        failed.filter_map(|obstacle| obstacle.key.as_deref().map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
+        let keys = failed.filter_map(|obstacle| obstacle.key.as_deref());
+        let mut seen = BTreeSet::new();
+        keys.filter(|key| !is_invented(key) && seen.insert(*key)).take(MAX_BLOCKED_KEYS).map(Vec::from).collect()
     }
 
     pub fn has_faults(&self) -> bool {

@@ -1,6 +1,8 @@
 import type { Content, MessageRef } from "../api/parts";
 
 const KEY_HEADER = "hq-key";
+/** Starts the key that a task layer gives to a job without one. */
+const INVENTED_KEY_PREFIX = "hq-any-";
 const PREVIEW_CHARS = 200;
 const MAX_INDENT = 32;
 
@@ -14,7 +16,8 @@ export const bytesOf = ({ value, value_base64 }: Content) =>
   value == null ? fromBase64(value_base64 ?? "") : new TextEncoder().encode(value);
 export const previewOf = ({ value, value_base64 }: Content) =>
   value?.slice(0, PREVIEW_CHARS) ?? hexLiteral(value_base64?.slice(0, PREVIEW_CHARS));
-export const keyOf = (message: Content) => headersOf(message).find(([name]) => name === KEY_HEADER)?.[1];
+export const keyOf = (message: Content) =>
+  headersOf(message).find(([name, value]) => name === KEY_HEADER && !value.startsWith(INVENTED_KEY_PREFIX))?.[1];
 
 export const headersOf = ({ headers = {}, headers_base64 = {} }: Content) => [
   ...Object.entries(headers),

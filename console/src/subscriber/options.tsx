@@ -5,6 +5,8 @@ import { Table, type Column } from "../ui/Table";
 /** In display order. The broker decides which options exist; one that is missing here is shown last, without a hint. */
 const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   ordering: { hint: "Which messages stay in order.", choices: ["partition", "key", "none"] },
+  "concurrency-per-key": { hint: "Calls per key, or unlimited; 1 keeps its order." },
+  keyless: { hint: "Messages without a key, with ordering by key.", choices: ["ordered", "parallel"] },
   connections: { hint: "Connections per endpoint, or auto." },
   "call-timeout": { hint: "Timeout of one call." },
   "max-run-time": { hint: "How long an SDK consumer may work on a job." },

@@ -913,7 +913,7 @@ pub struct TPublishRequest {
   pub messages: Option<Vec<TMessage>>,
   /// Absent or negative: chosen by key, then by idempotencyKey, otherwise at random.
   pub partition_i_d: Option<i16>,
-  /// Selects the partition, and is stored in each message's hq-key header.
+  /// Selects the partition, and is stored in each message's hq-key header. One that starts with hq-any- stands for no key.
   pub key: Option<Vec<u8>>,
   /// Up to 255 bytes. A repeat within the queue's deduplication window stores nothing and returns the original result.
   pub idempotency_key: Option<Vec<u8>>,
@@ -2790,7 +2790,7 @@ pub struct TPush {
   pub partition_i_d: Option<i16>,
   /// Which attempt this is, from 1. A message that has failed before is pushed alone.
   pub attempt: Option<i32>,
-  /// The subscription's ordering: partition, key or none. Treat any other value as partition.
+  /// The order to keep: partition, key or none (also with concurrency-per-key or keyless). Treat any other value as partition.
   pub ordering: Option<String>,
   /// Empty: a health check. Answer it at once, with consumed = 0.
   pub messages: Option<Vec<TMessage>>,
@@ -5889,7 +5889,7 @@ pub struct TJob {
   pub id: Option<TMessageID>,
   /// Absent: the message is no longer stored.
   pub topic: Option<Vec<u8>>,
-  /// Left out if the message has none, and for a caller that may not consume.
+  /// Left out if the message has none or an invented one (hq-any-...), and for a caller that may not consume.
   pub key: Option<Vec<u8>>,
   /// The number of the attempt that is running or comes next, from 1.
   pub attempt: Option<i32>,
@@ -6785,7 +6785,7 @@ pub struct TSubscriptionStatus {
   pub checkpoints: Option<Vec<TCheckpoint>>,
   /// Conditions that need an operator's attention, as sentences.
   pub warnings: Option<Vec<String>>,
-  /// With ordering by key: keys whose oldest message is failing. The list may be truncated.
+  /// With ordering by key: keys that have a failing message. The list may be truncated.
   pub blocked_keys: Option<Vec<Vec<u8>>>,
   /// Connections in use, over all endpoints.
   pub connections: Option<i32>,

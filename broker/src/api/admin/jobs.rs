@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use hqueue_protocol::generated::{TJob, TJobs};
-use hqueue_protocol::key::KEY_HEADER;
+use hqueue_protocol::key::{KEY_HEADER, is_invented};
 use hqueue_protocol::rpc;
 use tokio::sync::Semaphore;
 
@@ -86,7 +86,7 @@ async fn describe(queue: &Queue, job: &mut Job) {
     let Some(Ok(message)) = slice.messages().next() else { return };
     let cut = |text: &[u8]| text.get(..MAX_TEXT_BYTES).unwrap_or(text).to_vec();
     job.topic = Some(cut(message.topic));
-    job.key = message.header(KEY_HEADER).map(cut);
+    job.key = message.header(KEY_HEADER).filter(|key| !is_invented(key)).map(cut);
 }
 
 fn to_wire(job: Job) -> TJob {

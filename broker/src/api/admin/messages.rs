@@ -152,12 +152,12 @@ impl MessageAdmin {
         from: Option<MessageId>,
     ) -> Result<TRedriven, Refusal> {
         let (queue, subscriber) = (self.broker.registry.find(queue).await?, String::from_utf8_lossy(subscriber));
-        let ordering = self.records.require(&queue, &subscriber).await?.options.ordering;
+        let options = self.records.require(&queue, &subscriber).await?.options;
         match self.dead_letters.locate(context.origin, &queue).await? {
             Location::Absent => Ok(TRedriven::new(0, false, None, 0, None)),
             Location::Local(letters) => {
                 let selection = Selection::new(&letters, &subscriber, ids, from)?;
-                self.redrives.run(&self.broker.router, &queue, ordering, selection).await
+                self.redrives.run(&self.broker.router, &queue, &options, selection).await
             }
             Location::Remote(owner) => Ok(owner.dedicated(FORWARD_TIMEOUT).call::<M>(args).await?),
         }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
+use hqueue_protocol::key::is_invented;
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc::{Method, Publish, PublishNamed, PutMessage, PutMessagesForIds};
 use hqueue_protocol::stored::{PREFIX_LEN, PublishOptions, PutBatch};
@@ -24,7 +25,9 @@ pub struct EncodedPut {
 impl EncodedPut {
     /// The arguments of a client's `publish`, unless a plain put does the same, which an older owner can serve too.
     pub fn of_publish(args: &Bytes, options: &PublishOptions) -> Option<Self> {
-        needs_publish(options).then(|| Self { owner_method: Publish::AT_OWNER, args: args.clone() })
+        // An older owner would select another partition by an invented key.
+        let has_invented_key = options.key.as_deref().is_some_and(is_invented);
+        (needs_publish(options) && !has_invented_key).then(|| Self { owner_method: Publish::AT_OWNER, args: args.clone() })
     }
 
     /// Uses `publish` only if the options need it, so that an older owner serves everything else.

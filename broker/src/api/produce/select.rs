@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_protocol::key::partition_of_key;
+use hqueue_protocol::key::{is_invented, partition_of_key};
 use hqueue_protocol::stored::{PublishPart, PutBatch};
 
 use crate::catalog::Queue;
@@ -29,9 +29,13 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
         let places = queue.places_of_name(&naming.name, key.unwrap_or_default());
         return Selection { partition: Some(places.home), former: places.former, among: Some(places.among) };
     }
+    // Every broker must choose the same partition for the repeat of a put, and one before 0.1.4 chooses by an invented key too.
+    let is_repeatable = options.idempotency_key.is_some() || options.producer_id.is_some();
+    let selects = |key: &&[u8]| is_repeatable || !is_invented(key);
     // A put that another broker has forwarded without a partition must stay here.
-    let in_headers = || part.batch.as_ref().ok().filter(|_| origin == Origin::Client).and_then(|batch| header_key(queue, batch));
-    let Some(key) = options.key.as_deref().or_else(in_headers).or(options.idempotency_key.as_deref()) else {
+    let batch = part.batch.as_ref().ok().filter(|_| origin == Origin::Client);
+    let in_headers = || header_key(queue, batch?, selects);
+    let Some(key) = options.key.as_deref().or_else(in_headers).filter(selects).or(options.idempotency_key.as_deref()) else {
         return Selection::default();
     };
     let among = |count: i16| partition_of_key(key, count.unsigned_abs());
@@ -50,12 +54,14 @@ pub(super) fn common_key(batch: &PutBatch) -> Option<&[u8]> {
     keys.next().filter(|first| keys.all(|key| key == *first))
 }
 
-/// Like [`common_key`], and warns about different ones.
-fn header_key<'a>(queue: &Queue, batch: &'a PutBatch) -> Option<&'a [u8]> {
-    if let Some(key) = common_key(batch) {
-        return Some(key);
+/// Like [`common_key`] for the keys that `selects` accepts, and warns about different ones.
+fn header_key<'a>(queue: &Queue, batch: &'a PutBatch, selects: impl Fn(&&[u8]) -> bool) -> Option<&'a [u8]> {
+    let mut keys = batch.keys().filter(selects);
+    let first = keys.next()?;
+    if keys.all(|key| key == first) {
+        return Some(first);
     }
-    if queue.partitions() > 1 && batch.keys().next().is_some() {
+    if queue.partitions() > 1 && !batch.keys().all(is_invented) {
         let puts = queue.puts.mixed_keys.fetch_add(1, Relaxed) + 1;
         if puts.is_power_of_two() {
             tracing::warn!(

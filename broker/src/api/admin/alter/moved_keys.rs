@@ -4,7 +4,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
-use hqueue_protocol::key::{KEY_HEADER, key_hash, partition_of_key};
+use hqueue_protocol::key::{KEY_HEADER, is_invented, key_hash, partition_of_key};
+use hqueue_protocol::stored::NAME_HEADER;
 use tokio::time::Instant;
 
 use crate::api::subscribers::unfinished;
@@ -28,9 +29,12 @@ pub(super) async fn sentence(queue: &Queue, new_count: i16, place: &str) -> Opti
         let mut keys = HashSet::new();
         for subscription in &ordered {
             let Some(worker) = subscription.worker(partition) else { continue };
+            let orders_only_names = subscription.options().concurrency_per_key() > 1;
             is_exact &= unfinished::visit(queue, &worker, deadline, |message| {
                 let key = message.header(KEY_HEADER).unwrap_or_default();
-                if !key.is_empty() && is_here(key, old_count) && !is_here(key, new_count) && keys.len() < MAX_KEYS {
+                let is_parallel = is_invented(key) || (orders_only_names && message.header(NAME_HEADER).is_none());
+                if !key.is_empty() && !is_parallel && is_here(key, old_count) && !is_here(key, new_count) && keys.len() < MAX_KEYS
+                {
                     keys.insert(key_hash(key));
                 }
             })
