@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use hqueue_storage::delayed::Row;
 
 use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::adoption::Unadopted;
 use crate::chunk::Chunk;
 use crate::fail::Letter;
-use crate::record::{Damaged, Occasion, Query, RecordWrite, Token};
+use crate::lanes::Parallelism;
+use crate::record::{Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
 
 /// Where delivery begins.
 #[derive(Clone, Debug)]
@@ -25,6 +26,7 @@ pub struct Start {
     pub last_resume: i64,
     /// False for subscribers of a dead-letter queue.
     pub can_dead_letter: bool,
+    pub parallelism: Parallelism,
     pub seed: u64,
 }
 
@@ -135,17 +137,17 @@ pub enum Event<'a> {
         filter: u64,
         may_exclude: bool,
     },
-    Reconfigured(&'a SubscriptionOptions),
+    Reconfigured(&'a SubscriptionOptions, Parallelism),
     /// The time between two messages of a key has changed.
     KeyInterval(Option<Duration>),
     /// An operator asked at this time to retry everything from the first attempt.
     Resume(i64),
-    /// The same for the lane of this key, which has to be in memory.
-    ResumeKey(&'a [u8]),
+    /// The same for these lanes of a key, which have to be in memory.
+    ResumeKey(KeyPage<'a>),
     /// The first message of a lane becomes a dead letter, unless a call in flight consumes it.
     Skip(MessageId),
-    /// The same for all messages in the lane of this key.
-    SkipKey(&'a [u8]),
+    /// The same for all messages in these lanes of a key.
+    SkipKey(KeyPage<'a>),
     /// While this is on, even quiet lanes are evicted to make room for further messages.
     ReadToEnd(bool),
 }
@@ -156,9 +158,9 @@ pub enum Event<'a> {
 pub enum Demand<'a> {
     /// Use a free connection. This gives [`Action::Read`], [`Action::Reload`] or [`Action::Send`].
     Call { capacity: Capacity, can_read: bool },
-    /// Make a call of a job that a worker is already running. This gives [`Action::Read`] or [`Action::Scan`] until the job is found,
-    /// and then [`Action::Refuse`] or an [`Action::Send`] without bodies.
-    Adoption { ids: &'a [MessageId], can_read: bool },
+    /// Make a call of a job that a worker is already running. This gives [`Action::Read`], [`Action::Scan`] or [`Action::Fetch`] until
+    /// the job is found, and then [`Action::Refuse`] or an [`Action::Send`] without bodies. `fetched` is the latest fetch's result.
+    Adoption { ids: &'a [MessageId], fetched: Option<&'a StoredSlice>, can_read: bool },
     /// The same for the message of a dead letter, which the partition's previous owner has redriven. It needs no read or scan.
     LetterAdoption(&'a StoredSlice),
     /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
@@ -181,8 +183,12 @@ pub enum Demand<'a> {
 pub enum Rows<'a> {
     /// Those that delivery needs, with the lookups first.
     Needed,
-    /// The lanes of these messages and of this key.
-    Of { ids: &'a [MessageId], key: Option<&'a [u8]> },
+    /// The lanes that begin with these ids, and the one that this message has joined.
+    Of {
+        ids: &'a [MessageId],
+        message: Option<&'a StoredMessage<'a>>,
+    },
+    Key(KeyPage<'a>),
     /// The lanes of this many messages that are due next for another attempt, unless memory is full.
     Due(usize),
 }
@@ -219,6 +225,8 @@ pub enum Action {
     Reload(RangeInclusive<MessageId>, usize),
     /// Read earlier messages again for their keys.
     Regroup(RangeInclusive<MessageId>),
+    /// Read this one message, and load its lane with [`Rows::Of`].
+    Fetch(MessageId),
     Send(Request),
     Refuse(Unadopted),
     Scan(Vec<Query>),

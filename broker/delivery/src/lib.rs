@@ -8,6 +8,9 @@
 //! stay in the log. Lanes that wait for long, or do not fit in memory, are stored in the *record*. The *checkpoint* is the point before
 //! the oldest message of any lane.
 //!
+//! A key or topic that runs in parallel keeps its backlog in one lane, and each call moves its messages to lanes of their own.
+//! `lanes/mod.rs` explains this.
+//!
 //! # The life of a message
 //!
 //! ```text
@@ -85,11 +88,11 @@ pub use choose::adoption::Unadopted;
 pub use chunk::{Chunk, Position};
 pub use event::{Action, Demand, Event, Losses, Need, Rows, Start};
 pub use fail::{Letter, MAX_OUTAGE_DELAY};
-pub use lanes::{LANE_BYTES, key_of};
+pub use lanes::{LANE_BYTES, Parallelism};
 pub use machine::Delivery;
 pub use phase::{Change, Phase};
 pub use record::{
-    Census, Damaged, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
+    Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
 pub use report::{Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report};

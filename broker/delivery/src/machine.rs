@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
 
-use crate::call::{CallId, Capacity};
+use crate::call::{CallId, Capacity, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Policy, Room, Selector};
 use crate::chunk::Position;
 use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
-use crate::ids::ordinal;
-use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Rules, Timeline};
+use crate::ids::{id_of, ordinal};
+use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
@@ -56,10 +57,14 @@ pub struct Delivery {
 
 impl Delivery {
     pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
-        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, seed } = start;
+        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, parallelism, seed } = start;
+        let policy = Policy::new(options, parallelism);
         let mut random = fastrand::Rng::with_seed(seed);
         let rules = Rules {
             ordering: options.ordering,
+            sorting: policy.parallelism.sorting(),
+            has_parallel: false,
+            limit: policy.parallelism.per_key,
             naming: Naming::new(&mut random),
             interval: None,
             now,
@@ -73,7 +78,7 @@ impl Delivery {
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
             phase,
-            policy: Policy::new(options),
+            policy,
             poison: Poison::new(options, can_dead_letter),
             lanes: Lanes::new(rules, floor.mark()),
             bodies: Bodies::default(),
@@ -189,18 +194,22 @@ impl Delivery {
                 self.cursor.set_next_filter(filter);
                 self.phase = self.phase.with(if may_exclude { Change::Regroup } else { Change::Rewind });
             }
-            Event::Reconfigured(options) => self.reconfigure(options),
+            Event::Reconfigured(options, parallelism) => self.reconfigure(options, parallelism),
             Event::KeyInterval(interval) => self.limit_keys(interval),
             Event::Resume(time) => {
                 self.last_resume = time;
                 self.wake(Cause::Resume);
             }
-            Event::ResumeKey(key) => {
-                let id = self.lanes.rules().naming.of_key(key);
-                self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
+            Event::ResumeKey(page) => {
+                for id in page.lanes(&self.lanes, self.record.as_deref(), self.cursor.mark().after).0 {
+                    self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
+                }
             }
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
-            Event::SkipKey(key) => poison::skip_key(&mut self.lanes, key, self.cursor.mark()),
+            Event::SkipKey(page) => {
+                let (ids, _) = page.lanes(&self.lanes, self.record.as_deref(), self.cursor.mark().after);
+                poison::skip_key(&mut self.lanes, &ids, self.cursor.mark());
+            }
             Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
         if losses.damage.is_some() {
@@ -216,7 +225,9 @@ impl Delivery {
         self.advance(now);
         match demand {
             Demand::Call { capacity, can_read } => self.next_call(capacity, can_read),
-            Demand::Adoption { ids, can_read } => Some(self.adopt(ids, can_read).unwrap_or_else(Action::Refuse)),
+            Demand::Adoption { ids, fetched, can_read } => {
+                Some(self.adopt(ids, fetched, can_read).unwrap_or_else(Action::Refuse))
+            }
             Demand::LetterAdoption(_) if !self.phase.sends() => Some(Action::Refuse(Unadopted::NotYet)),
             Demand::LetterAdoption(slice) => {
                 let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.pacer.as_deref() };
@@ -355,13 +366,16 @@ impl Delivery {
 
     #[inline]
     fn can_call(&self) -> bool {
-        self.phase.sends() && self.policy.allows_call(self.calls.count(), self.calls.has_untracked())
+        self.phase.sends()
+            && self.policy.allows_call(self.calls.count(), self.calls.has_untracked())
+            && !(self.lanes.rules().has_parallel && self.room().is_congested())
     }
 
     /// The memory of everything but the lanes and the bodies.
     #[inline]
     fn other_memory(&self) -> usize {
         self.record.as_ref().map_or(0, |record| record.bytes())
+            + self.lanes.index().groups().map_or(0, |groups| groups.parking().bytes())
             + self.pacer.as_ref().map_or(0, |pacer| pacer.bytes())
             + self.redrives.as_ref().map_or(0, |redrives| redrives.bytes())
     }
@@ -373,6 +387,7 @@ impl Delivery {
             redrives.settle(&mut self.lanes, self.pacer.as_deref());
             self.redrives.take_if(|redrives| redrives.is_empty());
         }
+        pace_new_keys(&mut self.lanes, self.pacer.as_deref());
     }
 
     /// Takes the next phase if its condition is met, and moves the checkpoint.
@@ -401,7 +416,7 @@ impl Delivery {
         if self.floor.oldest().is_none() {
             self.retry.reset();
         }
-        if self.redrives.is_some() {
+        if self.redrives.is_some() || self.pacer.is_some() {
             self.advance(self.lanes.rules().now);
         }
     }
@@ -415,15 +430,16 @@ impl Delivery {
         self.call_bytes = capacity.bytes;
         let newest = if capacity.prefers_newest { choose::newest_leader(&self.lanes, &self.retry) } else { None };
         let is_flood = self.room().is_flood();
-        let leader = newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, is_flood));
+        let leader = newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, self.calls.count(), is_flood));
         let wanted = if can_read && self.phase.reads() { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
-        let limits = CallLimits { capacity, window: self.policy.window, pacer: self.pacer.as_deref() };
+        let detachable = self.room().detachable(capacity.connections);
+        let limits = CallLimits { capacity, window: self.policy.window, detachable, pacer: self.pacer.as_deref() };
         // Redriven and ordinary messages take turns.
         if let Some(redrives) = &mut self.redrives
             && (!self.calls.was_last_redelivery() || (leader.is_none() && wanted == 0))
             && let Some(request) = redrives.begin_call(&mut self.calls, limits)
         {
-            return Some(Action::Send(request));
+            return Some(self.send(request));
         }
         if wanted > 0 {
             return Some(Action::Read(wanted));
@@ -431,22 +447,40 @@ impl Delivery {
         let leader = leader?;
         if !self.bodies.has(leader.lane.first()) {
             // Further bodies would be dropped again while their lanes wait.
-            let is_single = leader.lane.is_isolated() || limits.pacer.is_some_and(Pacer::is_slow);
-            let ids = reload::range(&self.lanes, leader.lane, leader.company, if is_single { 1 } else { u64::MAX });
+            let is_single = leader.lane.is_isolated() || (leader.lane.key.is_some() && limits.pacer.is_some_and(Pacer::is_slow));
+            let ids = reload::range(&self.lanes, (leader.id, leader.lane), leader.company, if is_single { 1 } else { u64::MAX });
             return Some(Action::Reload(ids, capacity.bytes));
         }
         let (request, call) = choose::gather(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits)?;
         self.selector.start(call, leader.overtakes, &mut self.lanes, &mut self.retry, &mut self.calls);
-        Some(Action::Send(request))
+        Some(self.send(request))
     }
 
-    fn adopt(&mut self, ids: &[MessageId], can_read: bool) -> Result<Action, Unadopted> {
+    /// Charges a parallel key for the call that has just begun.
+    fn send(&mut self, request: Request) -> Action {
+        if let Some(pacer) = &mut self.pacer
+            && let Some(call) = self.calls.get_mut(request.call)
+            && let Some(group) = call.groups.first().filter(|group| group.is_key())
+        {
+            pacer.charge_group(*group, &mut self.lanes, call.messages());
+        }
+        Action::Send(request)
+    }
+
+    fn adopt(&mut self, ids: &[MessageId], fetched: Option<&StoredSlice>, can_read: bool) -> Result<Action, Unadopted> {
         if !self.phase.sends() {
             return Err(Unadopted::NotYet);
         }
         match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after, false) {
             Ok(Adoption::Done(request)) => Ok(Action::Send(request)),
             Ok(Adoption::Load) => Ok(Action::Scan(self.queries(Rows::Needed))),
+            Ok(Adoption::Hidden(id)) => match fetched.filter(|slice| ordinal(slice.first) == id) {
+                Some(message) => match adoption::uncover(&mut self.lanes, message) {
+                    Ok(()) => Ok(Action::Scan(self.queries(Rows::Needed))),
+                    Err(why) => Err(if self.phase.reads() { why } else { Unadopted::NotYet }),
+                },
+                None => Ok(Action::Fetch(id_of(id))),
+            },
             _ if !self.phase.reads() => Err(Unadopted::NotYet),
             Ok(Adoption::Unread(found)) if can_read => {
                 adoption::next_read(self.room(), found).map(Action::Read).ok_or(Unadopted::Never)
@@ -501,7 +535,8 @@ impl Delivery {
         let has_room = !self.room().is_cramped();
         match rows {
             Rows::Needed => record::queries(record, &self.lanes, self.allowance, has_room).collect(),
-            Rows::Of { ids, key } => record::queries_for(record, &self.lanes, ids, self.lanes.rules().lane_of(key)),
+            Rows::Key(page) => page.queries(record, &self.lanes),
+            Rows::Of { ids, message } => record::queries_for(record, &self.lanes, ids, self.lanes.rules().lane_of(message)),
             Rows::Due(count) if has_room => record::queries_for_first(record, &self.lanes, Classes::SET_BACK, count),
             Rows::Due(_) => Vec::new(),
         }
@@ -521,7 +556,7 @@ impl Delivery {
         let opened = Record::open(token, &head).zip(head.rules(*self.lanes.rules(), wall_ms));
         let (record, rules) = opened.ok_or(Damaged("its head is invalid"))?;
         self.phase = self.phase.opened();
-        if rules.ordering != self.policy.ordering || head.filter != self.cursor.filter().next {
+        if self.policy.regroups(&rules) || head.filter != self.cursor.filter().next {
             self.phase = self.phase.with(Change::Regroup);
         }
         self.lanes = Lanes::new(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
@@ -559,6 +594,9 @@ impl Delivery {
     fn begin_write(&mut self, occasion: Occasion, subscriber: &str, wall_ms: i64) -> Option<Action> {
         if !self.phase.uses_record() {
             return None;
+        }
+        if occasion == Occasion::Memory {
+            record::park(&mut self.lanes, self.allowance);
         }
         let extent = self.extent();
         let mut write = None;
@@ -630,11 +668,12 @@ impl Delivery {
         self.lanes.set_interval(interval);
     }
 
-    fn reconfigure(&mut self, options: &SubscriptionOptions) {
-        if options.ordering != self.policy.ordering {
+    fn reconfigure(&mut self, options: &SubscriptionOptions, parallelism: Parallelism) {
+        self.policy = Policy::new(options, parallelism);
+        if self.policy.regroups(self.lanes.rules()) {
             self.phase = self.phase.with(Change::Regroup);
         }
-        self.policy = Policy::new(options);
+        self.lanes.set_limit(self.policy.parallelism.per_key);
         self.poison.reconfigure(options);
         self.retry.reconfigure(options);
         self.wake(Cause::NewOptions);
@@ -646,7 +685,7 @@ impl Delivery {
         self.cursor.rewind(end);
         self.bodies = Bodies::default();
         if change == Change::Regroup {
-            self.lanes.begin_generation(self.policy.ordering);
+            self.lanes.begin_generation(self.policy.ordering, self.policy.parallelism.sorting());
         }
         match &mut self.record {
             Some(record) if change == Change::Regroup => record.find_former(),
@@ -665,7 +704,8 @@ impl Delivery {
     }
 
     fn restart(&mut self, to: Checkpoint) {
-        let rules = Rules { ordering: self.policy.ordering, ..self.lanes.rules().afresh() };
+        let rules =
+            Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;
         self.floor = Floor::new(to);
         self.lanes = Lanes::new(rules, self.floor.mark());

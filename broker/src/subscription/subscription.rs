@@ -92,9 +92,10 @@ impl Subscription {
         let former = self.options();
         let is_changed = *former != *options;
         if is_changed {
+            let parallelism = self.context.parallelism();
             self.endpoints.reconfigure(options.clone());
             for worker in &self.workers() {
-                worker.reconfigure(former.ordering);
+                worker.reconfigure(former.ordering, parallelism);
             }
         }
         is_changed

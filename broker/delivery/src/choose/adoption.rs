@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use smallvec::SmallVec;
 
 use super::room::Room;
 use crate::call::Request;
 use crate::ids::{Ordinal, Run, id_of, ordinal};
-use crate::lanes::{Calls, Class, Kind, Lane, LaneId, Lanes, OpenCall};
+use crate::lanes::{Calls, Class, Group, Kind, Lane, LaneId, Lanes, OpenCall, detach};
+use crate::read::regroup::MAX_LINKED_BYTES;
 use crate::record;
 
 /// A default batch, so that the search holds no more memory than a call.
@@ -32,6 +35,8 @@ pub enum Adoption {
     Unread(usize),
     /// The record's pending scans have to be run.
     Load,
+    /// This message may be in a parallel lane, from which [`uncover`] has to take it.
+    Hidden(Ordinal),
     /// The call has begun. Its request has no bodies.
     Done(Request),
 }
@@ -54,7 +59,10 @@ pub fn adopt(
     for id in ids.iter().copied().map(ordinal).take_while(|id| *id <= read_to) {
         let lane_id = match expected.remove(&id) {
             Some(lane) => lane,
-            None => lane_beginning_with(lanes, calls, id, is_redelivery)?,
+            None => match lane_beginning_with(lanes, calls, id, is_redelivery)? {
+                Some(lane) => lane,
+                None => return Ok(Adoption::Hidden(id)),
+            },
         };
         let lane = lanes.get(lane_id).ok_or(Unadopted::Never)?;
         if !lane.is_resolved || lane.backlog.gap().is_some_and(|gap| gap.gap_start.first <= last) {
@@ -78,19 +86,52 @@ pub fn next_read(room: Room<'_>, found: usize) -> Option<u32> {
     (is_near && !is_overtaking && messages > 0).then_some(messages)
 }
 
-fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redelivery: bool) -> Result<LaneId, Unadopted> {
+/// Takes a step toward a [hidden](Adoption::Hidden) message, after which the record's pending scans have to be run.
+pub fn uncover(lanes: &mut Lanes, message: &StoredSlice) -> Result<(), Unadopted> {
+    let joined = lanes.rules().lane_of(message.messages().flatten().next().as_ref());
+    let id = joined.and_then(Group::of_parallel).ok_or(Unadopted::Never)?.lane();
+    if lanes.get(id).ok_or(Unadopted::Never)?.is_resolved {
+        expose(lanes, id, ordinal(message.first))?;
+    }
+    Ok(())
+}
+
+/// Detaches the runs of a parallel lane up to this message, because a key's jobs finish and are named in any order. The lane has to be
+/// resolved. Returns false if more of it has to be loaded first.
+fn expose(lanes: &mut Lanes, id: LaneId, message: Ordinal) -> Result<bool, Unadopted> {
+    loop {
+        let lane = lanes.get(id).filter(|lane| !lane.backlog.is_empty() && lane.first() <= message).ok_or(Unadopted::Never)?;
+        if lane.class == Class::DEAD || lanes.index().tally().linked_bytes >= 2 * MAX_LINKED_BYTES {
+            return Err(Unadopted::NotYet);
+        }
+        let Some(end) = lane.backlog.front().front().map(|run| run.end()) else {
+            lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(lane.first() + 1));
+            return Ok(false);
+        };
+        detach::detach(lanes, id, end.min(message + 1), false);
+        if message < end {
+            return Ok(true);
+        }
+    }
+}
+
+/// Returns `None` if the message is in a parallel lane, or may be.
+fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redelivery: bool) -> Result<Option<LaneId>, Unadopted> {
     let is_ahead = |(lane, _): &(LaneId, Ordinal)| lanes.get(*lane).is_some_and(|lane| lane.backlog.may_hold(id));
     if calls.iter().filter(|call| call.is_redelivery == is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
         return Err(Unadopted::NotYet);
     }
     let unsorted = lanes.overflow().filter(|(_, lane)| lane.backlog.may_hold(id));
-    let (lane_id, lane) = lanes.at(id).or(unsorted).ok_or(Unadopted::Never)?;
+    let Some((lane_id, lane)) = lanes.at(id).or(unsorted) else {
+        return if lanes.rules().has_parallel { Ok(None) } else { Err(Unadopted::Never) };
+    };
     match lane.class {
         Class::DEAD | Class::BLOCKED => Err(Unadopted::Never),
         Class::FORMER => Err(Unadopted::NotYet),
         _ if lane.is_lent || lane.flight.is_some() => Err(Unadopted::NotYet),
-        _ if lane.kind == Kind::Loose => Ok(lanes.split(lane_id, id).unwrap_or(lane_id)),
-        _ => Ok(lane_id),
+        _ if lane.kind == Kind::Parallel && !lane.is_resolved => Ok(None),
+        _ if lane.kind == Kind::Parallel => Ok(expose(lanes, lane_id, id)?.then(|| lanes.at(id)).flatten().map(|(id, _)| id)),
+        _ => Ok(Some(detach::split(lanes, lane_id, id).unwrap_or(lane_id))),
     }
 }
 
@@ -107,7 +148,15 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
     }
     let ends: BTreeMap<LaneId, Ordinal> = taken.iter().map(|(lane, message)| (*lane, message.end())).collect();
     let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
-    let call = OpenCall { id, began: lanes.rules().now, parts, lanes: ends.into_iter().collect(), leader, is_redelivery };
+    let call = OpenCall {
+        id,
+        began: lanes.rules().now,
+        parts,
+        lanes: ends.into_iter().collect(),
+        groups: SmallVec::new(),
+        leader,
+        is_redelivery,
+    };
     calls.begin(call, lanes);
     Some(request)
 }

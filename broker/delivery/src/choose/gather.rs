@@ -10,7 +10,7 @@ use super::selector::Leader;
 use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Class, History, Lane, LaneId, Lanes, OpenCall, Pacer, RANK_GAP};
+use crate::lanes::{Bodies, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, RANK_GAP};
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
 const MAX_PASSED: usize = 64;
@@ -21,6 +21,8 @@ pub struct CallLimits<'a> {
     pub capacity: Capacity,
     /// The number of messages that all calls share.
     pub window: u32,
+    /// The most runs that it takes from parallel lanes, each of which needs a lane of its own.
+    pub detachable: usize,
     pub pacer: Option<&'a Pacer>,
 }
 
@@ -76,17 +78,19 @@ pub fn gather(
     retry: &RetryState,
     limits: CallLimits<'_>,
 ) -> Option<(Request, OpenCall)> {
-    let CallLimits { capacity, window, pacer } = limits;
+    let CallLimits { capacity, window, mut detachable, .. } = limits;
     let mut messages = batch_limit(leader, lanes, retry, limits);
     let mut max_lanes = messages as usize;
     if lanes.rules().ordering == Ordering::Key {
         // A call locks its keys, so leave enough keys and messages for the other connections.
-        let shares = capacity.connections + capacity.connections / 4 + 1;
-        let keys = lanes.index().count_all(leader.company) + lanes.index().tally().lanes_in_flight;
-        messages = messages.min(window.div_ceil(shares));
-        max_lanes = keys.div_ceil(shares as usize).min(messages as usize).div_ceil(capacity.parts as usize);
+        let index = lanes.index();
+        let running =
+            index.tally().lanes_in_flight - index.tally().detached_in_flight + index.groups().map_or(0, Groups::running);
+        let keys = index.count_all(leader.company) + running;
+        messages = messages.min(window.div_ceil(shares(capacity)));
+        max_lanes = keys.div_ceil(shares(capacity) as usize).min(messages as usize).div_ceil(capacity.parts as usize);
     }
-    let mut members = members(leader, lanes, max_lanes, pacer.map_or(u32::MAX, Pacer::group));
+    let mut members = members(leader, lanes, max_lanes, messages, limits);
     let mut firsts = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at)));
     let mut next = Merge { current: firsts.next(), others: firsts.collect() };
     let trouble = leader.lane.trouble().unwrap_or_default();
@@ -96,6 +100,7 @@ pub fn gather(
         began: lanes.rules().now,
         parts: SmallVec::new(),
         lanes: SmallVec::new(),
+        groups: SmallVec::new(),
         leader: leader.id,
         is_redelivery: false,
     };
@@ -103,6 +108,7 @@ pub fn gather(
     let mut bytes = capacity.bytes;
     let mut next_offset = 0;
     while messages > 0
+        && detachable > 0
         && let Some(Reverse((_, at))) = next.pop()
     {
         let Some(member) = members.get_mut(at) else { break };
@@ -120,6 +126,7 @@ pub fn gather(
         }
         next_offset = run.start.offset + u64::from(slice.count);
         messages -= slice.count;
+        detachable -= usize::from(member.lane.kind == Kind::Parallel);
         bytes = bytes.saturating_sub(slice.bytes.len());
         member.left -= slice.count;
         member.taken_to = run.first + u64::from(slice.count);
@@ -131,11 +138,32 @@ pub fn gather(
     (!request.slices.is_empty()).then_some((request, call))
 }
 
-/// The leader, and the oldest later lanes that may join it.
-fn members<'a>(leader: Leader<'a>, lanes: &'a Lanes, max_lanes: usize, per_lane: u32) -> SmallVec<[Member<'a>; 1]> {
+/// Into how many calls the ready messages are divided. It is a few more than there are connections, so that none runs out.
+const fn shares(capacity: Capacity) -> u32 {
+    capacity.connections + capacity.connections / 4 + 1
+}
+
+/// The same for the ready messages of this lane's group, which has some of its calls already.
+fn shares_of_group(id: LaneId, lanes: &Lanes, capacity: Capacity) -> u32 {
+    let group = Group::of(id);
+    let free = |groups: &Groups| shares(capacity).min(groups.limit(group)).saturating_sub(groups.calls(group));
+    lanes.index().groups().map_or(1, free).max(1).saturating_mul(capacity.parts)
+}
+
+/// The leader, and the oldest later lanes that may join it. The lanes of its own group do not count toward `max_lanes`.
+fn members<'a>(
+    leader: Leader<'a>,
+    lanes: &'a Lanes,
+    max_lanes: usize,
+    messages: u32,
+    limits: CallLimits<'_>,
+) -> SmallVec<[Member<'a>; 1]> {
+    let pacer_of = |lane: &Lane| limits.pacer.filter(|_| lane.key.is_some());
+    let is_charged_now = |lane: &Lane| pacer_of(lane).is_some() && lane.has_group();
     let is_suspect = leader.lane.history() == History::Suspect;
-    let may_join = |lane: &Lane| !lane.is_isolated() && (lane.history() == History::Suspect) == is_suspect;
-    let others = max_lanes.saturating_sub(1);
+    let may_join =
+        |lane: &Lane| !lane.is_isolated() && !is_charged_now(lane) && (lane.history() == History::Suspect) == is_suspect;
+    let others = if is_charged_now(leader.lane) { 0 } else { max_lanes.saturating_sub(1) };
     let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
     for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
         let later = lanes.filed(class, leader.lane.order + 1).take(others + MAX_PASSED);
@@ -143,12 +171,23 @@ fn members<'a>(leader: Leader<'a>, lanes: &'a Lanes, max_lanes: usize, per_lane:
     }
     chosen.sort_unstable_by_key(|(_, lane)| lane.order);
     chosen.truncate(others + 1);
+    if leader.lane.is_side() && messages > 1 {
+        let shares = shares_of_group(leader.id, lanes, limits.capacity) as usize;
+        let siblings = lanes.siblings(leader.id, leader.lane).filter(|(_, lane)| lane.is_side());
+        let share = siblings.clone().take(shares.saturating_mul(messages as usize - 1)).count() / shares;
+        chosen.extend(siblings.take(share).filter(|(_, lane)| may_join(lane)));
+    }
     let member = |(id, lane): (LaneId, &'a Lane)| {
         let limit = match &lane.setback {
             Some(setback) if is_suspect => setback.suspect_to,
             _ => Ordinal::MAX,
         };
-        Member { id, lane, index: 0, taken_to: 0, left: per_lane, limit }
+        let mut left = pacer_of(lane).map_or(u32::MAX, Pacer::group);
+        if matches!(lane.kind, Kind::Parallel | Kind::Detached) {
+            let ready = u32::try_from(lane.backlog.count()).unwrap_or(u32::MAX);
+            left = left.min(ready.div_ceil(shares_of_group(id, lanes, limits.capacity)));
+        }
+        Member { id, lane, index: 0, taken_to: 0, left, limit }
     };
     chosen.into_iter().map(member).collect()
 }

@@ -2,6 +2,8 @@
 
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 
+use crate::lanes::{Parallelism, Rules};
+
 /// This `--max-span`, which is the default and the largest, sets no limit.
 const UNLIMITED_SPAN: u32 = 1_000_000;
 /// Enough independent keys to fill the calls of many connections, even if the batches are small.
@@ -10,6 +12,7 @@ const MIN_WINDOW: u32 = 2000;
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
     pub ordering: Ordering,
+    pub parallelism: Parallelism,
     max_calls: u32,
     /// The most messages from the oldest unfinished one to the last one read.
     pub max_span: u64,
@@ -18,7 +21,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    pub fn new(options: &SubscriptionOptions) -> Self {
+    pub fn new(options: &SubscriptionOptions, parallelism: Parallelism) -> Self {
         let max_calls = match options.ordering {
             Ordering::Partition => 1,
             Ordering::Key => u32::MAX,
@@ -27,10 +30,16 @@ impl Policy {
         let has_span = options.ordering != Ordering::Partition && options.max_span < UNLIMITED_SPAN;
         Self {
             ordering: options.ordering,
+            parallelism: if options.ordering == Ordering::Key { parallelism } else { Parallelism::NONE },
             max_calls,
             max_span: if has_span { options.max_span.into() } else { u64::MAX },
             window: MIN_WINDOW.max(options.batch_messages.saturating_mul(2)).min(options.max_span),
         }
+    }
+
+    /// Whether lanes that were formed by these rules have to be regrouped.
+    pub fn regroups(self, rules: &Rules) -> bool {
+        self.ordering != rules.ordering || self.parallelism.sorting() != rules.sorting
     }
 
     /// Whether another call may start beside `calls` others. `has_untracked`: the keys of one of them are unknown.

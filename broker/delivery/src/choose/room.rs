@@ -17,6 +17,10 @@ use crate::record::{self, Record};
 const MIN_READ: usize = 8;
 /// Messages that are skipped or given up are read this many at a time, however small the batches are.
 const BULK_READ: u32 = 1000;
+/// Even with the longest key, the lanes that one call detaches then add little more than a megabyte to a write.
+const MAX_DETACHED_PER_CALL: usize = 1000;
+/// Detached lanes may exceed the memory by this much, so that calls go on during a write. It is one for each of the most connections.
+const DETACHED_SLACK: usize = 256 * LANE_BYTES;
 
 /// What limits reading.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +75,7 @@ impl Room<'_> {
         let quiet = u32::try_from(tally.quiet_messages).unwrap_or(u32::MAX);
         let is_held = self.policy.ordering == Ordering::Partition
             && tally.messages > 0
-            && lanes.get(lanes.rules().naming.of_key(&[])).is_some_and(|lane| !lane.backlog.is_empty());
+            && lanes.get(lanes.rules().lane_of_key(&[])).is_some_and(|lane| !lane.backlog.is_empty());
         let wanted = match leader.map(|leader| leader.lane) {
             None if is_held || quiet > 0 => 0,
             None if self.cursor.restored().is_some() => capacity.messages.max(BULK_READ),
@@ -147,9 +151,22 @@ impl Room<'_> {
         (self.lanes.index().tally().bytes >= self.allowance && self.needs_eviction()) || self.must_store_moves()
     }
 
+    /// How many runs a call may detach. The calls of all connections share a quarter of the memory.
+    pub fn detachable(&self, connections: u32) -> usize {
+        (self.allowance / 4 / LANE_BYTES / connections.max(1) as usize).clamp(1, MAX_DETACHED_PER_CALL)
+    }
+
+    /// Whether calls have to wait for the record, because detached messages fail faster than it takes them.
+    pub fn is_congested(&self) -> bool {
+        let tally = self.lanes.index().tally();
+        let is_over =
+            tally.linked_bytes >= 2 * MAX_LINKED_BYTES || tally.detached_bytes > self.allowance / 4 * 5 + DETACHED_SLACK;
+        is_over && self.needs_eviction()
+    }
+
     fn must_store_moves(&self) -> bool {
         self.lanes.index().tally().linked_bytes >= MAX_LINKED_BYTES
-            && (self.lanes.overflow().is_some() || record::has_former(self.lanes, self.record))
+            && (self.lanes.rules().has_parallel || self.lanes.overflow().is_some() || record::has_former(self.lanes, self.record))
     }
 
     fn is_tidy(&self) -> bool {

@@ -74,9 +74,11 @@ pub fn skip(lanes: &mut Lanes, message: MessageId) {
     }
 }
 
-/// Condemns all messages of a key up to the read position at an operator's request.
-pub fn skip_key(lanes: &mut Lanes, key: &[u8], read: Mark) {
-    lanes.update(lanes.rules().naming.of_key(key), |lane| condemn(lane, lane.backlog.end(), SKIPPED));
+/// Condemns all messages of a key's lanes at an operator's request.
+pub fn skip_key(lanes: &mut Lanes, ids: &[LaneId], read: Mark) {
+    for id in ids {
+        lanes.update(*id, |lane| condemn(lane, lane.backlog.end(), SKIPPED));
+    }
     // The record has to cover all of them, so that a restart goes on with the rest.
     lanes.touch(read);
 }
@@ -112,7 +114,7 @@ pub fn finish_letter(lanes: &mut Lanes, message: MessageId) {
 
 /// Moves the next dead letters of each lane into a loose lane, so that later messages can overtake them.
 pub fn set_aside(lanes: &mut Lanes) {
-    let ordered = lanes.filed(Class::DEAD, 0).filter(|(_, lane)| lane.kind != Kind::Loose);
+    let ordered = lanes.filed(Class::DEAD, 0).filter(|(_, lane)| !lane.kind.is_loose());
     for id in ordered.map(|(id, _)| id).collect::<Vec<_>>() {
         let dead_to = lanes.get(id).and_then(|lane| lane.setback.as_ref()).map_or(0, |setback| setback.dead_to);
         move_aside(lanes, id, dead_to, |_| ());

@@ -9,7 +9,7 @@ use super::poison::Poison;
 use super::retry::RetryState;
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
-use crate::lanes::{Bodies, Calls, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake};
+use crate::lanes::{Bodies, Calls, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
 
 /// A handler that always asks for no wait must not cause a busy loop.
 const MIN_POSTPONE: Duration = Duration::from_millis(10);
@@ -72,7 +72,7 @@ impl Replies<'_> {
             }
             _ => self.decline_first(&mut call, reply, error, time_left).unwrap_or(Rest::UNAFFECTED),
         };
-        for (id, to) in call.lanes {
+        for (id, to) in call.lanes.drain(..) {
             self.lanes.update(id, |lane| {
                 lane.flight = None;
                 lane.mark(rest.history, to);
@@ -84,6 +84,7 @@ impl Replies<'_> {
                 self.bodies.forget(lane.backlog.loaded());
             }
         }
+        call.leave_groups(self.lanes);
     }
 
     /// Finishes the first `count` messages of a call.
@@ -109,7 +110,7 @@ impl Replies<'_> {
             if *to <= limit {
                 return true;
             }
-            if let Some(rest) = self.lanes.split(*id, limit) {
+            if let Some(rest) = detach::split(self.lanes, *id, limit) {
                 self.lanes.adjust(rest, |lane| lane.flight = None);
             }
             let kept = self.lanes.adjust(*id, |lane| {
@@ -121,6 +122,7 @@ impl Replies<'_> {
             *to = end;
             true
         });
+        call.leave_groups(self.lanes);
     }
 
     /// Applies a reply that is about the call's first message.
@@ -135,7 +137,7 @@ impl Replies<'_> {
         if is_crash && !is_alone && self.lanes.get(id)?.history() == History::Suspect {
             self.retry.send_singly(call.messages());
         }
-        if let Some(rest) = self.lanes.split(id, first + 1) {
+        if let Some(rest) = detach::split(self.lanes, id, first + 1) {
             let (_, to) = call.lanes.iter_mut().find(|(other, _)| *other == id)?;
             let end = std::mem::replace(to, first + 1);
             call.lanes.push((rest, end));
@@ -187,6 +189,7 @@ fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<
         });
     }
     call.drop_below(limit);
+    call.leave_groups(lanes);
 }
 
 /// Counts a reply against the message that has led its call, and chooses the waits.

@@ -123,9 +123,9 @@ impl RetryState {
     }
 
     /// Which of a class's `count` lanes to send next. After several failures in a row, that is a random one.
-    pub fn choose(&self, class: Class, count: usize) -> usize {
+    pub fn choose(&self, class: Class, count: impl FnOnce() -> usize) -> usize {
         let is_searching = Classes::THROTTLED.has(class) && (self.throttle.is_some() || self.misses >= SEARCH_AFTER);
-        if is_searching { self.choice.checked_rem(count).unwrap_or(0) } else { 0 }
+        if is_searching { self.choice.checked_rem(count()).unwrap_or(0) } else { 0 }
     }
 
     /// The most messages in a call that this lane leads.

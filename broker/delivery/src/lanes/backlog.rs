@@ -96,6 +96,13 @@ impl Backlog {
         paged + self.front.len() * RUN_BYTES
     }
 
+    /// The number of runs that are in no piece.
+    pub fn unpaged_runs(&self) -> usize {
+        let is_paged = |run: &Run| run.first < self.paged_to();
+        let tail = self.paged.as_ref().map_or(0, |paged| paged.tail.len() - paged.tail.partition_point(is_paged));
+        tail + self.front.len() - self.front.partition_point(is_paged)
+    }
+
     /// Whether this message is in the backlog, or lies in the gap.
     pub fn may_hold(&self, id: Ordinal) -> bool {
         self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id))

@@ -3,7 +3,10 @@
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use super::naming::LaneId;
+use super::detach::{detach, split};
+use super::groups::GroupEvent;
+use super::lane::Kind;
+use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
 use crate::ids::Ordinal;
@@ -17,6 +20,8 @@ pub struct OpenCall {
     pub parts: SmallVec<[(Ordinal, Ordinal); 1]>,
     /// Its lanes, each with the id after its last message in the call.
     pub lanes: SmallVec<[(LaneId, Ordinal); 1]>,
+    /// The groups of its lanes, in ascending order. It counts as one call of each.
+    pub groups: SmallVec<[Group; 2]>,
     /// The lane that led it when it began.
     pub leader: LaneId,
     /// Its lanes are those of the redriven messages.
@@ -61,6 +66,22 @@ impl OpenCall {
         self.lanes.retain(|(_, to)| *to > limit);
     }
 
+    /// Stops counting for the groups that it has no more messages of.
+    pub fn leave_groups(&mut self, lanes: &mut Lanes) {
+        if self.groups.is_empty() {
+            return;
+        }
+        let mut left: Vec<Group> = self.lanes.iter().map(|(id, _)| Group::of(*id)).collect();
+        left.sort_unstable();
+        self.groups.retain(|group| {
+            let stays = left.binary_search(group).is_ok();
+            if !stays {
+                lanes.note(*group, GroupEvent::CallEnded);
+            }
+            stays
+        });
+    }
+
     /// The lane of its first message.
     pub fn head(&self, lanes: &Lanes) -> Option<LaneId> {
         let (first, _) = self.parts.first()?;
@@ -102,15 +123,30 @@ impl Calls {
     }
 
     /// Begins the call that has the [next id](Self::next_id), and marks its lanes as in flight.
-    pub fn begin(&mut self, call: OpenCall, lanes: &mut Lanes) {
-        for &(id, to) in &call.lanes {
-            lanes.split(id, to);
+    pub fn begin(&mut self, mut call: OpenCall, lanes: &mut Lanes) {
+        for (id, to) in std::mem::take(&mut call.lanes) {
+            let Some(lane) = lanes.get(id) else { continue };
+            if lane.has_group() {
+                call.groups.push(Group::of(id));
+            }
+            if lane.kind == Kind::Parallel {
+                call.lanes.extend(detach(lanes, id, to, true));
+                continue;
+            } else if lane.kind.is_loose() {
+                split(lanes, id, to);
+            }
+            call.lanes.push((id, to));
             lanes.adjust(id, |lane| {
                 lane.flight = Some(to);
                 if let Some(setback) = &mut lane.setback {
                     setback.wait = None;
                 }
             });
+        }
+        call.groups.sort_unstable();
+        call.groups.dedup();
+        for group in &call.groups {
+            lanes.note(*group, GroupEvent::CallBegan);
         }
         self.last += 1;
         self.was_last_redelivery = call.is_redelivery;
@@ -142,7 +178,17 @@ impl Calls {
     /// Checks that the ordinary or the redriven lanes in flight are exactly those of the calls.
     #[cfg(test)]
     pub fn check(&self, lanes: &Lanes, is_redelivery: bool) -> Result<(), &'static str> {
-        let mut members = self.tracked.iter().filter(|call| call.is_redelivery == is_redelivery).flat_map(|call| &call.lanes);
+        let calls = self.tracked.iter().filter(|call| call.is_redelivery == is_redelivery);
+        let mut counts = std::collections::BTreeMap::new();
+        for group in calls.clone().flat_map(|call| &call.groups) {
+            *counts.entry(*group).or_insert(0) += 1;
+        }
+        if let Some(groups) = lanes.index().groups()
+            && (groups.running() != counts.len() || counts.iter().any(|(group, calls)| groups.own_calls(*group) != *calls))
+        {
+            return Err("the calls of a group are miscounted");
+        }
+        let mut members = calls.flat_map(|call| &call.lanes);
         let is_complete = members.clone().count() == lanes.index().tally().lanes_in_flight;
         let is_marked = members.all(|(id, to)| lanes.get(*id).is_some_and(|lane| lane.flight == Some(*to)));
         if is_complete && is_marked { Ok(()) } else { Err("the lanes in flight differ from those of the calls") }

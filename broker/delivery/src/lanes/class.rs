@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
+use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
 use super::naming::{LaneId, Naming};
 use super::setback::{Cause, Wake};
+use super::sorting::Sorting;
 use crate::ids::Ordinal;
 
 /// A lane overtakes those whose rank is higher by this much, which is a backlog about eight times as large. Keys with more similar
@@ -33,6 +35,11 @@ pub struct Timeline {
 pub struct Rules {
     /// The ordering by which the lanes of this generation were formed.
     pub ordering: Ordering,
+    pub sorting: Sorting,
+    /// Some lane has been of a kind that 0.1.3 does not know.
+    pub has_parallel: bool,
+    /// The most calls of a parallel key.
+    pub limit: u32,
     pub naming: Naming,
     /// The time between two messages of a key.
     pub interval: Option<Duration>,
@@ -51,19 +58,26 @@ impl Rules {
         Self { finished_below: 0, expired_below: 0, given_up_below: 0, ..self }
     }
 
-    /// The lane of a message with this key. It is `None` if the message has a loose lane, or its key is needed and unknown.
-    pub fn lane_of(&self, key: Option<&[u8]>) -> Option<LaneId> {
+    /// The lane that a message joins. It is `None` if that is a loose lane, or the message is needed and unknown.
+    pub fn lane_of(&self, message: Option<&StoredMessage<'_>>) -> Option<LaneId> {
         match self.ordering {
-            Ordering::Partition => Some(self.naming.of_key(&[])),
-            Ordering::Key => key.map(|key| self.naming.of_key(key)),
+            Ordering::Partition => Some(self.lane_of_key(&[])),
+            Ordering::Key => message.map(|message| self.naming.of(self.sorting.subject_of(message))),
             Ordering::None => None,
         }
+    }
+
+    /// The lane with a key's backlog.
+    pub fn lane_of_key(&self, key: &[u8]) -> LaneId {
+        self.naming.of(self.sorting.subject_of_key(key))
     }
 }
 
 impl Class {
-    /// Classes 0 to 23 are the ranks of lanes that are ready and have not failed.
+    /// Classes 0 to 22 are the ranks of lanes that are ready and have not failed.
     pub const FIRST: Self = Self(0);
+    /// Only in the record: ready, but behind many other lanes of its group. To 0.1.3, it is the highest rank.
+    pub const PARKED: Self = Self(23);
     /// Ready, after an unsuccessful call that another message has led.
     pub const SUSPECT: Self = Self(24);
     /// Ready, after an attempt or a wait that the handler chose.
@@ -88,7 +102,7 @@ impl Class {
     }
 
     pub(super) fn ranked(rank: u8) -> Self {
-        Self(rank.min(Self::SUSPECT.0 - 1))
+        Self(rank.min(Self::PARKED.0 - 1))
     }
 
     pub(super) const fn backoff(wake: Wake) -> Self {
@@ -100,7 +114,7 @@ impl Class {
     }
 
     pub const fn is_ranked(self) -> bool {
-        self.0 < Self::SUSPECT.0
+        self.0 < Self::PARKED.0
     }
 
     /// Whether it is ready, has not failed and has no large backlog.
@@ -128,7 +142,7 @@ impl Class {
 
 impl Classes {
     pub const ALL: Self = Self((1 << Class::COUNT) - 1);
-    pub const RANKED: Self = Self((1 << Class::SUSPECT.0) - 1);
+    pub const RANKED: Self = Self((1 << Class::PARKED.0) - 1);
     pub const QUIET: Self = Self((1 << RANK_GAP) - 1);
     pub const TIMED: Self = Self(Self::ALL.0 & !((1 << Class::BACKOFF.0) - 1));
     /// Ready, but held back while the endpoint seems to be down.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::class::{Class, Classes};
-use super::lane::Lane;
+use super::files::Files;
+use super::groups::Groups;
+use super::lane::{Kind, Lane};
 use super::naming::LaneId;
 use crate::ids::Ordinal;
 
@@ -25,11 +27,13 @@ pub struct Tally {
     /// The messages of the quiet lanes that could be sent now.
     pub quiet_messages: u64,
     pub lanes_in_flight: usize,
+    pub detached_in_flight: usize,
+    pub detached_bytes: usize,
     /// Lanes whose first message has failed or waits for a time.
     pub troubled: usize,
     /// Lanes whose rows are outdated.
     pub outdated: usize,
-    /// The memory of the lanes that have to be stored together.
+    /// The encoded size of the lanes that have to be stored together.
     pub linked_bytes: usize,
 }
 
@@ -38,17 +42,18 @@ pub struct Tally {
 pub(super) struct Entry {
     /// Set if the lane is free to take its next step once its class allows that.
     slot: Option<(Class, u64)>,
+    has_group: bool,
     place: Option<Ordinal>,
     needs_piece: bool,
     needs_lookup: bool,
     tally: Tally,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Index {
-    filed: BTreeSet<(Class, u64, LaneId)>,
-    counts: [u32; Class::COUNT],
-    classes: Classes,
+    /// Of the ready lanes in groups, it has only the fronts of those without a call.
+    filed: Files,
+    groups: Option<Box<Groups>>,
     places: BTreeSet<(Ordinal, LaneId)>,
     needing_pieces: BTreeSet<LaneId>,
     needing_lookups: BTreeSet<LaneId>,
@@ -64,6 +69,8 @@ impl Tally {
             quiet_bytes: self.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
             quiet_messages: self.quiet_messages + new.quiet_messages - old.quiet_messages,
             lanes_in_flight: self.lanes_in_flight + new.lanes_in_flight - old.lanes_in_flight,
+            detached_in_flight: self.detached_in_flight + new.detached_in_flight - old.detached_in_flight,
+            detached_bytes: self.detached_bytes + new.detached_bytes - old.detached_bytes,
             troubled: self.troubled + new.troubled - old.troubled,
             outdated: self.outdated + new.outdated - old.outdated,
             linked_bytes: self.linked_bytes + new.linked_bytes - old.linked_bytes,
@@ -82,10 +89,12 @@ impl Entry {
         let awaits_call = if *class == Class::DEAD { lane.is_first_in_call() } else { lane.flight.is_some() };
         let is_free = has_messages && lane.is_resolved && !awaits_call && !(lane.is_lent && class.is_ready());
         let is_filed = is_free && (has_next || !is_active || *class == Class::FORMER);
-        let is_quiet = class.is_quiet() && has_messages;
+        let is_quiet = class.is_quiet() && has_messages && !lane.is_side();
+        let is_detached = lane.kind == Kind::Detached;
         let bytes = lane.bytes();
         Self {
             slot: is_filed.then_some((*class, lane.order)),
+            has_group: lane.has_group(),
             place: has_messages.then(|| lane.place()),
             needs_piece: backlog.gap().is_some_and(|gap| gap.gap_start.first < lane.needed_to || (is_active && !has_next)),
             needs_lookup: !lane.is_resolved,
@@ -96,24 +105,12 @@ impl Entry {
                 quiet_bytes: if is_quiet { bytes } else { 0 },
                 quiet_messages: if is_quiet && is_filed { backlog.count() } else { 0 },
                 lanes_in_flight: lane.flight.is_some().into(),
+                detached_in_flight: (is_detached && lane.flight.is_some()).into(),
+                detached_bytes: if is_detached { bytes } else { 0 },
                 troubled: (has_messages && (class.is_timed() || lane.trouble().is_some())).into(),
                 outdated: (lane.is_changed && (lane.stored.is_some() || lane.is_linked)).into(),
-                linked_bytes: if lane.is_linked { bytes } else { 0 },
+                linked_bytes: if lane.is_linked { lane.encoded_bytes(backlog.unpaged_runs()) } else { 0 },
             },
-        }
-    }
-}
-
-impl Default for Index {
-    fn default() -> Self {
-        Self {
-            filed: BTreeSet::new(),
-            counts: [0; Class::COUNT],
-            classes: Classes::default(),
-            places: BTreeSet::new(),
-            needing_pieces: BTreeSet::new(),
-            needing_lookups: BTreeSet::new(),
-            tally: Tally::default(),
         }
     }
 }
@@ -125,20 +122,24 @@ impl Index {
 
     /// The classes that have a lane.
     pub const fn classes(&self) -> Classes {
-        self.classes
+        self.filed.classes()
+    }
+
+    pub fn groups(&self) -> Option<&Groups> {
+        self.groups.as_deref()
     }
 
     pub fn count(&self, class: Class) -> usize {
-        self.counts.get(usize::from(class.number())).map_or(0, |count| *count as usize)
+        self.filed.count(class)
     }
 
     pub fn count_all(&self, classes: Classes) -> usize {
-        classes.and(self.classes).iter().map(|class| self.count(class)).sum()
+        classes.and(self.classes()).iter().map(|class| self.count(class)).sum()
     }
 
     /// The lanes of a class with their order, starting at `from`.
     pub fn filed(&self, class: Class, from: u64) -> impl DoubleEndedIterator<Item = (u64, LaneId)> + '_ {
-        self.filed.range((class, from, 0)..=(class, u64::MAX, LaneId::MAX)).map(|(_, order, id)| (*order, *id))
+        self.filed.iter(class, from)
     }
 
     /// All lanes that have messages, by age, starting at `from`.
@@ -158,16 +159,17 @@ impl Index {
         self.needing_lookups.iter().copied()
     }
 
-    pub(super) fn replace(&mut self, id: LaneId, old: &Entry, new: &Entry) {
+    /// The groups, which are created with this limit if there are none, and the files that they add to.
+    pub(super) fn groups_mut(&mut self, limit: u32) -> (&mut Groups, &mut Files) {
+        (self.groups.get_or_insert_with(|| Box::new(Groups::new(limit))), &mut self.filed)
+    }
+
+    /// `limit` is the most calls of a parallel key.
+    pub(super) fn replace(&mut self, id: LaneId, old: &Entry, new: &Entry, limit: u32) {
         if old.slot != new.slot {
-            if let Some((class, order)) = old.slot {
-                self.filed.remove(&(class, order, id));
-                self.recount(class, |count| count - 1);
-            }
-            if let Some((class, order)) = new.slot {
-                self.filed.insert((class, order, id));
-                self.recount(class, |count| count + 1);
-            }
+            // In this order, a group keeps its standing while its only member moves.
+            self.file(id, new, true, limit);
+            self.file(id, old, false, limit);
         }
         let place = |entry: &Entry| entry.place.map(|place| (place, id));
         replace_in(&mut self.places, place(old), place(new));
@@ -184,16 +186,16 @@ impl Index {
     #[cfg(test)]
     pub(super) fn check<'a>(&self, lanes: impl Iterator<Item = (LaneId, &'a Lane)>) -> Result<(), &'static str> {
         let mut tally = Tally::default();
-        let mut counts = [0; Class::COUNT];
+        let mut members = Vec::new();
         let mut listings = 0;
         for (id, lane) in lanes {
-            let entry = Entry::of(lane);
+            let mut entry = Entry::of(lane);
             tally.replace(&Tally::default(), &entry.tally);
-            if let Some((class, _)) = entry.slot {
-                counts[usize::from(class.number())] += 1;
+            if let Some((class, order)) = entry.slot.take_if(|(class, _)| entry.has_group && class.is_ready()) {
+                members.push((super::Group::of(id), class, order, id));
             }
             let found = [
-                entry.slot.map(|(class, order)| self.filed.contains(&(class, order, id))),
+                entry.slot.map(|(class, order)| self.filed.contains(class, order, id)),
                 entry.place.map(|place| self.places.contains(&(place, id))),
                 entry.needs_piece.then(|| self.needing_pieces.contains(&id)),
                 entry.needs_lookup.then(|| self.needing_lookups.contains(&id)),
@@ -203,20 +205,24 @@ impl Index {
             }
             listings += found.iter().flatten().count();
         }
-        let classes: Classes = Classes::ALL.iter().filter(|class| self.count(*class) > 0).collect();
+        listings += self.groups().map_or(Ok(members.len()), |groups| groups.check(members, &self.filed))?;
         if listings != self.filed.len() + self.places.len() + self.needing_pieces.len() + self.needing_lookups.len() {
             Err("an index has a stale entry")
-        } else if tally != self.tally || counts != self.counts || classes != self.classes {
+        } else if tally != self.tally || self.count_all(Classes::ALL) != self.filed.len() {
             Err("a sum differs from the lanes")
         } else {
             Ok(())
         }
     }
 
-    fn recount(&mut self, class: Class, change: impl FnOnce(u32) -> u32) {
-        let Some(count) = self.counts.get_mut(usize::from(class.number())) else { return };
-        *count = change(*count);
-        self.classes = if *count > 0 { self.classes.with(class) } else { self.classes.without(Classes::of(class)) };
+    fn file(&mut self, id: LaneId, entry: &Entry, is_filed: bool, limit: u32) {
+        let Some((class, order)) = entry.slot else { return };
+        if entry.has_group && class.is_ready() {
+            let (groups, idle) = self.groups_mut(limit);
+            groups.set_member(class, order, id, is_filed, idle);
+        } else {
+            self.filed.set(class, order, id, is_filed);
+        }
     }
 }
 

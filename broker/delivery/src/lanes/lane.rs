@@ -1,10 +1,13 @@
 //! One queue of messages, and the state of its first message.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use super::class::{Class, RANK_GAP, Rules};
 use super::setback::{History, Setback, Trouble, Wake};
+use super::sorting::Subject;
 use crate::ids::{Mark, Ordinal};
 
 /// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
@@ -13,14 +16,25 @@ pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
 const MAX_KEY_BYTES: usize = 256;
 /// The generation of a lane of unsorted messages. It is never the current one, so any release regroups such a lane after a restart.
 const UNSORTED: u32 = u32::MAX;
+/// A lane's own row has up to this many runs. So a short backlog is loaded with its lane, and no piece is smaller than that.
+pub const INLINE_RUNS: usize = 16;
+/// Estimates of the encoded sizes: of a row without its runs, key and error, and of a run.
+const ROW_BYTES: usize = 160;
+pub const ENCODED_RUN_BYTES: usize = 12;
 pub const GIVEN_UP: &str = "it was not finished in time (--give-up-after)";
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    Key(Box<[u8]>),
+    Key,
     Partition,
     /// A single run that no other message is ordered after.
     Loose,
+    /// The messages of a parallel key or topic that have not been sent. It is never in a call, because a call detaches its messages.
+    Parallel,
+    /// A loose lane that has left a parallel one, and stays in its group.
+    Detached,
+    /// The messages with one `hq-name`, in order. If they have a key, it is in the key's group.
+    Named,
 }
 
 /// What the record has of a lane.
@@ -37,6 +51,7 @@ pub struct Stored {
 #[derive(Clone, Debug)]
 pub struct Lane {
     pub kind: Kind,
+    pub key: Option<Arc<[u8]>>,
     pub generation: u32,
     pub backlog: Backlog,
     /// The logarithm of its backlog. It rises at once, and falls only when the backlog has become much smaller.
@@ -62,11 +77,18 @@ pub struct Lane {
     pub is_linked: bool,
     /// A write that has it is not confirmed yet.
     pub is_in_write: bool,
+    /// It is stored in [`Class::PARKED`] for as long as it is ready.
+    pub is_parked: bool,
 }
 
 impl Kind {
-    pub fn key(key: &[u8]) -> Self {
-        Self::Key(key.get(..MAX_KEY_BYTES).unwrap_or(key).into())
+    pub const fn is_loose(self) -> bool {
+        matches!(self, Self::Loose | Self::Detached)
+    }
+
+    /// Whether new messages find it by their key, topic or name.
+    pub const fn has_subject(self) -> bool {
+        matches!(self, Self::Key | Self::Parallel | Self::Named)
     }
 }
 
@@ -74,6 +96,7 @@ impl Lane {
     pub fn new(kind: Kind, generation: u32) -> Self {
         Self {
             kind,
+            key: None,
             generation,
             backlog: Backlog::default(),
             rank: 0,
@@ -89,7 +112,20 @@ impl Lane {
             is_changed: false,
             is_linked: false,
             is_in_write: false,
+            is_parked: false,
         }
+    }
+
+    pub fn of(subject: Subject<'_>, generation: u32) -> Self {
+        let (kind, key) = match subject {
+            Subject::OrderedKey(key) => (Kind::Key, Some(key)),
+            Subject::ParallelKey(key) => (Kind::Parallel, Some(key)),
+            Subject::Topic(_) => (Kind::Parallel, None),
+            Subject::Name { key, .. } => (Kind::Named, key),
+        };
+        let mut lane = Self::new(kind, generation);
+        lane.key = key.map(|key| key.get(..MAX_KEY_BYTES).unwrap_or(key).into());
+        lane
     }
 
     /// A lane for messages of any key that have not been in their own lanes yet.
@@ -102,7 +138,29 @@ impl Lane {
     }
 
     pub fn key(&self) -> Option<&[u8]> {
-        if let Kind::Key(key) = &self.kind { Some(key) } else { None }
+        self.key.as_deref()
+    }
+
+    /// Whether it is in a group, and is not the parallel lane of that.
+    pub fn is_side(&self) -> bool {
+        self.kind == Kind::Detached || (self.kind == Kind::Named && self.key.is_some())
+    }
+
+    pub fn has_group(&self) -> bool {
+        self.kind == Kind::Parallel || self.is_side()
+    }
+
+    pub const fn class_to_store(&self) -> Class {
+        if self.is_parked { Class::PARKED } else { self.class }
+    }
+
+    /// About how much it adds to a write that has this many of its runs.
+    pub fn encoded_bytes(&self, runs: usize) -> usize {
+        // When runs are paged out, only one that crosses the end stays in the row.
+        let inline = if runs > INLINE_RUNS + 1 { 1 } else { runs };
+        let text = self.key().map_or(0, <[u8]>::len) + self.setback.as_ref().map_or(0, |setback| setback.error.len());
+        let rows = if self.kind == Kind::Named { 4 } else { 3 };
+        rows * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
     }
 
     pub fn first(&self) -> Ordinal {
@@ -111,7 +169,7 @@ impl Lane {
 
     /// Its position among all lanes by age. A loose lane uses its last id, so that a search from any of its ids finds it.
     pub fn place(&self) -> Ordinal {
-        if self.kind == Kind::Loose { self.backlog.end().saturating_sub(1) } else { self.first() }
+        if self.kind.is_loose() { self.backlog.end().saturating_sub(1) } else { self.first() }
     }
 
     pub fn setback(&mut self) -> &mut Setback {
@@ -185,7 +243,7 @@ impl Lane {
     pub fn is_stored(&self) -> bool {
         !self.is_changed
             && !self.is_in_write
-            && self.stored.is_some_and(|stored| stored.count == self.backlog.count() && stored.class == self.class)
+            && self.stored.is_some_and(|stored| stored.count == self.backlog.count() && stored.class == self.class_to_store())
     }
 
     /// Whether nothing needs it to stay in memory.
@@ -207,10 +265,13 @@ impl Lane {
     pub(super) fn classify(&mut self, rules: &Rules) {
         let first = if self.backlog.is_empty() { Ordinal::MAX } else { self.first() };
         self.setback.take_if(|setback| first == Ordinal::MAX || setback.is_over(first));
-        let size = if self.key().is_some() { self.backlog.count().checked_ilog2() } else { None };
-        self.rank = size.and_then(|size| u8::try_from(size).ok()).map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
+        if self.kind.has_subject() {
+            let size = self.backlog.count().checked_ilog2().and_then(|size| u8::try_from(size).ok());
+            self.rank = size.map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
+        }
         let (class, due) = self.class_under(rules);
-        self.is_changed |= class != self.class && !(class.is_ranked() && self.class.is_ranked());
+        self.is_parked &= class.is_ready();
+        self.is_changed |= class != self.class && !self.is_parked && !(class.is_ranked() && self.class.is_ranked());
         self.class = class;
         self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
         self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);

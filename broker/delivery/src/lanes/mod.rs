@@ -5,12 +5,15 @@
 //! | Ordering    | One lane for                                                     |
 //! |-------------|------------------------------------------------------------------|
 //! | `partition` | the whole partition                                              |
-//! | `key`       | each key                                                         |
+//! | `key`       | each key, topic or name, as `sorting.rs` says                    |
 //! | `none`      | each run of messages, which is split when their states differ    |
 //!
 //! A *run* is a range of consecutive ids. A lane of the third kind is *loose*: it has one run, and no message is ordered after it.
 //! A lane is *quiet* if it is ready, has not failed and has a short backlog. A *former* lane was formed under other rules, and is not
 //! sent from until its messages have been regrouped.
+//!
+//! A *parallel* lane can have several calls, because each call *detaches* its messages into loose lanes. A message that fails thus waits
+//! alone. The parallel lane and these *side lanes* form a *group*, which has the limit and the rate of its key (`groups.rs`).
 //!
 //! Each lane is filed under a [`Class`], so that no event has to look at lanes that it does not concern.
 
@@ -18,21 +21,28 @@ mod backlog;
 mod bodies;
 mod calls;
 mod class;
+pub mod detach;
+mod files;
+mod groups;
 mod index;
 mod lane;
 mod naming;
 mod pacer;
+mod parking;
 mod set;
 mod setback;
+mod sorting;
 
 pub use backlog::{Backlog, RUN_BYTES};
 pub use bodies::Bodies;
 pub use calls::{Calls, OpenCall};
 pub use class::{Class, Classes, RANK_GAP, Rules, Timeline};
+pub use groups::{GroupEvent, Groups};
 #[cfg(test)]
 pub use index::MISCOUNTS_FAILURES;
-pub use lane::{GIVEN_UP, Kind, LANE_BYTES, Lane, Stored};
-pub use naming::{LaneId, Naming, key_of};
-pub use pacer::Pacer;
+pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, Stored};
+pub use naming::{Group, LaneId, Naming};
+pub use pacer::{Pacer, pace_new_keys};
 pub use set::Lanes;
 pub use setback::{Cause, History, Setback, Trouble, Wait, Wake};
+pub use sorting::{Parallelism, Sorting, key_of};

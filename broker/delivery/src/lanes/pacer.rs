@@ -1,14 +1,18 @@
 //! Spaces the messages of each key, for `--rate-per-key`.
 //!
-//! A key is in one call at a time, so it is charged when that call ends, and only for the messages that the consumer has seen.
-//! A lane has its own time. The pacer remembers the times of keys that have no unfinished message.
+//! An ordered key is in one call at a time, so it is charged when that call ends, and only for the messages that the consumer has seen.
+//! A parallel key is charged when a call begins, and shares it with no other key.
+//!
+//! The lane with a key's backlog has its time. The pacer remembers those of parallel keys, and of keys without an unfinished message.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::lane::Lane;
-use super::naming::{LaneId, LaneMap};
+use super::groups::GroupEvent;
+use super::lane::{Kind, Lane};
+use super::naming::{Group, LaneId, LaneMap};
+use super::set::Lanes;
 
 /// Messages that are due within this time share a call.
 const GROUP: Duration = Duration::from_millis(20);
@@ -54,16 +58,32 @@ impl Pacer {
         self.latest.is_some_and(|latest| latest + self.interval > now)
     }
 
-    /// Charges a lane for this many messages, of which the consumer saw the first at `seen`.
+    /// Charges an ordered key for this many messages, of which the consumer saw the first at `seen`.
     pub fn charge(&mut self, id: LaneId, lane: &mut Lane, messages: u64, seen: Instant) {
-        let Some(later) = u32::try_from(messages).unwrap_or(u32::MAX).checked_sub(1) else { return };
-        let due = lane.sent.map(|sent| sent + self.interval);
-        let sent = due.filter(|due| *due + TIMER_SLACK >= seen).unwrap_or(seen) + self.interval * later;
+        if lane.kind != Kind::Key || messages == 0 {
+            return;
+        }
+        let sent = self.next_sent(lane.sent, messages, seen);
         lane.sent = Some(sent);
-        self.latest = self.latest.max(lane.sent);
         // A lane whose last message becomes a dead letter ends without another call.
         if lane.backlog.is_empty() || lane.setback.as_ref().is_some_and(|setback| setback.dead_to >= lane.backlog.end()) {
             self.sent.insert(id, sent);
+        }
+    }
+
+    /// Charges a parallel key for a call with this many messages that begins now.
+    pub fn charge_group(&mut self, group: Group, lanes: &mut Lanes, messages: u64) {
+        let sent = self.next_sent(self.sent(group.lane()), messages, lanes.rules().now);
+        self.sent.insert(group.lane(), sent);
+        self.hold_back(group, lanes);
+    }
+
+    /// Makes a parallel key wait if its latest call was too recent.
+    pub fn hold_back(&self, group: Group, lanes: &mut Lanes) {
+        let sent = self.sent(group.lane()).max(lanes.get(group.lane()).and_then(|lane| lane.sent));
+        if sent.is_some_and(|sent| sent + self.interval > lanes.rules().now) {
+            lanes.adjust(group.lane(), |lane| lane.sent = sent);
+            lanes.note(group, GroupEvent::Paced(sent));
         }
     }
 
@@ -85,5 +105,24 @@ impl Pacer {
 
     pub fn bytes(&self) -> usize {
         self.sent.capacity() * KEY_BYTES
+    }
+
+    /// When the last of these messages counts as sent.
+    fn next_sent(&mut self, previous: Option<Instant>, messages: u64, seen: Instant) -> Instant {
+        let later = u32::try_from(messages).unwrap_or(u32::MAX).saturating_sub(1);
+        let due = previous.map(|sent| sent + self.interval);
+        let sent = due.filter(|due| *due + TIMER_SLACK >= seen).unwrap_or(seen) + self.interval * later;
+        self.latest = self.latest.max(Some(sent));
+        sent
+    }
+}
+
+/// Applies the rate limit, if there is one, to the parallel keys that have just become active.
+#[inline]
+pub fn pace_new_keys(lanes: &mut Lanes, pacer: Option<&Pacer>) {
+    while let Some(group) = lanes.take_new_key() {
+        if let Some(pacer) = pacer {
+            pacer.hold_back(group, lanes);
+        }
     }
 }

@@ -7,9 +7,11 @@ use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
 use super::class::{Class, Classes, Rules};
+use super::groups::{GroupEvent, Groups};
 use super::index::{Entry, Index};
 use super::lane::{Kind, Lane};
-use super::naming::{LaneId, LaneMap};
+use super::naming::{Group, LaneId, LaneMap};
+use super::sorting::Sorting;
 use crate::ids::{Mark, Ordinal};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
@@ -78,6 +80,13 @@ impl Lanes {
         self.index.filed(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
     }
 
+    /// The later members of a ready lane's group that have its class.
+    pub fn siblings<'a>(&'a self, id: LaneId, lane: &'a Lane) -> impl Iterator<Item = (LaneId, &'a Lane)> + Clone {
+        let groups = self.index.groups().filter(|_| lane.has_group());
+        let members = groups.into_iter().flat_map(move |groups| groups.members(Group::of(id), lane.class, lane.order + 1));
+        members.filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
     /// The lanes that have messages, oldest first, starting at `from`.
     pub fn by_place(&self, from: Ordinal) -> impl Iterator<Item = (LaneId, &Lane)> {
         self.index.by_place(from).filter_map(|(_, id)| Some((id, self.get(id)?)))
@@ -120,13 +129,21 @@ impl Lanes {
     }
 
     pub fn insert(&mut self, id: LaneId, lane: Lane) {
+        self.rules.has_parallel |= matches!(lane.kind, Kind::Parallel | Kind::Detached | Kind::Named);
         self.map.insert(id, Box::new(lane));
         self.refile(id, Some(Entry::default()), |_| ());
     }
 
     /// Inserts a lane that belongs to no key, and returns its new name.
     pub fn insert_unnamed(&mut self, lane: Lane) -> LaneId {
-        let id = self.rules.naming.next_serial();
+        let id = self.rules.naming.next_serial().into();
+        self.insert(id, lane);
+        id
+    }
+
+    /// Inserts a loose lane whose messages come from `source`, and returns its new name.
+    pub fn insert_beside(&mut self, source: LaneId, lane: Lane) -> LaneId {
+        let id = Group::of(source).member(self.rules.naming.next_serial());
         self.insert(id, lane);
         id
     }
@@ -134,7 +151,7 @@ impl Lanes {
     pub fn remove(&mut self, id: LaneId) -> Option<Box<Lane>> {
         let lane = self.map.remove(&id)?;
         self.revision += 1;
-        self.index.replace(id, &Entry::of(&lane), &Entry::default());
+        self.index.replace(id, &Entry::of(&lane), &Entry::default(), self.rules.limit);
         self.shrink();
         Some(lane)
     }
@@ -172,24 +189,24 @@ impl Lanes {
         count
     }
 
-    /// Moves the messages of a loose lane from `at` on into a lane of their own, which is returned.
-    pub fn split(&mut self, id: LaneId, at: Ordinal) -> Option<LaneId> {
-        let front = self.get(id).filter(|lane| lane.kind == Kind::Loose && lane.first() < at && at < lane.backlog.end())?;
-        let mut rest = Lane::new(Kind::Loose, front.generation);
-        rest.backlog.push(front.backlog.head().from(at));
-        rest.flight = front.flight.filter(|to| *to > at);
-        rest.setback = front.setback.clone();
-        if let Some(setback) = &mut rest.setback {
-            setback.trouble = None;
+    pub fn note(&mut self, group: Group, event: GroupEvent) {
+        let (groups, idle) = self.index.groups_mut(self.rules.limit);
+        groups.note(group, event, idle);
+        self.revision += 1;
+    }
+
+    /// A parallel key that has become active since the last call, and whose pace is not known here.
+    pub(super) fn take_new_key(&mut self) -> Option<Group> {
+        self.index.groups()?;
+        self.index.groups_mut(self.rules.limit).0.take_new_key()
+    }
+
+    /// Sets the most calls of a parallel key.
+    pub fn set_limit(&mut self, limit: u32) {
+        if std::mem::replace(&mut self.rules.limit, limit) != limit && self.index.groups().is_some() {
+            let (groups, idle) = self.index.groups_mut(limit);
+            groups.set_limit(limit, idle);
         }
-        rest.is_changed = true;
-        rest.is_linked = true;
-        self.update(id, |front| {
-            front.backlog.truncate(at);
-            front.flight = front.flight.map(|to| to.min(at));
-            front.is_linked = true;
-        });
-        Some(self.insert_unnamed(rest))
     }
 
     /// Sets the time between two messages of a key.
@@ -197,6 +214,7 @@ impl Lanes {
         if self.rules.interval != interval {
             self.rules.interval = interval;
             self.adjust_where(|lane| lane.sent.is_some(), |_| ());
+            self.advance(self.rules.now);
         }
     }
 
@@ -207,7 +225,8 @@ impl Lanes {
     }
 
     /// Makes former lanes of all present ones. New lanes follow this ordering.
-    pub fn begin_generation(&mut self, ordering: Ordering) {
+    pub fn begin_generation(&mut self, ordering: Ordering, sorting: Sorting) {
+        self.rules.sorting = sorting;
         self.rules.ordering = ordering;
         self.rules.naming.generation += 1;
         self.overflow = None;
@@ -217,6 +236,11 @@ impl Lanes {
     /// Moves the time forward, which makes the lanes that were waiting for it ready.
     pub fn advance(&mut self, now: Instant) {
         self.rules.now = self.rules.now.max(now);
+        while let Some((due, group)) = self.next_paced()
+            && due <= self.rules.now
+        {
+            self.note(group, GroupEvent::Paced(None));
+        }
         for class in self.index.classes().and(Classes::TIMED).iter() {
             let time = self.rules.timeline.time_of(self.rules.now);
             let due: Vec<_> = self.index.filed(class, 0).take_while(|(due, _)| *due <= time).collect();
@@ -229,7 +253,8 @@ impl Lanes {
     /// When the next lane stops waiting.
     pub fn next_due(&self) -> Option<Instant> {
         let firsts = self.index.classes().and(Classes::TIMED).iter().filter_map(|class| self.index.filed(class, 0).next());
-        firsts.min().map(|(time, _)| self.rules.timeline.instant_of(time))
+        let lane = firsts.min().map(|(time, _)| self.rules.timeline.instant_of(time));
+        lane.into_iter().chain(self.next_paced().map(|(due, _)| due)).min()
     }
 
     /// Finishes the messages that have expired. Those in a call, or not in memory, follow when the call ends or they are loaded.
@@ -254,7 +279,7 @@ impl Lanes {
 
     /// Frees the indexes of an idle subscriber. Returns false if there are lanes.
     pub fn release_if_empty(&mut self) -> bool {
-        if self.map.is_empty() {
+        if self.map.is_empty() && self.index.groups().is_none_or(Groups::is_empty) {
             self.map = LaneMap::default();
             self.index = Index::default();
         }
@@ -274,6 +299,12 @@ impl Lanes {
             }
         }
         self.index.check(self.iter())
+    }
+
+    /// The next group whose wait for its rate ends, and when.
+    fn next_paced(&self) -> Option<(Instant, Group)> {
+        let (since, group) = self.index.groups()?.first_paced()?;
+        Some((self.rules.interval.map_or(self.rules.now, |interval| since + interval), group))
     }
 
     fn review_below(&mut self, limit: Ordinal) {
@@ -306,11 +337,11 @@ impl Lanes {
         }
         self.revision += 1;
         if lane.is_vacant() {
-            self.index.replace(id, &old, &Entry::default());
+            self.index.replace(id, &old, &Entry::default(), self.rules.limit);
             self.map.remove(&id);
             self.shrink();
         } else {
-            self.index.replace(id, &old, &Entry::of(lane));
+            self.index.replace(id, &old, &Entry::of(lane), self.rules.limit);
         }
         Some(result)
     }

@@ -5,7 +5,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::cursor::Cursor;
 use crate::ids::{Mark, Ordinal, id_of, ordinal};
-use crate::lanes::{History, Lanes};
+use crate::lanes::{Class, History, Kind, Lanes, detach};
 use crate::record::{self, Record};
 
 /// The point before the oldest unfinished message. It stays where it is while that message is not in memory.
@@ -86,8 +86,14 @@ impl Floor {
     fn pass_on_attempts(&mut self, lanes: &mut Lanes, cursor: &Cursor) {
         let Some((attempts, last)) = self.inherited else { return };
         let oldest = lanes.by_place(0).next().map(|(id, lane)| (id, lane.first()));
-        if let Some((id, first)) = oldest.filter(|(_, first)| *first <= last) {
-            lanes.split(id, first + 1);
+        if let Some((mut id, first)) = oldest.filter(|(_, first)| *first <= last) {
+            if let Some(lane) = lanes.get(id).filter(|lane| lane.kind == Kind::Parallel) {
+                if !lane.is_resolved || lane.backlog.front().is_empty() || matches!(lane.class, Class::DEAD | Class::FORMER) {
+                    return;
+                }
+                id = detach::detach(lanes, id, first + 1, false).first().map_or(id, |(detached, _)| *detached);
+            }
+            detach::split(lanes, id, first + 1);
             // Either the node or the record may have been written last.
             if lanes.get(id).is_some_and(|lane| lane.trouble().is_none_or(|trouble| trouble.attempts < attempts)) {
                 lanes.update(id, |lane| {

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::restored::{Fate, Restored};
 use crate::ids::{self, Ordinal, ordinal};
-use crate::lanes::{Kind, Lane, LaneId, Lanes, Pacer, Rules, key_of};
+use crate::lanes::{Group, Kind, Lane, LaneId, Lanes, Pacer, Rules, key_of};
 use crate::record::Record;
 
 /// A body is kept only if its message is this close to the front of its lane, and a reload goes this far.
@@ -33,9 +33,8 @@ pub fn split(slices: Vec<StoredSlice>, rules: &Rules, restored: Option<&Restored
     for slice in slices {
         if is_keyed || restored.is_some() {
             let label = |message: &StoredMessage<'_>| {
-                let key = key_of(message);
-                let fate = restored.map_or(Fate::Unfinished, |restored| restored.fate(message.id, Some(key)));
-                (rules.lane_of(Some(key)), fate)
+                let fate = restored.map_or(Fate::Unfinished, |restored| restored.fate(message.id, Some(key_of(message))));
+                (rules.lane_of(Some(message)), fate)
             };
             ids::split(&slice, label, &mut parts);
         } else if ids::is_dense(&slice) {
@@ -59,9 +58,7 @@ impl Intake<'_> {
         if self.lanes.get(id).is_some() {
             return self.lanes.adjust(id, change).unwrap_or_default();
         }
-        let Rules { ordering, naming, .. } = *self.lanes.rules();
-        let key = || slice.messages().flatten().next().map(|message| key_of(&message)).unwrap_or_default();
-        let mut lane = Lane::new(if ordering == Ordering::Key { Kind::key(key()) } else { Kind::Partition }, naming.generation);
+        let mut lane = self.new_lane(slice);
         lane.is_resolved = !self.record.is_some_and(|record| record.may_have(id));
         lane.sent = self.pacer.and_then(|pacer| pacer.sent(id));
         let result = change(&mut lane);
@@ -69,10 +66,30 @@ impl Intake<'_> {
         result
     }
 
+    /// The same for messages with a state of their own, which get a detached lane instead of joining a parallel one.
+    pub fn add_apart(&mut self, id: Option<LaneId>, slice: &StoredSlice, change: impl FnOnce(&mut Lane)) {
+        let Some(group) = id.and_then(Group::of_parallel) else { return self.add(id, slice, change) };
+        let mut lane = self.new_lane(slice);
+        lane.kind = Kind::Detached;
+        change(&mut lane);
+        self.lanes.insert_beside(group.lane(), lane);
+    }
+
     pub fn add_loose<T>(&mut self, change: impl FnOnce(&mut Lane) -> T) -> T {
         let mut lane = Lane::new(Kind::Loose, self.lanes.rules().naming.generation);
         let result = change(&mut lane);
         self.lanes.insert_unnamed(lane);
         result
+    }
+
+    fn new_lane(&self, slice: &StoredSlice) -> Lane {
+        let Rules { ordering, sorting, naming, .. } = *self.lanes.rules();
+        if ordering == Ordering::Key
+            && let Some(message) = slice.messages().flatten().next()
+        {
+            Lane::of(sorting.subject_of(&message), naming.generation)
+        } else {
+            Lane::new(Kind::Partition, naming.generation)
+        }
     }
 }

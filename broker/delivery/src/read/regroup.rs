@@ -14,8 +14,8 @@ use crate::ids::{Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Class, Classes, Lane, LaneId, Lanes, Setback};
 use crate::record::{Record, Replay};
 
-/// Lanes between which messages have moved have to be stored in one write, where they take up to four times their memory.
-pub const MAX_LINKED_BYTES: usize = 1 << 20;
+/// Lanes between which messages have moved have to be stored in one write. It is due at this size, and has room for twice as much.
+pub const MAX_LINKED_BYTES: usize = 2 << 20;
 
 /// The former lane whose first run is the oldest of all, if that run is in memory. The overflow lane comes last.
 pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneId, &'a Lane)> {
@@ -28,8 +28,8 @@ pub fn next_lane<'a>(lanes: &'a Lanes, record: Option<&Record>) -> Option<(LaneI
 
 /// The messages to read for the next step, up to `depth` from each lane.
 pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<RangeInclusive<MessageId>> {
-    let (_, lane) = next_lane(lanes, record)?;
-    let (first, last) = reload::range(lanes, lane, Classes::of(Class::FORMER), depth).into_inner();
+    let (id, lane) = next_lane(lanes, record)?;
+    let (first, last) = reload::range(lanes, (id, lane), Classes::of(Class::FORMER), depth).into_inner();
     // The step ends at the first lane that is not in memory, so reading further would be in vain.
     let limit = record.map_or(Ordinal::MAX, Record::former_from).max(lane.backlog.head().end() - 1);
     Some(first..=id_of(ordinal(last).min(limit)))
@@ -108,7 +108,7 @@ fn add_moved(
             continue;
         }
         let id = if part.first < dead_to { None } else { id };
-        intake.add(id, slice, |lane| {
+        let add = |lane: &mut Lane| {
             if is_own
                 && lane.backlog.is_empty()
                 && let Some((setback, _)) = former
@@ -122,6 +122,11 @@ fn add_moved(
             lane.backlog.push(part);
             lane.is_changed = true;
             lane.is_linked = true;
-        });
+        };
+        if is_own {
+            intake.add_apart(id, slice, add);
+        } else {
+            intake.add(id, slice, add);
+        }
     }
 }

@@ -10,8 +10,8 @@ use crate::ids::{Ordinal, id_of, ordinal};
 use crate::lanes::{Bodies, Class, Classes, Lane, LaneId, Lanes};
 use crate::record::Record;
 
-/// The ids to read for `head`. They include the nearby messages of the lanes in `company`, up to `depth` from each.
-pub fn range(lanes: &Lanes, head: &Lane, company: Classes, depth: u64) -> RangeInclusive<MessageId> {
+/// The ids to read for `head`. They include the nearby messages of its group and of the lanes in `company`, up to `depth` from each.
+pub fn range(lanes: &Lanes, (id, head): (LaneId, &Lane), company: Classes, depth: u64) -> RangeInclusive<MessageId> {
     let first = head.backlog.head();
     let horizon = first.start.offset + NEAR_MESSAGES;
     let reach = |lane: &Lane| {
@@ -20,8 +20,10 @@ pub fn range(lanes: &Lanes, head: &Lane, company: Classes, depth: u64) -> RangeI
         let run = front.get(front.partition_point(|run| run.start.offset < limit).checked_sub(1)?)?;
         Some(run.end().min(run.first + (limit - run.start.offset)))
     };
-    let near = |class| lanes.filed(class, head.order).take_while(|(_, lane)| lane.backlog.head().start.offset < horizon);
-    let end = company.iter().flat_map(near).filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
+    let is_near = |(_, lane): &(LaneId, &Lane)| lane.backlog.head().start.offset < horizon;
+    let others = company.iter().flat_map(|class| lanes.filed(class, head.order).take_while(is_near));
+    let near = [(id, head)].into_iter().chain(lanes.siblings(id, head).take_while(is_near)).chain(others);
+    let end = near.filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
     id_of(first.first)..=id_of(end - 1)
 }
 
@@ -62,7 +64,12 @@ pub fn restore(
         let may_be_next = || id.zip(record).is_some_and(|(id, record)| has_absent_ready && record.may_have(id));
         lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && sent_to(lane) <= ordinal(slice.last))
     };
-    let kept = parts.into_iter().filter(is_wanted).map(|(_, slice)| slice).collect();
+    // A detached lane has another name than the one that its messages joined.
+    let begins_lane = |(_, slice): &Part| {
+        let mut beginning = lanes.by_place(ordinal(slice.first)).take_while(|(_, lane)| lane.first() <= ordinal(slice.last));
+        beginning.any(|(_, lane)| lane.class.is_ready() && lane.flight.is_none())
+    };
+    let kept = parts.into_iter().filter(|part| is_wanted(part) || begins_lane(part)).map(|(_, slice)| slice).collect();
     if bodies.bytes() >= 2 * CACHED_CALLS * call_bytes {
         bodies.forget_below(ordinal(from));
         bodies.shrink_to(CACHED_CALLS * call_bytes);

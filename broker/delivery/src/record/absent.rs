@@ -32,7 +32,8 @@ impl Absent {
     pub fn all_of(head: &Head) -> Option<Self> {
         let part = |(number, count): (&u8, &u64)| {
             let class = Class::from_number(*number)?;
-            let sweep = head.sweeps.has(class).then_some(START);
+            // Only memory knows which groups have parked lanes.
+            let sweep = head.sweeps.with(Class::PARKED).has(class).then_some(START);
             (*count > 0).then_some((class, Part { count: *count, cursor: START, sweep }))
         };
         let lanes = head.lanes.values().try_fold(0, |sum: u64, count| sum.checked_add(*count))?;

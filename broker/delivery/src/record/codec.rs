@@ -1,13 +1,16 @@
 //! The values of lanes and pieces. Every number is a LEB128 varint, and times are on the record's `Timeline`, plus 1, or 0 for none.
 //!
 //! ```text
-//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback
+//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback  [role]
 //! kind     0 = loose | 1 = partition | 2 = key, length, bytes
 //! runs     their number, then for each: ids since the previous run, ids since its start, messages since the previous run, count
 //! setback  0 | 1, flags, deferred_to, suspect_to, dead_to, until, wake, attempts, failures, since, uncounted, deferrals, woken,
 //!             length, error
+//! role     0 = parallel | 1 = named | 2 = detached, length, bytes of the key
 //! piece    runs
 //! ```
+//!
+//! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores it, and can still regroup the lane.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -46,10 +49,11 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
     let mut writer = Writer::default();
     writer.numbers([stored.class.number().into(), stored.order, stored.place, stored.count, epoch]);
     writer.numbers([lane.generation.into(), lane.rank.into(), time(lane.sent)]);
-    match &lane.kind {
-        Kind::Loose => writer.number(0),
+    let key = lane.key().unwrap_or_default();
+    match lane.kind {
+        Kind::Loose | Kind::Detached => writer.number(0),
         Kind::Partition => writer.number(1),
-        Kind::Key(key) => {
+        Kind::Key | Kind::Parallel | Kind::Named => {
             writer.number(2);
             writer.bytes(key);
         }
@@ -77,6 +81,15 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
         writer.numbers([trouble.uncounted.into(), trouble.deferrals.into(), trouble.woken.bits().into()]);
         writer.bytes(setback.error.as_bytes());
     }
+    match lane.kind {
+        Kind::Loose | Kind::Partition | Kind::Key => {}
+        Kind::Parallel => writer.number(0),
+        Kind::Named => writer.number(1),
+        Kind::Detached => {
+            writer.number(2);
+            writer.bytes(key);
+        }
+    }
     writer.0.into()
 }
 
@@ -97,9 +110,10 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     lane.kind = match reader.number()? {
         0 => Kind::Loose,
         1 => Kind::Partition,
-        2 => Kind::key(reader.bytes()?),
+        2 => Kind::Key,
         _ => return None,
     };
+    let mut key = if lane.kind == Kind::Key { reader.bytes()? } else { &[] };
     let paged_to = reader.number()?;
     let head = reader.run(Run::default())?;
     let runs = reader.runs(head)?;
@@ -109,6 +123,19 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     if reader.number()? != 0 {
         lane.setback = Some(Box::new(reader.setback(head.first, timeline)?));
     }
+    if !reader.0.is_empty() {
+        lane.kind = match (lane.kind, reader.number()?) {
+            (Kind::Key, 0) => Kind::Parallel,
+            (Kind::Key, 1) => Kind::Named,
+            (Kind::Loose, 2) => Kind::Detached,
+            _ => return None,
+        };
+    }
+    if lane.kind == Kind::Detached {
+        key = reader.bytes()?;
+    }
+    lane.key = (lane.kind == Kind::Key || !key.is_empty()).then(|| key.into());
+    lane.is_parked = stored.class == Class::PARKED && lane.is_side();
     lane.class = stored.class;
     lane.stored = Some(stored);
     is_whole.then_some((lane, epoch))

@@ -2,7 +2,7 @@
 
 use super::loading::{Sizes, runs_to_keep};
 use super::state::Record;
-use crate::lanes::{Classes, Lane, LaneId, Lanes};
+use crate::lanes::{Class, Classes, Group, GroupEvent, LANE_BYTES, Lane, LaneId, Lanes};
 
 /// The waiting lanes with the largest backlogs stay, because `status` lists this many.
 const LISTED: usize = 20;
@@ -25,6 +25,22 @@ pub const fn is_nearly_full(lanes: &Lanes, allowance: usize) -> bool {
     lanes.index().tally().bytes > allowance / 8 * 7
 }
 
+/// Prepares a write after which [`evict`] can remove the ready lanes that groups have too many of.
+pub fn park(lanes: &mut Lanes, allowance: usize) {
+    if is_nearly_full(lanes, allowance) {
+        for id in surplus(lanes, allowance) {
+            if lanes.get(id).is_some_and(|lane| !lane.is_parked) {
+                lanes.update(id, |lane| lane.is_parked = true);
+            }
+        }
+    }
+}
+
+/// The groups keep ready side lanes in a sixteenth of the memory for each class, which is two pages.
+fn surplus(lanes: &Lanes, allowance: usize) -> Vec<LaneId> {
+    lanes.index().groups().map(|groups| groups.surplus(allowance / 16 / LANE_BYTES)).unwrap_or_default()
+}
+
 fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize) {
     let target = allowance / 8 * 5;
     if lanes.index().tally().bytes <= target {
@@ -32,25 +48,42 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
     }
     let mut staying = largest_waiting(lanes);
     staying.extend(lanes.index().oldest().map(|(_, id)| id));
-    let classes: Vec<_> = classes.and(lanes.index().classes()).iter().collect();
-    for class in classes.into_iter().rev() {
-        // The first lanes of each class would be loaded again at once.
-        let ids: Vec<LaneId> = lanes.index().filed(class, 0).skip(Sizes::of(allowance).low).map(|(_, id)| id).collect();
-        for id in ids.into_iter().rev() {
+    let mut evict_last_first = |lanes: &mut Lanes, ids: Vec<LaneId>, may_leave: &dyn Fn(&Lanes, LaneId) -> bool| {
+        for id in ids.into_iter().rev().filter(|id| !staying.contains(id)) {
             if lanes.index().tally().bytes <= target {
                 break;
             }
-            let is_evictable = lanes
-                .get(id)
-                .is_some_and(|lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted())
-                && !staying.contains(&id);
-            if is_evictable && let Some(stored) = lanes.remove(id).and_then(|lane| lane.stored) {
-                record.absent.add(id, stored);
-                record.keys.insert(id);
+            if may_leave(lanes, id) {
+                evict_lane(record, lanes, id);
             }
         }
+    };
+    let is_parked = |lanes: &Lanes, id| lanes.get(id).is_some_and(|lane| lane.is_parked);
+    evict_last_first(lanes, surplus(lanes, allowance), &is_parked);
+    // The first lanes of each class would be loaded again at once, and so would the last fronts that came from parking.
+    let low = Sizes::of(allowance).low;
+    let stays_away =
+        |lanes: &Lanes, id| !is_parked(lanes, id) || lanes.index().groups().is_some_and(|groups| groups.side_fronts() > low);
+    let filed: Vec<_> = lanes.index().classes().iter().collect();
+    for class in filed.into_iter().rev() {
+        let later = lanes.filed(class, 0).skip(low);
+        let ids = later.filter(|(_, lane)| classes.has(class) || lane.is_side()).map(|(id, _)| id).collect();
+        evict_last_first(lanes, ids, &stays_away);
     }
     record.review_keys(lanes, allowance);
+}
+
+fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
+    let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
+    let Some(&Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
+    if stored.class == Class::PARKED {
+        lanes.note(Group::of(id), GroupEvent::Evicted(id));
+    }
+    lanes.remove(id);
+    record.absent.add(id, stored);
+    if !kind.is_loose() {
+        record.keys.insert(id);
+    }
 }
 
 fn largest_waiting(lanes: &Lanes) -> Vec<LaneId> {

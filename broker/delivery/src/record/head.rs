@@ -6,7 +6,7 @@ use hqueue_metadata::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ordinal;
-use crate::lanes::{Cause, Classes, Naming, Rules, Timeline};
+use crate::lanes::{Cause, Classes, Naming, Rules, Sorting, Timeline};
 
 pub(super) const NANOS_PER_MS: u64 = 1_000_000;
 
@@ -26,6 +26,9 @@ pub struct Head {
     /// The fingerprint of the filter, and the name of the ordering.
     pub filter: u64,
     pub ordering: String,
+    /// Set if the ordering is by key, with parallel lanes. `ordering` then says `none`, which makes 0.1.3 regroup them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parallel: Option<Sorting>,
     pub naming: Naming,
     /// The record's time at this write, and the wall clock's in milliseconds since 1970.
     pub time: u64,
@@ -93,7 +96,16 @@ impl Head {
             [Ordering::Partition, Ordering::Key, Ordering::None].into_iter().find(|one| name_of(*one) == self.ordering)?;
         let downtime = u64::try_from(wall_ms.saturating_sub(self.wall_ms)).unwrap_or(0).saturating_mul(NANOS_PER_MS);
         let timeline = Timeline { instant: current.now, time: self.time.saturating_add(downtime) };
-        Some(Rules { ordering, naming: self.naming, timeline, ..current })
+        let has_parallel = self.parallel.is_some();
+        let ordering = if has_parallel { Ordering::Key } else { ordering };
+        Some(Rules {
+            ordering,
+            sorting: self.parallel.unwrap_or_default(),
+            has_parallel,
+            naming: self.naming,
+            timeline,
+            ..current
+        })
     }
 }
 

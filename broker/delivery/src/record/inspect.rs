@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::codec::{decode_lane, decode_piece};
 use super::head::{Damaged, Head};
-use super::keys::{Index, Token, head_key, piece_key};
+use super::keys::{Index, Token, head_key, piece_key, rows_of_lane};
 use crate::ids::{Run, id_of};
-use crate::lanes::{Kind, Timeline};
+use crate::lanes::Timeline;
 
 /// The ids that a record calls finished. Fails unless its head, its indexes and its pieces agree.
 pub fn finished_ids(token: Token, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<RangeInclusive<MessageId>>, Damaged> {
@@ -34,9 +34,8 @@ pub fn finished_ids(token: Token, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<R
 fn runs_of_lane(token: Token, key: &[u8], value: &Bytes, rows: &BTreeMap<Bytes, Bytes>) -> Option<Vec<Run>> {
     let (_, id) = Index::Age.cursor_of(key)?;
     let (lane, _) = decode_lane(value, Timeline { instant: Instant::now(), time: 0 })?;
-    let stored = lane.stored?;
-    let has_copy = |index: Index, order| rows.get(&index.key(token, (order, id))) == Some(value);
-    let is_indexed = has_copy(Index::Class(stored.class), stored.order) && (lane.kind == Kind::Loose || has_copy(Index::Key, 0));
+    let has_copy = |(index, order): (Index, u64)| rows.get(&index.key(token, (order, id))) == Some(value);
+    let is_indexed = rows_of_lane(&lane, lane.stored).into_iter().flatten().all(has_copy);
     let mut runs: Vec<Run> = lane.backlog.loaded().collect();
     if let Some(gap) = lane.backlog.gap() {
         for (_, piece) in rows.range(piece_key(token, id, gap.gap_start.first + 1)..piece_key(token, id, gap.gap_end + 1)) {

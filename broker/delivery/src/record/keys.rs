@@ -6,6 +6,7 @@
 //! 8 token   'c'             8 place   16 lane      the same, by its oldest message
 //! 8 token   'd'                       16 lane      the same, by its key; loose lanes have no such row
 //! 8 token   'e'   16 lane   8 end                  a piece of a backlog
+//! 8 token   'f'                       16 lane      a side lane of a parallel key, for commands about that key
 //! ```
 
 use std::ops::Range;
@@ -13,11 +14,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::ids::Ordinal;
-use crate::lanes::{Class, LaneId};
+use crate::lanes::{Class, Group, Lane, LaneId, Stored};
 
 pub type Token = u64;
 
-/// A position in one of the three indexes. That by key has no order.
+/// A position in an index. Those by name have no order.
 pub type Cursor = (u64, LaneId);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,7 @@ pub enum Index {
     Class(Class),
     Age,
     Key,
+    Side,
 }
 
 fn join(token: Token, parts: &[&[u8]]) -> Bytes {
@@ -63,6 +65,17 @@ pub fn piece_key(token: Token, lane: LaneId, end: Ordinal) -> Bytes {
     join(token, &[b"e", &lane.to_be_bytes(), &end.to_be_bytes()])
 }
 
+/// The indexes that have a row of this lane, each with its order there.
+pub fn rows_of_lane(lane: &Lane, stored: Option<Stored>) -> [Option<(Index, u64)>; 4] {
+    let Some(stored) = stored else { return [None; 4] };
+    [
+        Some((Index::Class(stored.class), stored.order)),
+        Some((Index::Age, stored.place)),
+        (!lane.kind.is_loose()).then_some((Index::Key, 0)),
+        (lane.is_side() && lane.key.is_some()).then_some((Index::Side, 0)),
+    ]
+}
+
 impl Index {
     pub fn key(self, token: Token, (order, lane): Cursor) -> Bytes {
         let order = order.to_be_bytes();
@@ -71,6 +84,7 @@ impl Index {
             Self::Class(class) => join(token, &[b"b", &[class.number()], &order, &lane]),
             Self::Age => join(token, &[b"c", &order, &lane]),
             Self::Key => join(token, &[b"d", &lane]),
+            Self::Side => join(token, &[b"f", &lane]),
         }
     }
 
@@ -78,9 +92,15 @@ impl Index {
         self.key(token, from)..successor(&self.key(token, (u64::MAX, LaneId::MAX)))
     }
 
+    /// The keys from this lane to the end of its group, in an index that is sorted by group.
+    pub fn keys_of_group(self, token: Token, from: LaneId) -> Range<Bytes> {
+        let group = Group::of(from);
+        self.key(token, (group.number(), from))..successor(&self.key(token, (group.number(), group.member(u64::MAX))))
+    }
+
     pub fn cursor_of(self, key: &[u8]) -> Option<Cursor> {
         let (rest, lane) = key.split_last_chunk()?;
-        let order = if self == Self::Key { 0 } else { u64::from_be_bytes(*rest.last_chunk()?) };
+        let order = if matches!(self, Self::Key | Self::Side) { 0 } else { u64::from_be_bytes(*rest.last_chunk()?) };
         Some((order, LaneId::from_be_bytes(*lane)))
     }
 }

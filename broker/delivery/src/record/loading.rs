@@ -13,7 +13,7 @@ use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
 use super::snapshot::PIECE_RUNS;
 use super::state::Record;
 use crate::ids::ordinal;
-use crate::lanes::{Cause, Class, Classes, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
+use crate::lanes::{Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
@@ -40,6 +40,8 @@ enum Purpose {
     Lookup(LaneId),
     Pieces(LaneId),
     Keys,
+    /// The next lanes of a group, in an index that is sorted by group.
+    Group(Index, Group),
     /// The lanes at one message.
     Inspect,
 }
@@ -93,6 +95,11 @@ impl Query {
         Self { token, keys, limit, purpose: Purpose::Inspect }
     }
 
+    /// A scan from this lane to the end of its group.
+    pub(super) fn of_group(token: Token, index: Index, from: LaneId, limit: usize) -> Self {
+        Self { token, keys: index.keys_of_group(token, from), limit, purpose: Purpose::Group(index, Group::of(from)) }
+    }
+
     fn scan(token: Token, index: Index, from: Cursor, limit: usize, purpose: Purpose) -> Self {
         Self { token, keys: index.keys_from(token, from), limit, purpose }
     }
@@ -133,12 +140,22 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
         }
     });
     let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
-    lookups.chain(pieces).chain(oldest).chain(classes).chain(keys)
+    let parked = index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, groups, sizes));
+    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(keys)
+}
+
+/// The groups that have run out of side lanes share a page, unless enough other groups have one ready.
+fn parked_queries(token: Token, groups: &Groups, sizes: Sizes) -> impl Iterator<Item = Query> + '_ {
+    let wanted = groups.parking().wanted().take(sizes.low.saturating_sub(groups.side_fronts()));
+    let limit = sizes.page / (wanted.clone().count() + groups.side_fronts()).max(1);
+    wanted.map(move |from| Query::of_group(token, Index::Class(Class::PARKED), from, limit))
 }
 
 fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> bool {
     let index = lanes.index();
-    if !class.is_timed() {
+    if class == Class::PARKED {
+        false
+    } else if !class.is_timed() {
         index.filed(class, 0).nth(sizes.low - 1).is_none_or(|last| last > part.cursor)
     } else if part.cursor.0 <= lanes.rules().timeline.time_of(lanes.rules().now) {
         index.count(Class::RETRY) < sizes.page
@@ -182,7 +199,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         let index = match query.purpose {
             Purpose::Head => return Ok(()),
             Purpose::Pieces(id) => return self.fill(id, rows),
-            Purpose::Next(index) => index,
+            Purpose::Next(index) | Purpose::Group(index, _) => index,
             Purpose::Sweep(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
             Purpose::Inspect => Index::Age,
@@ -212,6 +229,10 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
                 {
                     part.sweep = next;
                 }
+                None
+            }
+            Purpose::Group(Index::Class(_), group) => {
+                self.lanes.note(group, GroupEvent::Loaded(next.map(|(_, id)| id)));
                 None
             }
             Purpose::Lookup(id) => {

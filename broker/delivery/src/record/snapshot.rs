@@ -5,20 +5,15 @@ use std::collections::BTreeMap;
 use hqueue_storage::delayed::Change;
 
 use super::codec::{encode_lane, encode_piece};
-use super::keys::{Index, Token, piece_key};
+use super::keys::{Token, piece_key, rows_of_lane};
 use super::state::Record;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Class, Classes, Kind, Lane, LaneId, Lanes, Stored, Timeline};
+use crate::lanes::{Class, Classes, ENCODED_RUN_BYTES, Group, INLINE_RUNS, Lane, LaneId, Lanes, Stored, Timeline};
 
 /// A table takes 7 MiB in one write. The rest is the margin of the estimate.
 const MAX_WRITE_BYTES: usize = 5 << 20;
-/// A lane's own row has up to this many runs. So a short backlog is loaded with its lane, and no piece is smaller than that.
-const INLINE_RUNS: usize = 16;
 /// A piece is read whole even if only a few of its runs fit in memory, so it is kept to a few kilobytes.
 pub(super) const PIECE_RUNS: usize = 512;
-/// Estimates of the encoded sizes: of a row without its runs, key and error, and of a run.
-const ROW_BYTES: usize = 160;
-const ENCODED_RUN_BYTES: usize = 12;
 
 /// The changes of a write, apart from the head, and the totals for the head.
 #[derive(Debug)]
@@ -54,7 +49,7 @@ pub fn snapshot(record: &mut Record, lanes: &mut Lanes, target: Mark) -> Option<
     for id in due {
         if lanes
             .get(id)
-            .is_some_and(|lane| lane.key().is_some() && lane.stored.is_some_and(|stored| stored.place != lane.place()))
+            .is_some_and(|lane| lane.kind.has_subject() && lane.stored.is_some_and(|stored| stored.place != lane.place()))
         {
             record.keys.note_progress(id);
         }
@@ -137,11 +132,7 @@ fn shorten(due: &[(Due, &Lane)], old: Mark, end: Mark) -> Mark {
 
 /// The size of a lane in a write that ends at `end`.
 fn estimate(lane: &Lane, end: Mark) -> usize {
-    let runs = lane.backlog.newest_from(lane.backlog.paged_to()).filter(|run| run.first < end.next()).count();
-    // When runs are paged out, only one that crosses the end stays in the row.
-    let inline = if runs > INLINE_RUNS + 1 { 1 } else { runs };
-    let text = lane.key().map_or(0, <[u8]>::len) + lane.setback.as_ref().map_or(0, |setback| setback.error.len());
-    3 * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
+    lane.encoded_bytes(lane.backlog.newest_from(lane.backlog.paged_to()).filter(|run| run.first < end.next()).count())
 }
 
 struct Writer {
@@ -160,16 +151,15 @@ impl Writer {
         let runs = self.page_out(id, lane, limit);
         let count = lane.backlog.count_below(limit);
         // Only the covered part of a loose lane counts for its place.
-        let place = if lane.kind == Kind::Loose { lane.place().min(limit - 1) } else { lane.place() };
-        let order = if lane.class.is_timed() { lane.order } else { place };
-        let mut new = (count > 0).then_some(Stored { class: lane.class, order, place, count, bytes: 0 });
-        let keys = |stored: Option<Stored>| {
-            [
-                stored.map(|stored| (Index::Class(stored.class), stored.order)),
-                stored.map(|stored| (Index::Age, stored.place)),
-                (stored.is_some() && lane.kind != Kind::Loose).then_some((Index::Key, 0)),
-            ]
+        let place = if lane.kind.is_loose() { lane.place().min(limit - 1) } else { lane.place() };
+        let class = lane.class_to_store();
+        let order = match class {
+            Class::PARKED => Group::of(id).number(),
+            _ if class.is_timed() => lane.order,
+            _ => place,
         };
+        let mut new = (count > 0).then_some(Stored { class, order, place, count, bytes: 0 });
+        let keys = |stored| rows_of_lane(lane, stored);
         for (old, new) in keys(lane.stored).into_iter().zip(keys(new)) {
             if old != new
                 && let Some((index, order)) = old

@@ -8,7 +8,7 @@ use super::keys::head_key;
 use super::snapshot::snapshot;
 use super::state::{Record, RecordWrite, passed, unfinished};
 use crate::ids::{Mark, Ordinal};
-use crate::lanes::{Lanes, Rules};
+use crate::lanes::{Lanes, Rules, Sorting};
 
 /// The record normally ends at the last message that something has happened to. A restart would take too long to read more than this
 /// many later ones again, so then it covers them too.
@@ -107,7 +107,8 @@ pub fn begin_write(
         return record.unconfirmed.clone();
     }
     let mut snapshot = snapshot(record, lanes, target)?;
-    let Rules { ordering, naming, timeline, now, .. } = *lanes.rules();
+    let Rules { ordering, sorting, has_parallel, naming, timeline, now, .. } = *lanes.rules();
+    let is_parallel = ordering == Ordering::Key && (has_parallel || sorting != Sorting::default());
     record.writes += 1;
     record.written_at = (timeline.time_of(now), context.wall_ms);
     record.is_head_outdated = false;
@@ -120,7 +121,8 @@ pub fn begin_write(
         checkpoint_offset: context.checkpoint_offset,
         filter_offset: context.filter_offset,
         filter: context.filter,
-        ordering: name_of(ordering).to_owned(),
+        ordering: name_of(if is_parallel { Ordering::None } else { ordering }).to_owned(),
+        parallel: is_parallel.then_some(sorting),
         naming,
         time: timeline.time_of(now),
         wall_ms: context.wall_ms,

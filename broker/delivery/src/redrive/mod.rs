@@ -6,8 +6,10 @@
 //! - The command supplies the bodies, and a message that it stops offering is withdrawn.
 //! - A message has one attempt. Where an ordinary one would become a dead letter, the command gets its error.
 //! - A key can have a lane in both sets. They share its rate limit, and only one of them is sent from at a time.
+//! - The messages of a parallel key are all detached, and the calls of both sets count toward its limit.
 
 mod results;
+mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +20,13 @@ use tokio::time::Instant;
 
 use self::results::{LEASE, Results};
 pub use self::results::{MAX_OFFERS, Unaccepted};
+use self::sharing::{share_key, share_limit};
 use crate::call::Request;
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Selector};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
-use crate::lanes::{Bodies, Calls, Cause, Classes, LaneId, Lanes, Pacer, key_of};
+use crate::lanes::{Bodies, Calls, Cause, Group, Lane, LaneId, Lanes, Pacer, pace_new_keys};
 use crate::read::{Intake, split};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
@@ -49,6 +52,8 @@ pub struct Redrives {
     body_bytes: usize,
     /// The names of the lanes that exist in both sets.
     shared: BTreeSet<LaneId>,
+    /// The number of offers of each parallel key or topic.
+    shared_groups: BTreeMap<Group, usize>,
     results: Results,
     /// No offer or result expires before this time.
     expiry: Instant,
@@ -66,6 +71,7 @@ impl Redrives {
             offers: BTreeMap::new(),
             body_bytes: 0,
             shared: BTreeSet::new(),
+            shared_groups: BTreeMap::new(),
             results: Results::default(),
             expiry: ordinary.rules().now + LEASE,
             settled: (0, 0),
@@ -97,7 +103,7 @@ impl Redrives {
         let index = self.lanes.index();
         let now = self.lanes.rules().now;
         index.tally().lanes_in_flight > 0
-            || !index.classes().and(Classes::TIMED).is_empty()
+            || self.lanes.next_due().is_some()
             || self.retry.deadline(index.classes(), now).is_some()
             || self.shared.iter().filter_map(|id| ordinary.get(*id)).any(|lane| lane.is_postponed(now))
     }
@@ -146,7 +152,7 @@ impl Redrives {
     }
 
     pub fn begin_call(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Request> {
-        let leader = self.selector.next_leader(&self.lanes, &self.retry, false)?;
+        let leader = self.selector.next_leader(&self.lanes, &self.retry, calls.count(), false)?;
         if !self.bodies.has(leader.lane.first()) {
             for offer in self.offers.values() {
                 self.bodies.insert(offer.slice.clone());
@@ -169,7 +175,7 @@ impl Redrives {
     pub fn adopt(&mut self, slice: &StoredSlice, calls: &mut Calls, mut ordinary: Intake<'_>) -> Result<Request, Unadopted> {
         self.refresh_if_idle(ordinary.lanes);
         let id = ordinal(slice.first);
-        let name = self.lanes.rules().lane_of(slice.messages().flatten().next().map(|message| key_of(&message)));
+        let name = self.lanes.rules().lane_of(slice.messages().flatten().next().as_ref());
         if !self.offers.contains_key(&id) {
             if !self.has_rules_of(ordinary.lanes) || name.is_some_and(|name| self.shared.contains(&name)) {
                 return Err(Unadopted::Never);
@@ -182,7 +188,7 @@ impl Redrives {
         }
         match adoption::adopt(&mut self.lanes, calls, &[slice.first], Ordinal::MAX, true)? {
             Adoption::Done(request) => Ok(request),
-            Adoption::Load | Adoption::Unread(_) => Err(Unadopted::Never),
+            Adoption::Load | Adoption::Hidden(_) | Adoption::Unread(_) => Err(Unadopted::Never),
         }
     }
 
@@ -204,6 +210,7 @@ impl Redrives {
         let now = ordinary.rules().now;
         self.lanes.advance(now);
         self.lanes.set_interval(ordinary.rules().interval);
+        self.lanes.set_limit(ordinary.rules().limit);
         let is_outdated = !self.has_rules_of(ordinary);
         if self.lanes.revision() != self.settled.1 || now >= self.expiry || is_outdated {
             self.collect_results();
@@ -215,6 +222,12 @@ impl Redrives {
         }
         if self.settled != (ordinary.revision(), self.lanes.revision()) {
             self.shared.retain(|name| share_key(*name, &mut self.lanes, ordinary, pacer));
+            self.shared_groups.retain(|group, offers| {
+                share_limit(*group, &mut self.lanes, ordinary, pacer);
+                share_limit(*group, ordinary, &self.lanes, None);
+                *offers > 0
+            });
+            pace_new_keys(&mut self.lanes, pacer);
             self.settled = (ordinary.revision(), self.lanes.revision());
         }
     }
@@ -245,20 +258,24 @@ impl Redrives {
 
     /// Whether both sets still give a key's lane the same name.
     fn has_rules_of(&self, ordinary: &Lanes) -> bool {
-        let naming = |lanes: &Lanes| (lanes.rules().ordering, lanes.rules().naming.generation);
+        let naming = |lanes: &Lanes| (lanes.rules().ordering, lanes.rules().sorting, lanes.rules().naming.generation);
         naming(&self.lanes) == naming(ordinary)
     }
 
     fn add(&mut self, name: Option<LaneId>, slice: StoredSlice, is_letter: bool, until: Instant, ordinary: &mut Intake<'_>) {
         let id = ordinal(slice.first);
         let run = Run { start: Mark { after: id.saturating_sub(1), offset: id }, first: id, count: 1 };
-        Intake { lanes: &mut self.lanes, record: None, pacer: None }.add(name, &slice, |lane| lane.backlog.push(run));
+        Intake { lanes: &mut self.lanes, record: None, pacer: None }.add_apart(name, &slice, |lane| lane.backlog.push(run));
+        let name = name.filter(|name| Group::of_parallel(*name).is_none());
         if let Some(name) = name {
             // This also loads the key's ordinary lane, which may be deferred.
             ordinary.add(Some(name), &slice, |lane| lane.is_lent = true);
             self.shared.insert(name);
         }
         let Some(lane) = name.or_else(|| Some(self.lanes.at(id)?.0)) else { return };
+        if self.lanes.get(lane).is_some_and(Lane::has_group) {
+            *self.shared_groups.entry(Group::of(lane)).or_default() += 1;
+        }
         // A copy does not keep the rest of the offer in memory.
         let slice = StoredSlice { bytes: slice.bytes.to_vec().into(), ..slice };
         self.body_bytes += slice.bytes.len();
@@ -268,6 +285,9 @@ impl Redrives {
 
     fn remove(&mut self, id: Ordinal) -> Option<Offer> {
         let offer = self.offers.remove(&id)?;
+        if let Some(offers) = self.shared_groups.get_mut(&Group::of(offer.lane)) {
+            *offers -= 1;
+        }
         self.body_bytes -= offer.slice.bytes.len();
         self.bodies.take(id, 1, usize::MAX);
         Some(offer)
@@ -322,24 +342,4 @@ fn lanes_like(ordinary: &Lanes) -> Lanes {
 
 fn untried(reason: &str) -> Result<(), Unaccepted> {
     Err(Unaccepted::Untried(sanitized(reason, MAX_ERROR_BYTES)))
-}
-
-/// Decides which of a key's two lanes goes first, and gives both the same pace. Returns false once the redriven one is empty.
-///
-/// The redriven lane goes first, unless the ordinary one is in a call or was deferred by the handler. A backoff does not hold it up.
-fn share_key(name: LaneId, redriven: &mut Lanes, ordinary: &mut Lanes, pacer: Option<&Pacer>) -> bool {
-    let now = ordinary.rules().now;
-    let has_offers = redriven.get(name).is_some_and(|lane| !lane.backlog.is_empty());
-    let is_busy = ordinary.get(name).is_some_and(|lane| lane.flight.is_some() || !lane.is_resolved || lane.is_postponed(now));
-    let sent_by = |lanes: &Lanes| lanes.get(name)?.sent;
-    let sent = sent_by(redriven).max(sent_by(ordinary)).max(pacer.and_then(|pacer| pacer.sent(name)));
-    for (lanes, is_lent) in [(redriven, has_offers && is_busy), (ordinary, has_offers)] {
-        if lanes.get(name).is_some_and(|lane| lane.is_lent != is_lent || lane.sent != sent) {
-            lanes.adjust(name, |lane| {
-                lane.is_lent = is_lent;
-                lane.sent = sent;
-            });
-        }
-    }
-    has_offers
 }

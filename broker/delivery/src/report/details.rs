@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use hqueue_metadata::{Ordering, Progress};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
+use super::keys::{self, KeyStanding};
 use super::obstacle::{MessageState, Obstacle};
-use super::waiting::{self, KeyStanding, Obstacles};
+use super::waiting::{self, Obstacles};
 use crate::choose::Room;
 use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
-use crate::lanes::{Cause, Class, Classes, Kind, Lane, Pacer};
+use crate::lanes::{Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, key_of};
 use crate::read::{Fate, Floor, overflow};
-use crate::record::{self, Census, Record};
+use crate::record::{self, Census, KeyPage, Record};
 use crate::redrive::{Redrives, Unaccepted};
 
 /// Where one message stands.
@@ -28,17 +30,18 @@ pub struct MessageReport {
     pub obstacle: Option<Obstacle>,
     /// Until when the rate limit holds its key back.
     pub paced_until: Option<Instant>,
+    /// The oldest running job of its parallel key, if that is at its limit.
+    pub awaited_job: Option<MessageId>,
 }
 
-/// The unfinished messages in a key's lane.
+/// The unfinished messages in a page of a key's lanes.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
-pub struct KeyBacklog {
+pub struct KeyBacklog<'a> {
     pub messages: u64,
-    /// How many of them are to become dead letters, at most.
-    pub dead: u64,
-    /// The first one has a wait that a `resume` would end.
-    pub is_waiting: bool,
+    /// How many waits a `resume` would end.
+    pub waits: u64,
+    pub next: Option<KeyPage<'a>>,
     /// From this id on, messages of the key may have been read without being in its lane yet.
     pub unsorted_from: Option<MessageId>,
 }
@@ -146,9 +149,10 @@ impl<'a> Details<'a> {
     }
 
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".
-    pub fn message(&self, id: MessageId, key: Option<&[u8]>, is_loaded: bool, now: Instant) -> MessageReport {
+    pub fn message(&self, id: MessageId, message: Option<&StoredMessage<'_>>, is_loaded: bool, now: Instant) -> MessageReport {
         let Room { lanes, record, cursor, .. } = self.room;
-        let name = lanes.rules().lane_of(key);
+        let name = lanes.rules().lane_of(message);
+        let key = message.map(key_of);
         let own = name.and_then(|name| lanes.get(name));
         let must_search = record::has_former(lanes, record) || (key.is_none() && lanes.rules().ordering == Ordering::Key);
         let mut holder = lanes.at(ordinal(id));
@@ -167,33 +171,58 @@ impl<'a> Details<'a> {
             let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
             is_known && !is_unsorted && lane.is_none_or(|lane| lane.is_resolved && !lane.backlog.may_hold(ordinal(id)))
         };
-        let sent = own.and_then(|lane| lane.sent).or_else(|| self.pacer?.sent(name?));
+        let main = key.map(|key| lanes.rules().lane_of_key(key));
+        let sent = main.and_then(|main| lanes.get(main).and_then(|lane| lane.sent).max(self.pacer?.sent(main)));
         MessageReport {
             is_finished,
+            awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
             place_in_lane: lane.and_then(|lane| place_in_lane(lane, id)),
             obstacle: lane.and_then(|lane| Obstacle::of(lane, self.retry, now)),
             paced_until: sent.zip(lanes.rules().interval).map(|(sent, interval)| sent + interval).filter(|until| *until > now),
         }
     }
 
-    pub fn key(&self, key: &[u8]) -> KeyBacklog {
-        let lanes = self.room.lanes;
-        let name = lanes.rules().naming.of_key(key);
-        let unsorted_from = overflow::lane_for(lanes, self.room.record, name).map(|lane| id_of(lane.first()));
-        let mut backlog = KeyBacklog { unsorted_from, ..KeyBacklog::default() };
-        if let Some(lane) = lanes.get(name) {
-            let dead_to = lane.setback.as_ref().map_or(0, |setback| setback.dead_to);
-            backlog.messages = lane.backlog.count();
-            backlog.is_waiting = is_waiting(lane);
-            backlog.dead = if lane.first() < dead_to { lane.backlog.count_below(dead_to) } else { 0 };
+    pub fn key<'k>(&self, page: KeyPage<'k>) -> KeyBacklog<'k> {
+        let Room { lanes, record, cursor, .. } = self.room;
+        let main = page.main_lane(lanes);
+        // The named lanes of a parallel key cannot be looked up in the key filter.
+        let unsorted = match Group::of_parallel(main) {
+            Some(_) => lanes.overflow().map(|(_, lane)| lane),
+            None => overflow::lane_for(lanes, record, main),
+        };
+        let (ids, next) = page.lanes(lanes, record, cursor.mark().after);
+        let mut backlog = KeyBacklog { unsorted_from: unsorted.map(|lane| id_of(lane.first())), next, ..KeyBacklog::default() };
+        for lane in ids.into_iter().filter_map(|id| lanes.get(id)) {
+            backlog.messages += lane.backlog.count();
+            backlog.waits += u64::from(is_waiting(lane));
         }
         backlog
+    }
+
+    /// How many messages of a key are to become dead letters, at most.
+    pub fn dead_of_key(&self, key: &[u8]) -> u64 {
+        let Room { lanes, record, .. } = self.room;
+        let dead = |lane: &Lane| match &lane.setback {
+            Some(setback) if lane.first() < setback.dead_to => lane.backlog.count_below(setback.dead_to),
+            _ => 0,
+        };
+        let main = lanes.rules().lane_of_key(key);
+        let Some(group) = Group::of_parallel(main) else { return lanes.get(main).map_or(0, dead) };
+        let loaded: u64 = lanes.iter().filter(|(id, _)| Group::of(*id) == group).map(|(_, lane)| dead(lane)).sum();
+        loaded + record.map_or(0, |record| record.absent().count(Class::DEAD))
     }
 
     /// The keys with the largest backlogs: up to `limit` for each reason to be held back, and as many that are not. `has_unread`
     /// makes the backlogs lower bounds.
     pub fn keys(&self, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
-        waiting::keys(self.room.lanes, self.retry, limit, has_unread || self.room.lanes.overflow().is_some(), now)
+        keys::standings(
+            self.room.lanes,
+            self.room.record,
+            self.retry,
+            limit,
+            has_unread || self.room.lanes.overflow().is_some(),
+            now,
+        )
     }
 
     /// `time_left` gives what remains of a message's TTL.
@@ -206,8 +235,15 @@ impl<'a> Details<'a> {
     pub fn due_next(&self, count: usize, now: Instant) -> (Vec<(Obstacle, u64)>, bool) {
         let Room { lanes, record, .. } = self.room;
         let listed = |(_, lane): (_, &Lane)| Some((Obstacle::of(lane, self.retry, now)?, lane.backlog.count()));
-        let due = Classes::SET_BACK.iter().flat_map(|class| lanes.filed(class, 0).filter_map(listed).take(count));
-        (due.collect(), record.is_some_and(|record| !record.absent().classes().and(Classes::SET_BACK).is_empty()))
+        let waiting = Classes::SET_BACK.without(Classes::RETRIES);
+        let waiting = waiting.iter().flat_map(|class| lanes.filed(class, 0).filter_map(listed).take(count));
+        // Most ready lanes of a group are not filed under their class.
+        let due = lanes.by_place(0).filter(|(_, lane)| Classes::RETRIES.has(lane.class) && lane.flight.is_none());
+        let absent = record.map(|record| record.absent().classes()).unwrap_or_default();
+        (
+            due.filter_map(listed).take(count).chain(waiting).collect(),
+            !absent.and(Classes::SET_BACK.with(Class::PARKED)).is_empty(),
+        )
     }
 
     /// The oldest message that has been read and is neither finished nor in its first attempt, or an id just before it.
@@ -237,6 +273,14 @@ impl<'a> Details<'a> {
     }
 }
 
+fn awaited_job(lanes: &Lanes, group: Group) -> Option<MessageId> {
+    if lanes.index().groups()?.calls(group) < lanes.rules().limit {
+        return None;
+    }
+    let (_, lane) = lanes.by_place(0).find(|(id, lane)| Group::of(*id) == group && lane.is_first_in_call())?;
+    Some(id_of(lane.first()))
+}
+
 fn is_waiting(lane: &Lane) -> bool {
     Classes::woken_by(Cause::Resume).has(lane.class) && lane.setback.is_some()
 }
@@ -246,7 +290,7 @@ fn place_in_lane(lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {
     let at = ordinal(id);
     if lane.class.is_ready() || !backlog.may_hold(at) {
         return None;
-    } else if lane.kind == Kind::Loose || lane.first() == at {
+    } else if lane.kind.is_loose() || lane.first() == at {
         return Some((id, 0));
     }
     let ahead = match backlog.gap() {

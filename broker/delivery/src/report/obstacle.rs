@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::is_invented;
 use tokio::time::Instant;
 
 use crate::fail::RetryState;
@@ -41,6 +42,11 @@ pub struct Obstacle {
     pub cause: Option<Box<str>>,
 }
 
+/// The key to show for a lane. In a record of 0.1.3, each invented key has a lane too.
+pub(super) fn listed_key(lane: &Lane) -> Option<&[u8]> {
+    lane.key().filter(|key| !is_invented(key))
+}
+
 impl MessageState {
     pub(super) fn of(lane: &Lane) -> Self {
         match &lane.setback {
@@ -57,7 +63,7 @@ impl Obstacle {
     pub(super) fn of(lane: &Lane, retry: &RetryState, now: Instant) -> Option<Self> {
         let obstacle = Self::without_text(lane, retry, now)?;
         let cause = lane.setback.as_ref().filter(|setback| setback.is_blocked).map(|setback| setback.error.clone());
-        Some(Self { key: lane.key().map(Box::from), cause, ..obstacle })
+        Some(Self { key: listed_key(lane).map(Box::from), cause, ..obstacle })
     }
 
     /// Leaves out the key and the cause, which would take an allocation for each of thousands of lanes.

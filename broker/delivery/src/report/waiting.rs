@@ -1,42 +1,18 @@
 //! What waits, and why. Of a large record, this sees the lanes in memory, which include the first ones of each class.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
-use super::obstacle::{MessageState, Obstacle};
+use super::obstacle::Obstacle;
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, id_of};
-use crate::lanes::{Class, Classes, Lane, Lanes, RANK_GAP};
+use crate::lanes::{Class, Classes, Kind, Lane, Lanes};
 use crate::record::Record;
 
 /// `status` lists this many blocked keys.
 const MAX_OBSTACLES: usize = 100;
-
-/// A key that has a large backlog or is held back.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyStanding {
-    pub key: Bytes,
-    /// Its unfinished messages.
-    pub backlog: u64,
-    /// Otherwise `backlog` is a lower bound.
-    pub is_exact: bool,
-    pub held: Option<Held>,
-    /// The time until its next message may be sent.
-    pub wait: Option<Duration>,
-}
-
-/// Why a key's next message is not sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Held {
-    Failing,
-    Deferred,
-    Rate,
-}
 
 /// The oldest blocked message of a partition.
 #[derive(Debug)]
@@ -83,7 +59,9 @@ pub fn obstacles(
 }
 
 fn has_failures(lanes: &Lanes, retry: &RetryState, now: Instant) -> bool {
-    let is_excused = |lane: &Lane| lane.key().is_some() && lane.setback.as_ref().is_some_and(|setback| setback.is_postponed());
+    let is_excused = |lane: &Lane| {
+        !matches!(lane.kind, Kind::Partition | Kind::Loose) && lane.setback.as_ref().is_some_and(|setback| setback.is_postponed())
+    };
     lanes
         .iter()
         .any(|(_, lane)| lane.setback.is_some() && !is_excused(lane) && Obstacle::without_text(lane, retry, now).is_some())
@@ -127,36 +105,4 @@ pub fn oldest_not_running(lanes: &Lanes, record: Option<&Record>) -> Option<Ordi
         }
     }
     oldest
-}
-
-pub fn keys(lanes: &Lanes, retry: &RetryState, limit: usize, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
-    let mut largest: BTreeMap<Option<Held>, BinaryHeap<_>> = BTreeMap::new();
-    for (id, lane) in lanes.iter().filter(|(_, lane)| lane.key().is_some() && !lane.backlog.is_empty()) {
-        let paced =
-            lane.sent.zip(lanes.rules().interval).and_then(|(sent, interval)| (sent + interval).checked_duration_since(now));
-        let (held, wait) =
-            match Obstacle::without_text(lane, retry, now).filter(|obstacle| obstacle.state != MessageState::DeadLettering) {
-                Some(Obstacle { state: MessageState::Blocked, .. }) => (Some(Held::Failing), None),
-                Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
-                Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
-                None if paced.is_none() && lane.backlog.count() < 1 << RANK_GAP => continue,
-                None => (paced.map(|_| Held::Rate), paced),
-            };
-        let keys = largest.entry(held).or_default();
-        keys.push((Reverse(lane.backlog.count()), lane.first(), id, wait));
-        if keys.len() > limit {
-            keys.pop();
-        }
-    }
-    let standing = |held, (Reverse(backlog), _, id, wait)| {
-        let lane = lanes.get(id)?;
-        Some(KeyStanding {
-            key: Bytes::copy_from_slice(lane.key()?),
-            backlog,
-            is_exact: !has_unread && lane.is_resolved,
-            held,
-            wait,
-        })
-    };
-    largest.into_iter().flat_map(|(held, keys)| keys.into_iter().filter_map(move |key| standing(held, key))).collect()
 }

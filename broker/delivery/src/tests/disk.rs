@@ -17,12 +17,25 @@ pub(super) struct Disk {
     pub(super) writes: usize,
     pub(super) changes: usize,
     pub(super) lookups: usize,
+    pub(super) scans: usize,
+    pub(super) parallelism: Parallelism,
 }
 
 impl Disk {
     pub(super) fn new(now: Instant) -> Self {
         let node = Checkpoint::at(id(0)).to_payload();
-        Self { node, version: 0, rows: BTreeMap::new(), began: now, is_failing: false, writes: 0, changes: 0, lookups: 0 }
+        Self {
+            node,
+            version: 0,
+            rows: BTreeMap::new(),
+            began: now,
+            is_failing: false,
+            writes: 0,
+            changes: 0,
+            lookups: 0,
+            scans: 0,
+            parallelism: Parallelism::NONE,
+        }
     }
 
     fn wall_ms(&self, now: Instant) -> i64 {
@@ -36,7 +49,15 @@ impl Disk {
         self.rows.retain(|key, _| token_of(key) == progress.record);
         Checked::new(
             options,
-            Start { checkpoint, progress, filter, last_resume: 0, can_dead_letter: true, seed: fastrand::u64(..) },
+            Start {
+                checkpoint,
+                progress,
+                filter,
+                last_resume: 0,
+                can_dead_letter: true,
+                parallelism: self.parallelism,
+                seed: fastrand::u64(..),
+            },
             now,
         )
     }
@@ -81,6 +102,7 @@ impl Disk {
 
     pub(super) fn scan(&mut self, delivery: &mut Checked, queries: Vec<Query>, now: Instant) -> Result<(), Damaged> {
         for query in queries {
+            self.scans += 1;
             self.lookups += usize::from(query.is_lookup());
             let rows: Vec<Row> =
                 self.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
@@ -108,5 +130,37 @@ impl Disk {
             }
         }
         panic!("the upkeep does not end: {:?}", delivery.queries(Rows::Needed, now));
+    }
+
+    /// Adopts a running job as the broker does. `read` returns up to that many messages from that id on.
+    pub(super) fn adopt(
+        &mut self,
+        delivery: &mut Checked,
+        ids: Vec<MessageId>,
+        last: MessageId,
+        read: impl Fn(MessageId, u32) -> Chunk,
+        now: Instant,
+    ) -> Result<CallId, Unadopted> {
+        let ids = &*ids.leak();
+        let mut queries = delivery.queries(Rows::Of { ids, message: None }, now);
+        let mut fetched: Option<&'static StoredSlice> = None;
+        for _ in 0..100_000 {
+            self.scan(delivery, std::mem::take(&mut queries), now).unwrap();
+            let at = delivery.report().read_position.id;
+            match delivery.poll(Demand::Adoption { ids, fetched, can_read: at < last }, now).unwrap() {
+                Action::Read(count) => _ = delivery.handle(Event::Read(read(at.successor(), count)), now),
+                Action::Fetch(id) => {
+                    let slice = read(id, 1).slices.leak().first().filter(|slice| slice.first == id).ok_or(Unadopted::Never)?;
+                    let message = slice.messages().flatten().collect::<Vec<_>>().leak().first();
+                    fetched = Some(slice);
+                    queries = delivery.queries(Rows::Of { ids: &[], message }, now);
+                }
+                Action::Scan(needed) => queries = needed,
+                Action::Send(request) => return Ok(request.call),
+                Action::Refuse(why) => return Err(why),
+                other => panic!("{other:?}"),
+            }
+        }
+        panic!("the adoption does not end");
     }
 }

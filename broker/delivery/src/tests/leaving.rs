@@ -1,7 +1,7 @@
 //! A waiting message leaves only as a dead letter or counted, and nothing else makes finished ones come again.
 
 use super::fairness::QUIET;
-use super::model::id_of;
+use super::log::id_of;
 use super::record::deferred;
 use super::*;
 

@@ -2,8 +2,10 @@ mod checked;
 mod disk;
 mod fairness;
 mod leaving;
+mod log;
 mod model;
 mod overflow;
+mod parallel;
 mod random;
 mod record;
 mod redrives;
@@ -258,7 +260,8 @@ fn the_messages_that_wait_for_a_key_take_no_space_in_the_checkpoint() {
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert!(fixture.restart() < 300);
     assert!((1..=2000).all(|n| {
-        fixture.delivery.details().message(id(n), Some((n % 10).to_string().as_bytes()), false, fixture.now).is_finished
+        let slice = fixture.chunk(id(n), n).slices.remove(0);
+        fixture.delivery.details().message(id(n), slice.messages().flatten().next().as_ref(), false, fixture.now).is_finished
             == (n % 10 != 1)
     }));
 }
@@ -381,7 +384,11 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
         for event in [Event::Recovered, Event::Rerouted, Event::EndpointsChanged] {
             fixture.delivery.handle(event, fixture.now);
         }
-        fixture.delivery.handle_with(fixture.options.clone(), |options| Event::Reconfigured(options), fixture.now);
+        fixture.delivery.handle_with(
+            fixture.options.clone(),
+            |options| Event::Reconfigured(options, Parallelism::NONE),
+            fixture.now,
+        );
         let obstacle = fixture.delivery.details().obstacles(|_| Duration::MAX, fixture.now).oldest.into_iter().next().unwrap();
         assert_eq!(
             (fixture.delivery.report().unfinished, obstacle.wait, obstacle.attempts),
@@ -393,22 +400,9 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
 
 impl Fixture {
     fn adopt(&mut self, numbers: &[i64]) -> Result<CallId, Unadopted> {
-        let ids: &[MessageId] = numbers.iter().copied().map(id).collect::<Vec<_>>().leak();
-        let queries = self.delivery.queries(Rows::Of { ids, key: None }, self.now);
-        self.disk.scan(&mut self.delivery, queries, self.now).unwrap();
-        loop {
-            let at = self.delivery.report().read_position.id;
-            match self.delivery.poll(Demand::Adoption { ids, can_read: at.timestamp < *self.stored.end() }, self.now).unwrap() {
-                Action::Read(count) => {
-                    let chunk = self.chunk(at.successor(), at.timestamp + i64::from(count));
-                    self.delivery.handle(Event::Read(chunk), self.now);
-                }
-                Action::Scan(queries) => self.disk.scan(&mut self.delivery, queries, self.now).unwrap(),
-                Action::Send(request) => return Ok(request.call),
-                Action::Refuse(why) => return Err(why),
-                other => panic!("{other:?}"),
-            }
-        }
+        let log = Self::new(self.options.ordering, *self.stored.end(), self.keys);
+        let read = |from: MessageId, count| log.chunk(from, from.predecessor().timestamp + i64::from(count));
+        self.disk.adopt(&mut self.delivery, numbers.iter().copied().map(id).collect(), id(*self.stored.end()), read, self.now)
     }
 }
 

@@ -2,25 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::log::{self, Stored, TOPIC, id_of, number};
 use super::*;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 /// A crash may forget what happened this long before it: one interval to notice that a record is needed, and one to write it.
 const FORGOTTEN: Duration = Duration::from_millis(2001);
-/// Messages share a timestamp in groups of this many, so that some runs are longer than one.
-const PER_TIMESTAMP: usize = 3;
-
-pub(super) struct Stored {
-    pub(super) key: u32,
-    /// The narrow filter excludes it, so it may never be delivered.
-    is_optional: bool,
-    pub(super) put: Instant,
-    pub(super) consumed: Vec<Instant>,
-    may_repeat: bool,
-    /// When it was last declined, the earliest time for its next call, and its attempts.
-    declined: Option<(Instant, Instant, u32)>,
-}
 
 pub(super) struct Model {
     pub(super) delivery: Checked,
@@ -39,6 +27,12 @@ pub(super) struct Model {
     unwritable_until: Option<Instant>,
     pub(super) connections: u32,
     pub(super) call_bytes: usize,
+    pub(super) call_messages: u32,
+    /// How long a message of a key takes.
+    pub(super) call_time: Box<dyn Fn(u32) -> Duration>,
+    pub(super) sent_calls: usize,
+    /// One in this many messages has a name.
+    pub(super) named_every: usize,
     pub(super) memory: usize,
     pub(super) interval: Option<Duration>,
     /// The consumer's reply to the messages of a key, if it declines them.
@@ -56,15 +50,6 @@ pub(super) struct Model {
     pub(super) most_memory: usize,
 }
 
-pub(super) fn id_of(number: usize) -> MessageId {
-    MessageId::new((number / PER_TIMESTAMP).try_into().unwrap(), (number % PER_TIMESTAMP).try_into().unwrap())
-}
-
-/// The number of the last message up to this id.
-fn number(id: MessageId) -> usize {
-    usize::try_from(id.timestamp).unwrap() * PER_TIMESTAMP + usize::try_from(id.sequence).unwrap().min(PER_TIMESTAMP - 1)
-}
-
 impl Model {
     pub(super) fn new(connections: u32) -> Self {
         Self::with(Ordering::Key, connections)
@@ -75,8 +60,15 @@ impl Model {
         let options =
             SubscriptionOptions { ordering, calls: 1000, max_span: 1_000_000, max_attempts: 100_000, ..Default::default() };
         let mut disk = Disk::new(now);
-        let unused =
-            Stored { key: u32::MAX, is_optional: false, put: now, consumed: vec![now], may_repeat: false, declined: None };
+        let unused = Stored {
+            key: u32::MAX,
+            is_optional: false,
+            is_named: false,
+            put: now,
+            consumed: vec![now],
+            may_repeat: false,
+            declined: None,
+        };
         let mut delivery = disk.start(&options, 0, now);
         delivery.check_every = SPARSE_CHECKS;
         Self {
@@ -92,6 +84,10 @@ impl Model {
             unwritable_until: None,
             connections,
             call_bytes: 1 << 17,
+            call_messages: 1000,
+            call_time: Box::new(|_| MILLISECOND),
+            sent_calls: 0,
+            named_every: usize::MAX,
             memory: usize::MAX,
             interval: None,
             declines: Box::new(|_| None),
@@ -110,7 +106,16 @@ impl Model {
         for key in keys {
             let is_optional = self.log.len().is_multiple_of(self.optional_every);
             self.unfinished.extend((!is_optional).then_some((key, self.log.len())));
-            self.log.push(Stored { key, is_optional, put: self.now, consumed: Vec::new(), may_repeat: false, declined: None });
+            let is_named = self.log.len().is_multiple_of(self.named_every);
+            self.log.push(Stored {
+                key,
+                is_optional,
+                is_named,
+                put: self.now,
+                consumed: Vec::new(),
+                may_repeat: false,
+                declined: None,
+            });
         }
     }
 
@@ -135,6 +140,58 @@ impl Model {
             message.declined.take_if(|(at, ..)| is_forgotten(*at));
         }
         self.start();
+    }
+
+    /// The same, but workers go on with their jobs and name them in a random order. Returns how many were adopted.
+    pub(super) fn crash_beside_workers(&mut self) -> usize {
+        let mut jobs = std::mem::take(&mut self.calls);
+        jobs.retain(|(_, call, _)| !self.redeliveries.contains(call));
+        fastrand::shuffle(&mut jobs);
+        self.crash();
+        for (end, _, numbers) in jobs {
+            self.keep();
+            let last = self.log.len() - 1;
+            let read = |from: MessageId, count| {
+                log::read(&self.log, self.live.max(number(from.predecessor()) + 1), last, count as usize, self.is_narrow)
+            };
+            let ids = numbers.iter().copied().map(id_of).collect();
+            if let Ok(call) = self.disk.adopt(&mut self.delivery, ids, id_of(last), read, self.now) {
+                self.calls.push((end, call, numbers));
+            }
+        }
+        self.calls.len()
+    }
+
+    /// Every call keeps only its first message.
+    pub(super) fn give_back(&mut self) {
+        for (_, call, numbers) in &mut self.calls {
+            numbers.truncate(1);
+            self.delivery.handle(Event::Kept { call: *call, count: 1 }, self.now);
+        }
+    }
+
+    /// Lets any message become a dead letter or come early.
+    pub(super) fn allow_commands(&mut self) {
+        self.given_up_below = usize::MAX;
+        for message in &mut self.log {
+            message.declined = None;
+        }
+    }
+
+    /// Applies a command to every page of a key. Returns its messages and its waits.
+    pub(super) fn visit_key(&mut self, key: &'static [u8], command: fn(KeyPage<'static>) -> Event<'static>) -> (u64, u64) {
+        let mut sums = (0, 0);
+        let mut next = Some(KeyPage::first(key));
+        while let Some(page) = next {
+            let queries = self.delivery.queries(Rows::Key(page), self.now);
+            self.disk.scan(&mut self.delivery, queries, self.now).unwrap();
+            let backlog = self.delivery.details().key(page);
+            sums = (sums.0 + backlog.messages, sums.1 + backlog.waits);
+            next = backlog.next;
+            self.handle(command(page));
+            self.keep();
+        }
+        sums
     }
 
     fn start(&mut self) {
@@ -254,7 +311,23 @@ impl Model {
     pub(super) fn set_ordering(&mut self, ordering: Ordering) {
         self.end_calls();
         self.options.ordering = ordering;
-        self.delivery.handle_with(self.options.clone(), |options| Event::Reconfigured(options), self.now);
+        self.reconfigure();
+    }
+
+    pub(super) fn set_parallelism(&mut self, parallelism: Parallelism) {
+        if parallelism.regroups(self.disk.parallelism) {
+            self.end_calls();
+        }
+        self.disk.parallelism = parallelism;
+        self.reconfigure();
+    }
+
+    fn reconfigure(&mut self) {
+        self.delivery.handle_with(
+            (self.options.clone(), self.disk.parallelism),
+            |new| Event::Reconfigured(&new.0, new.1),
+            self.now,
+        );
         // Only the first message of a lane has a wait, and new options may shorten a backoff.
         for message in self.log.iter_mut() {
             message.declined = None;
@@ -279,7 +352,6 @@ impl Model {
         self.most_memory = self.most_memory.max(self.delivery.report().memory);
     }
 
-    /// Each message takes a millisecond.
     pub(super) fn run(&mut self, millis: u32) {
         let end = self.now + MILLISECOND * millis;
         while self.now < end {
@@ -368,7 +440,7 @@ impl Model {
     fn start_call(&mut self) -> bool {
         let brief_messages = self.connections.max(40);
         let capacity = Capacity {
-            messages: 1000,
+            messages: self.call_messages,
             brief_messages,
             bytes: self.call_bytes,
             connections: self.connections,
@@ -412,27 +484,55 @@ impl Model {
 
     fn chunk(&mut self, first: usize, limit: usize, messages: usize) -> Chunk {
         let first = first.max(self.live).min(limit + 1);
-        let last = limit.min(first + messages - 1);
-        self.reads += last + 1 - first;
-        let mut wanted = (first..=last).filter(|number| !(self.is_narrow && self.log[*number].is_optional));
-        let mut batch = PutBatch::default();
-        for number in wanted.clone() {
-            batch.push(b"t", b"v", &[("hq-key", &self.log[number].key.to_be_bytes())]);
+        self.reads += messages.min(limit + 1 - first);
+        log::read(&self.log, first, limit, messages, self.is_narrow)
+    }
+
+    pub(super) fn message(&self, number: usize) -> StoredSlice {
+        log::read(&self.log, number, number, 1, false).slices.remove(0)
+    }
+
+    pub(super) fn calls_of(&self, key: u32) -> u32 {
+        self.calls.iter().map(|(.., numbers)| u32::from(numbers.iter().any(|number| self.log[*number].key == key))).sum()
+    }
+
+    fn limit_of(&self, key: u32) -> u32 {
+        match self.options.ordering {
+            Ordering::Partition => 1,
+            Ordering::Key if key < TOPIC => self.disk.parallelism.per_key,
+            Ordering::Key | Ordering::None => u32::MAX,
         }
-        let slices = batch.seal(0, || id_of(wanted.next().unwrap())).into_iter().collect();
-        let end = Position { id: id_of(last), number: None };
-        Chunk { slices, end, is_filtered: self.is_narrow, expired_to: None, at_end: last == limit }
+    }
+
+    /// Whether the message is in order with the others of its key for which this holds.
+    fn is_ordered(&self, number: usize) -> bool {
+        self.limit_of(self.log[number].key) == 1 || (self.log[number].is_named && self.options.ordering == Ordering::Key)
+    }
+
+    fn check_limits(&self, numbers: &[usize]) {
+        let mut running: BTreeMap<u32, (BTreeSet<CallId>, bool)> = BTreeMap::new();
+        for (_, call, others) in &self.calls {
+            for other in others.iter().filter(|_| self.options.ordering != Ordering::None) {
+                let (calls, has_ordered) = running.entry(self.log[*other].key).or_default();
+                calls.insert(*call);
+                *has_ordered |= self.is_ordered(*other);
+            }
+        }
+        for &number in numbers {
+            let key = self.log[number].key;
+            if let Some((calls, has_ordered)) = running.get(&key) {
+                assert!(calls.len() < self.limit_of(key) as usize, "key {key} exceeds its limit");
+                assert!(!(*has_ordered && self.is_ordered(number)), "occurrences of {key} overlap");
+            }
+        }
     }
 
     fn send(&mut self, request: &Request) {
         let ids = request.slices.iter().flat_map(StoredSlice::messages).map(|message| message.unwrap().id);
         let numbers: Vec<usize> = ids.map(number).collect();
         assert!(numbers.is_sorted());
-        if self.options.ordering != Ordering::None {
-            let busy: BTreeSet<u32> =
-                self.calls.iter().flat_map(|(.., others)| others).map(|other| self.log[*other].key).collect();
-            assert!(numbers.iter().all(|number| !busy.contains(&self.log[*number].key)), "a key is in two calls");
-        }
+        self.check_limits(&numbers);
+        self.sent_calls += 1;
         if request.is_redelivery {
             self.redeliveries.insert(request.call);
             self.calls.push((self.now + MILLISECOND, request.call, numbers));
@@ -446,16 +546,22 @@ impl Model {
             assert!(message.declined.is_none_or(|(_, due, _)| self.now + MILLISECOND >= due), "{number} comes early");
             let mut ordinary = self.calls.iter().filter(|(_, call, _)| !self.redeliveries.contains(call));
             assert!(ordinary.all(|(.., others)| others.binary_search(&number).is_err()), "{number} is in two calls");
+            if !self.is_ordered(number) {
+                continue;
+            }
             let from = earlier_in_call.insert(message.key, number).map_or(0, |earlier| earlier + 1);
             // Regrouping sets aside the messages that only wait for their letters.
             let is_aside = |other| other < self.given_up_below && self.delivery.needs(Need::Letters);
-            let overtaken =
-                self.unfinished.range((message.key, from)..(message.key, number)).find(|(_, other)| !is_aside(*other));
-            assert!(self.options.ordering == Ordering::None || overtaken.is_none(), "{number} overtakes {overtaken:?}");
+            let overtaken = self
+                .unfinished
+                .range((message.key, from)..(message.key, number))
+                .find(|(_, other)| self.is_ordered(*other) && !is_aside(*other));
+            assert!(overtaken.is_none(), "{number} overtakes {overtaken:?}");
         }
         let attempts = self.log[numbers[0]].declined.map_or(0, |(.., attempts)| attempts);
         assert!(request.attempts >= attempts, "{} has lost its {attempts} attempts", numbers[0]);
-        self.calls.push((self.now + MILLISECOND * u32::try_from(numbers.len()).unwrap(), request.call, numbers));
+        let time: Duration = numbers.iter().map(|number| (self.call_time)(self.log[*number].key)).sum();
+        self.calls.push((self.now + time, request.call, numbers));
     }
 
     fn complete(&mut self, index: usize) {

@@ -1,7 +1,7 @@
 //! Keys that keep sending while their lanes are only in the record.
 
 use super::fairness::QUIET;
-use super::model::id_of;
+use super::log::id_of;
 use super::record::{SMALL, deferred};
 use super::*;
 
@@ -47,8 +47,18 @@ fn unsorted_messages_count_as_unfinished_and_are_counted_when_they_disappear() {
     for (number, message) in model.log.iter().enumerate().skip(3 * KEYS as usize) {
         let key = message.key.to_be_bytes();
         let is_quiet = QUIET.contains(&message.key);
-        assert_eq!(details.message(id_of(number), Some(&key), true, model.now).is_finished, is_quiet, "{number}");
-        assert!(details.key(&key).unsorted_from.is_some() || is_quiet || details.key(&key).messages == 4);
+        assert_eq!(
+            details
+                .message(id_of(number), model.message(number).messages().flatten().next().as_ref(), true, model.now)
+                .is_finished,
+            is_quiet,
+            "{number}"
+        );
+        assert!(
+            details.key(KeyPage::first(&key)).unsorted_from.is_some()
+                || is_quiet
+                || details.key(KeyPage::first(&key)).messages == 4
+        );
     }
     model.live = model.log.len();
     model.regroup_steps = usize::MAX;
@@ -73,6 +83,6 @@ fn sorting_waits_for_the_end_of_a_burst_only_while_every_stored_key_waits() {
         let delivered = model.log.iter().filter(|message| message.key == 1000 && !message.consumed.is_empty()).count();
         assert_eq!((model.disk.lookups > 20, delivered), if has_recovered_key { (true, 4) } else { (false, 0) });
         model.run(600);
-        assert!((0..KEYS).all(|key| model.delivery.details().key(&key.to_be_bytes()).unsorted_from.is_none()));
+        assert!((0..KEYS).all(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_none()));
     }
 }

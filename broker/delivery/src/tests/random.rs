@@ -1,6 +1,7 @@
 //! Seeded runs of the model, in which the invariants are checked after every event.
 
 use super::fairness::{DEFERRED, QUIET, SHAPES, scale};
+use super::log::TOPIC;
 use super::record::SMALL;
 use super::*;
 use crate::lanes::MISCOUNTS_FAILURES;
@@ -106,10 +107,36 @@ fn nothing_is_forgotten_while_deferred_keys_keep_sending() {
                 model.put((0..200).map(|_| fastrand::u32(..keys * 5 / 4)));
                 model.run(fastrand::u32(..1500));
             }
-            overflows += u32::from((0..keys).any(|key| model.delivery.details().key(&key.to_be_bytes()).unsorted_from.is_some()));
+            overflows += u32::from(
+                (0..keys).any(|key| model.delivery.details().key(KeyPage::first(&key.to_be_bytes())).unsorted_from.is_some()),
+            );
             disturb(&mut model, 2);
         }
         recover(&mut model);
     }
     assert!(overflows > 0);
+}
+
+/// The model also fails if a key exceeds its limit, or occurrences of a schedule overlap.
+#[test]
+fn nothing_is_forgotten_in_parallel_lanes() {
+    let options = || Parallelism::new(fastrand::choice([1, 2, 2, 3, u32::MAX]).unwrap(), fastrand::bool());
+    for seed in seeds(6) {
+        let mut model = model(2 * seed);
+        model.named_every = fastrand::usize(2..30);
+        model.set_parallelism(options());
+        for _ in 0..25 {
+            model.put((0..fastrand::u32(..100)).map(|_| [0, TOPIC][fastrand::usize(..2)] + fastrand::u32(..3)));
+            model.run(fastrand::u32(..20));
+            match fastrand::u8(..6) {
+                0 => model.set_parallelism(options()),
+                1 => model.set_ordering(Ordering::Key),
+                2 => _ = model.crash_beside_workers(),
+                3 => model.offer(model.log.len().saturating_sub(200), 50),
+                _ => model.give_back(),
+            }
+            disturb(&mut model, 1);
+        }
+        recover(&mut model);
+    }
 }

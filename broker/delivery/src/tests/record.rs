@@ -53,11 +53,13 @@ fn a_narrower_filter_keeps_the_pace_of_waiting_keys() {
     model.interval = Some(HOUR);
     model.put((0..3000).map(|n| n % 1000));
     model.run(10_000);
+    let consumed = |model: &Model| model.log.iter().filter(|message| !message.consumed.is_empty()).count();
+    // With so little memory, the pacer has forgotten a few keys before their second message was read.
+    let before = consumed(&model);
+    assert!((1000..1200).contains(&before), "{before}");
     model.set_narrow(true);
     model.run(10_000);
-    // Without its pace, each of the 1,000 keys would get a second message.
-    let consumed = model.log.iter().filter(|message| !message.consumed.is_empty()).count();
-    assert!((1000..1020).contains(&consumed), "{consumed}");
+    assert_eq!(consumed(&model), before);
 }
 
 #[test]
@@ -76,7 +78,7 @@ fn a_skipped_backlog_is_dead_lettered_in_one_ordered_batch_across_a_restart() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 50, 1);
     fixture.drain(|_| Reply::Deferred(HOUR));
-    fixture.delivery.handle(Event::SkipKey(b"0"), fixture.now);
+    fixture.delivery.handle(Event::SkipKey(KeyPage::first(b"0")), fixture.now);
     fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
     fixture.restart();
     let letters: Vec<MessageId> = fixture.delivery.letters(64, fixture.now).iter().map(|letter| letter.id).collect();

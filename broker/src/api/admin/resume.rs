@@ -152,12 +152,12 @@ impl Resumes {
             // A handover waits for the guard.
             if let Some(_guard) = queue.ownership.enter(partition)
                 && let Some(worker) = queue.worker(&part.subscriber, partition)
-                && let Some(was_waiting) = Commands(&worker).resume_key(&part.key).await
+                && let Some(waits) = Commands(&worker).resume_key(&part.key).await
             {
-                if was_waiting {
+                if waits > 0 {
                     self.broker.checkpoints.write_now(&worker).await;
                 }
-                return Ok(was_waiting.into());
+                return Ok(waits);
             }
             if Instant::now() >= deadline {
                 let place = format!("partition {partition} of subscriber {}", part.subscriber);

@@ -44,7 +44,7 @@ pub struct Standing {
     pub place_in_lane: Option<(MessageId, u64)>,
     /// The message cannot be read until an earlier one is finished.
     pub span_is_full: bool,
-    /// The ordering policy allows no further call.
+    /// The ordering, or the limit of its key, allows no further call.
     pub calls_are_full: bool,
     /// The remaining delay imposed by a rate limit.
     pub pace: Option<Duration>,

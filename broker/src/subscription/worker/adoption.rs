@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Rows, Unadopted};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::hold::Jobs;
@@ -64,8 +65,16 @@ pub(super) async fn adopt(
 async fn topic_of_first(worker: &impl Host, ids: &[MessageId]) -> Option<Vec<u8>> {
     let first = *ids.first()?;
     let _one_at_a_time = worker.context().adopting.lock().await;
-    let Ok(Found::Stored(slice)) = look_up(&*worker.context().store, worker.partition(), first).await else { return None };
+    let slice = fetch(worker, first).await.ok()?;
     slice.messages().flatten().next().map(|message| message.topic.to_vec())
+}
+
+async fn fetch(worker: &impl Host, id: MessageId) -> Result<StoredSlice, Unadopted> {
+    match look_up(&*worker.context().store, worker.partition(), id).await {
+        Ok(Found::Stored(slice)) => Ok(slice),
+        Ok(_) => Err(Unadopted::Never),
+        Err(_) => Err(Unadopted::NotYet),
+    }
 }
 
 async fn start_call(worker: &Arc<impl Host>, ids: &[MessageId], endpoint: Arc<str>, began: Moment) -> Result<Batch, Unadopted> {
@@ -74,11 +83,12 @@ async fn start_call(worker: &Arc<impl Host>, ids: &[MessageId], endpoint: Arc<st
     let reader = BatchReader::without_sender(worker);
     let mut keeper = Keeper::new(worker).await;
     // The keeper or the next sender reports a store error.
-    keeper.load(Rows::Of { ids, key: None }).await.ok_or(Unadopted::NotYet)?;
+    keeper.load(Rows::Of { ids, message: None }).await.ok_or(Unadopted::NotYet)?;
+    let mut fetched = None;
     loop {
         let (step, epoch) = {
             let state: &mut WorkerState = &mut worker.lock();
-            let demand = Demand::Adoption { ids, can_read: state.reading.has_unread };
+            let demand = Demand::Adoption { ids, fetched: fetched.as_ref(), can_read: state.reading.has_unread };
             match state.poll(demand) {
                 Some(Action::Send(request)) => return Ok(state.start_adopted(request, ids, endpoint, began)),
                 Some(Action::Refuse(why)) => return Err(why),
@@ -93,6 +103,11 @@ async fn start_call(worker: &Arc<impl Host>, ids: &[MessageId], endpoint: Arc<st
             Some(Action::Read(messages)) => {
                 let _memory = reader.reserve().await;
                 reader.read(messages, epoch).await.map_err(|_| Unadopted::NotYet)?;
+            }
+            Some(Action::Fetch(id)) => {
+                let slice = fetched.insert(fetch(&**worker, id).await?);
+                let message = slice.messages().flatten().next();
+                keeper.load(Rows::Of { ids: &[], message: message.as_ref() }).await.ok_or(Unadopted::NotYet)?;
             }
             Some(Action::Scan(queries)) => keeper.scan(&queries).await.ok_or(Unadopted::NotYet)?,
             _ => return Err(Unadopted::NotYet),
@@ -115,8 +130,7 @@ async fn start_redriven_call(
         _ => return Err(Unadopted::NotYet),
     }
     let _one_at_a_time = context.adopting.lock().await;
-    let found = look_up(&*context.store, worker.partition(), id).await.map_err(|_| Unadopted::NotYet)?;
-    let Found::Stored(slice) = found else { return Err(Unadopted::Never) };
+    let slice = fetch(&**worker, id).await?;
     worker.update(|state| match state.poll(Demand::LetterAdoption(&slice)) {
         Some(Action::Send(request)) => Ok(state.start_adopted(request, &[id], endpoint, began)),
         Some(Action::Refuse(why)) => Err(why),

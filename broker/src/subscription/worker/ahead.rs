@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Event, Need};
+use hqueue_delivery::{Action, Demand, Event, KeyPage, Need};
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep};
 
@@ -91,7 +91,8 @@ pub(super) async fn collect_key(worker: &Arc<impl Host>, key: &[u8], last: Messa
     read_to(worker, last, deadline).await?;
     let is_sorted = |state: &mut WorkerState| {
         state.handle(Event::ReadToEnd(true));
-        state.delivery.report().phase.reads() && state.delivery.details().key(key).unsorted_from.is_none_or(|first| first > last)
+        state.delivery.report().phase.reads()
+            && state.delivery.details().key(KeyPage::first(key)).unsorted_from.is_none_or(|first| first > last)
     };
     while !worker.update(is_sorted) {
         if Instant::now() >= deadline {

@@ -109,8 +109,15 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
     let mut past = Past { discards: progress.discards, replayed: progress.replayed };
     // A clock that was days ahead must not fail the check for days.
     past.discards.expired_at = past.discards.expired_at.min(Moment::now().0);
-    let start =
-        Start { checkpoint, progress, filter: filter.fingerprint(), last_resume, can_dead_letter, seed: fastrand::u64(..) };
+    let start = Start {
+        checkpoint,
+        progress,
+        filter: filter.fingerprint(),
+        last_resume,
+        can_dead_letter,
+        parallelism: context.parallelism(),
+        seed: fastrand::u64(..),
+    };
     let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());
     if let interval @ Some(_) = context.options().key_interval() {
         delivery.handle(Event::KeyInterval(interval), Instant::now());

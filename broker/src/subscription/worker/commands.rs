@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, Rows, key_of};
+use hqueue_delivery::{Event, KeyPage, Need, Occasion, Rows};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use tokio::sync::oneshot;
@@ -74,9 +74,8 @@ impl Commands<'_> {
     /// The delivery status of a message, for which its lane is loaded.
     pub async fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
         let mut keeper = Keeper::new(self.0).await;
-        let key = message.map(key_of);
-        let is_loaded = Box::pin(keeper.load(Rows::Of { ids: &[id], key })).await.is_some();
-        self.0.state.lock().standing(id, key, is_loaded, Instant::now())
+        let is_loaded = Box::pin(keeper.load(Rows::Of { ids: &[id], message })).await.is_some();
+        self.0.state.lock().standing(id, message, is_loaded, Instant::now())
     }
 
     /// Dead-letters the oldest message that has failed or was deferred. An `expected` message must be that one, or be blocked.
@@ -84,7 +83,7 @@ impl Commands<'_> {
         let worker = self.0;
         let (requester, reply) = oneshot::channel();
         let mut keeper = Keeper::new(worker).await;
-        keeper.load(Rows::Of { ids: expected.as_slice(), key: None }).await;
+        keeper.load(Rows::Of { ids: expected.as_slice(), message: None }).await;
         let id = worker.update(|state| {
             let id = state.delivery.details().skippable(expected).ok_or(Unskippable::NothingBlocks)?;
             if state.is_closed {
@@ -125,40 +124,50 @@ impl Commands<'_> {
                 Unread::TimedOut => KeyUnskippable::NotYet,
             },
         )?;
-        let mut keeper = Keeper::new(worker).await;
-        keeper.load(Rows::Of { ids: &[], key: Some(key) }).await.ok_or(KeyUnskippable::NotYet)?;
-        let messages = worker.update(|state| {
-            if state.is_closed || !state.delivery.report().phase.reads() {
-                return None;
-            }
-            let messages = state.delivery.details().key(key).messages;
-            if !is_dry_run {
-                state.handle(Event::SkipKey(key));
-            }
-            Some(messages)
-        });
-        drop(keeper);
-        let messages = messages.ok_or(KeyUnskippable::NotYet)?;
+        let command = |page| (!is_dry_run).then_some(Event::SkipKey(page));
+        let (messages, _) = self.visit_key(key, command).await.ok_or(KeyUnskippable::NotYet)?;
         if is_dry_run {
             return Ok(SkippedKey { messages, remaining: messages });
         }
-        let remaining = || worker.state.lock().delivery.details().key(key).dead;
+        let remaining = || worker.state.lock().delivery.details().dead_of_key(key);
         self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
         Ok(SkippedKey { messages, remaining: remaining() })
     }
 
-    /// Ends a key's wait, and returns whether it had one. Returns `None` if its lane cannot be found yet.
-    pub async fn resume_key(&self, key: &[u8]) -> Option<bool> {
-        let mut keeper = Keeper::new(self.0).await;
-        keeper.load(Rows::Of { ids: &[], key: Some(key) }).await?;
-        self.0.update(|state| {
-            if state.is_closed || !state.delivery.report().phase.reads() {
-                return None;
+    /// Ends a key's waits, and returns how many it had. Returns `None` if its lanes cannot be found yet.
+    pub async fn resume_key(&self, key: &[u8]) -> Option<u64> {
+        let (_, waits) = self.visit_key(key, |page| Some(Event::ResumeKey(page))).await?;
+        Some(waits)
+    }
+
+    /// Applies a command to all lanes of a key, a page at a time. Returns how many messages and waits they had.
+    async fn visit_key<'k>(&self, key: &'k [u8], command: impl Fn(KeyPage<'k>) -> Option<Event<'k>>) -> Option<(u64, u64)> {
+        let mut messages = 0;
+        let mut waits = 0;
+        let mut page = KeyPage::first(key);
+        loop {
+            let mut keeper = Keeper::new(self.0).await;
+            keeper.load(Rows::Key(page)).await?;
+            let backlog = self.0.update(|state| {
+                if state.is_closed || !state.delivery.report().phase.reads() {
+                    return None;
+                }
+                let backlog = state.delivery.details().key(page);
+                if let Some(event) = command(page) {
+                    state.handle(event);
+                }
+                Some(backlog)
+            })?;
+            messages += backlog.messages;
+            waits += backlog.waits;
+            match backlog.next {
+                Some(next) => page = next,
+                None => return Some((messages, waits)),
             }
-            let is_waiting = state.delivery.details().key(key).is_waiting;
-            state.handle(Event::ResumeKey(key));
-            Some(is_waiting)
-        })
+            if self.0.lock().delivery.needs(Need::Eviction) {
+                keeper.write(Occasion::Memory).await?;
+            }
+        }
     }
 
     /// The id up to which a new filter would not apply, because those messages are finished, excluded or being delivered.

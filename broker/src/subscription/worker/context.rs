@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hqueue_delivery::Parallelism;
 use hqueue_metadata::{SubscriptionConfig, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::QueueStore;
@@ -61,6 +62,11 @@ impl WorkerContext {
     pub(super) fn delivery_options(&self) -> SubscriptionOptions {
         let options = self.options();
         SubscriptionOptions { calls: options.call_limit().unwrap_or(u32::MAX), ..options.base.clone() }
+    }
+
+    pub fn parallelism(&self) -> Parallelism {
+        let options = self.options();
+        Parallelism::new(options.concurrency_per_key(), options.is_keyless_parallel())
     }
 
     pub fn filter(&self) -> TopicFilter {

@@ -215,7 +215,7 @@ impl<'a, W: Host> Keeper<'a, W> {
     }
 
     /// Returns the number of changes.
-    async fn write(&mut self, occasion: Occasion) -> Option<usize> {
+    pub(super) async fn write(&mut self, occasion: Occasion) -> Option<usize> {
         let worker = self.worker;
         let context = worker.context();
         let action = {

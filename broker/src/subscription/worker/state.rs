@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Need, Obstacle, Phase, Request};
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
 use super::context::WorkerContext;
@@ -264,9 +265,11 @@ impl WorkerState {
     }
 
     /// `is_loaded`: the lanes of the message and its key are in memory if they exist.
-    pub(super) fn standing(&self, id: MessageId, key: Option<&[u8]>, is_loaded: bool, now: Instant) -> Standing {
+    pub(super) fn standing(&self, id: MessageId, stored: Option<&StoredMessage<'_>>, is_loaded: bool, now: Instant) -> Standing {
         let report = self.delivery.report();
-        let message = self.delivery.details().message(id, key, is_loaded, now);
+        let message = self.delivery.details().message(id, stored, is_loaded, now);
+        // A key at its limit waits only for its own calls.
+        let is_relevant = |call: &&InFlightCall| message.awaited_job.is_none_or(|job| call.carries(job) || call.carries(id));
         let paced_until = self.timers.rate_limited_until.max(message.paced_until);
         Standing {
             is_finished: message.is_finished,
@@ -275,10 +278,10 @@ impl WorkerState {
             place_in_lane: message.place_in_lane,
             obstacle: message.obstacle,
             span_is_full: report.is_span_full && id > report.read_position.id,
-            calls_are_full: !report.can_call,
+            calls_are_full: !report.can_call || message.awaited_job.is_some(),
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.has_unread && self.is_lingering(now),
-            calls: self.calls.iter().map(|(_, call)| call.clone()).collect(),
+            calls: self.calls.iter().map(|(_, call)| call).filter(is_relevant).cloned().collect(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Event, Need, Report, Token};
+use hqueue_delivery::{Event, Need, Parallelism, Report, Token};
 use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -242,16 +242,17 @@ impl SubscriptionWorker {
     }
 
     /// Applies the subscription's current options. A new ordering waits for this partition's calls in flight.
-    pub fn reconfigure(self: &Arc<Self>, former: Ordering) {
+    pub fn reconfigure(self: &Arc<Self>, former: Ordering, former_parallelism: Parallelism) {
+        let parallelism = self.context.parallelism();
         let options = self.context.delivery_options();
         self.update(|state| {
-            if options.ordering != former {
+            if options.ordering != former || parallelism.regroups(former_parallelism) {
                 state.reading.restart();
             }
             state.timers.rate_limited_until = None;
             state.timers.review_give_up();
             state.handle(Event::GiveUp(MessageId::MIN));
-            state.handle(Event::Reconfigured(&options));
+            state.handle(Event::Reconfigured(&options, parallelism));
             state.handle(Event::KeyInterval(self.context.options().key_interval()));
         });
     }

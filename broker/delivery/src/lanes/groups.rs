@@ -1,0 +1,249 @@
+//! Decides which lanes of a parallel key or topic may lead a call.
+//!
+//! A group's ready lanes are its *members*, and the oldest member of each class is a *front*. Only fronts compete for calls:
+//!
+//! | The group | Its fronts are filed |
+//! |---|---|
+//! | has no call | with all other lanes |
+//! | has fewer calls than its limit | as *busy* |
+//! | is at its limit, or waits for its rate | nowhere |
+//!
+//! So a call costs a few steps, however many retries its group has.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use super::class::{Class, Classes};
+use super::files::Files;
+use super::naming::{Group, LaneId, LaneMap};
+use super::parking::Parking;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Standing {
+    calls: u32,
+    /// Its calls from the other set of lanes, which is the redriven or the ordinary one.
+    other_calls: u32,
+    /// When its last message counts as sent, while the rate limit holds it back.
+    paced_since: Option<Instant>,
+    classes: Classes,
+    /// Its members other than the parallel lane.
+    side_lanes: u32,
+}
+
+/// Something that has happened to a group.
+#[derive(Clone, Copy, Debug)]
+pub enum GroupEvent {
+    CallBegan,
+    CallEnded,
+    OtherCalls(u32),
+    Paced(Option<Instant>),
+    /// This parked lane has left memory.
+    Evicted(LaneId),
+    /// Its parked lanes were loaded up to this one, or all of them.
+    Loaded(Option<LaneId>),
+}
+
+#[derive(Debug, Default)]
+pub struct Groups {
+    /// The most calls of a key.
+    limit: u32,
+    /// By the name of the parallel lane. A group without members, calls or a wait has no entry.
+    standings: LaneMap<Standing>,
+    members: BTreeSet<(Group, Class, u64, LaneId)>,
+    busy: Files,
+    /// The number of groups with calls.
+    running: usize,
+    /// The number of side lanes that are filed.
+    side_fronts: usize,
+    paced: BTreeSet<(Instant, Group)>,
+    /// Keys with a new entry, whose pace has yet to be looked up.
+    new_keys: Vec<Group>,
+    parking: Parking,
+}
+
+impl Groups {
+    pub(super) fn new(limit: u32) -> Self {
+        Self { limit, ..Self::default() }
+    }
+
+    pub const fn busy(&self) -> &Files {
+        &self.busy
+    }
+
+    pub const fn parking(&self) -> &Parking {
+        &self.parking
+    }
+
+    pub const fn running(&self) -> usize {
+        self.running
+    }
+
+    pub const fn side_fronts(&self) -> usize {
+        self.side_fronts
+    }
+
+    pub const fn limit(&self, group: Group) -> u32 {
+        if group.is_key() { self.limit } else { u32::MAX }
+    }
+
+    /// Its calls from both sets of lanes.
+    pub fn calls(&self, group: Group) -> u32 {
+        let standing = self.standing(group);
+        standing.calls + standing.other_calls
+    }
+
+    /// Its calls from this set.
+    pub fn own_calls(&self, group: Group) -> u32 {
+        self.standing(group).calls
+    }
+
+    /// The classes of its members.
+    pub fn classes(&self, group: Group) -> Classes {
+        self.standing(group).classes
+    }
+
+    /// Its members of one class with their order, starting at `from`.
+    pub fn members(&self, group: Group, class: Class, from: u64) -> impl Iterator<Item = (u64, LaneId)> + Clone + '_ {
+        self.members.range((group, class, from, 0)..=(group, class, u64::MAX, LaneId::MAX)).map(|(.., order, id)| (*order, *id))
+    }
+
+    /// The side lanes that are needed last, if about `kept` of them stay in memory.
+    pub fn surplus(&self, kept: usize) -> Vec<LaneId> {
+        let crowded = self.standings.iter().filter(|(_, standing)| standing.side_lanes > 0);
+        let share = kept / crowded.clone().count().max(1);
+        let mut surplus = Vec::new();
+        for (&parallel, standing) in crowded {
+            let group = Group::of(parallel);
+            let kept = share.max(self.is_open(group, standing).into());
+            for class in standing.classes.iter() {
+                surplus.extend(self.members(group, class, 0).map(|(_, id)| id).filter(|id| *id != parallel).skip(kept));
+            }
+        }
+        surplus
+    }
+
+    /// The group that has waited longest for its rate, and since when.
+    pub(super) fn first_paced(&self) -> Option<(Instant, Group)> {
+        self.paced.first().copied()
+    }
+
+    pub(super) fn take_new_key(&mut self) -> Option<Group> {
+        self.new_keys.pop()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.standings.is_empty() && self.parking.bytes() == 0
+    }
+
+    // `idle` has the lanes without a call, to which these methods add the fronts of such groups.
+
+    pub(super) fn set_limit(&mut self, limit: u32, idle: &mut Files) {
+        let groups: Vec<_> = self.standings.iter().map(|(id, standing)| (Group::of(*id), *standing)).collect();
+        for (group, standing) in &groups {
+            self.file(*group, standing, idle, false);
+        }
+        self.limit = limit;
+        for (group, standing) in &groups {
+            self.file(*group, standing, idle, true);
+        }
+    }
+
+    pub(super) fn set_member(&mut self, class: Class, order: u64, id: LaneId, is_member: bool, idle: &mut Files) {
+        let group = Group::of(id);
+        let side_lanes = u32::from(id != group.lane());
+        self.change(group, idle, |groups, standing| {
+            if is_member {
+                groups.members.insert((group, class, order, id));
+                standing.side_lanes += side_lanes;
+                standing.classes = standing.classes.with(class);
+            } else {
+                groups.members.remove(&(group, class, order, id));
+                standing.side_lanes -= side_lanes;
+                if groups.members(group, class, 0).next().is_none() {
+                    standing.classes = standing.classes.without(Classes::of(class));
+                }
+            }
+        });
+    }
+
+    pub(super) fn note(&mut self, group: Group, event: GroupEvent, idle: &mut Files) {
+        self.change(group, idle, |groups, standing| match event {
+            GroupEvent::CallBegan => standing.calls += 1,
+            GroupEvent::CallEnded => standing.calls -= 1,
+            GroupEvent::OtherCalls(calls) => standing.other_calls = calls,
+            GroupEvent::Paced(since) => standing.paced_since = since,
+            GroupEvent::Evicted(id) => groups.parking.add(id),
+            GroupEvent::Loaded(next) => {
+                groups.parking.remove(group);
+                if let Some(next) = next {
+                    groups.parking.add(next);
+                }
+            }
+        });
+    }
+
+    /// Checks that exactly these lanes are members, and that the fronts are filed. Returns how many of them are in `idle`.
+    #[cfg(test)]
+    pub(super) fn check(&self, mut members: Vec<(Group, Class, u64, LaneId)>, idle: &Files) -> Result<usize, &'static str> {
+        members.sort_unstable();
+        if !self.members.iter().eq(&members) {
+            return Err("the members of the groups differ from their ready lanes");
+        }
+        members.dedup_by_key(|(group, class, ..)| (*group, *class));
+        members.retain(|(group, ..)| self.is_open(*group, &self.standing(*group)));
+        let files = |group| if self.calls(group) == 0 { idle } else { &self.busy };
+        let busy = members.iter().filter(|(group, ..)| self.calls(*group) > 0).count();
+        let is_right = members.iter().all(|(group, class, order, id)| files(*group).contains(*class, *order, *id))
+            && busy == self.busy.len()
+            && members.iter().filter(|(group, .., id)| group.lane() != *id).count() == self.side_fronts;
+        if is_right { Ok(members.len() - busy) } else { Err("the fronts of the groups are filed wrongly") }
+    }
+
+    fn standing(&self, group: Group) -> Standing {
+        self.standings.get(&group.lane()).copied().unwrap_or_default()
+    }
+
+    const fn is_open(&self, group: Group, standing: &Standing) -> bool {
+        standing.paced_since.is_none() && standing.calls + standing.other_calls < self.limit(group)
+    }
+
+    fn change(&mut self, group: Group, idle: &mut Files, change: impl FnOnce(&mut Self, &mut Standing)) {
+        let mut standing = self.standing(group);
+        self.file(group, &standing, idle, false);
+        change(self, &mut standing);
+        if standing.classes.is_empty() && !self.parking.has(group) && standing.calls + standing.other_calls == 0 {
+            // The pacer remembers the time.
+            standing.paced_since = None;
+        }
+        self.file(group, &standing, idle, true);
+        if standing == Standing::default() {
+            self.standings.remove(&group.lane());
+        } else if self.standings.insert(group.lane(), standing).is_none() && group.is_key() {
+            self.new_keys.push(group);
+        }
+    }
+
+    /// Adds or removes everything that follows from a group's standing.
+    fn file(&mut self, group: Group, standing: &Standing, idle: &mut Files, is_filed: bool) {
+        let count =
+            |sum: usize, is_counted: bool| if is_filed { sum + usize::from(is_counted) } else { sum - usize::from(is_counted) };
+        self.running = count(self.running, standing.calls > 0);
+        match standing.paced_since {
+            Some(since) if is_filed => _ = self.paced.insert((since, group)),
+            Some(since) => _ = self.paced.remove(&(since, group)),
+            None => {}
+        }
+        if !self.is_open(group, standing) {
+            return;
+        } else if is_filed && standing.side_lanes == 0 {
+            self.parking.want(group);
+        }
+        for class in standing.classes.iter() {
+            let Some((order, id)) = self.members(group, class, 0).next() else { continue };
+            let files = if standing.calls + standing.other_calls == 0 { &mut *idle } else { &mut self.busy };
+            files.set(class, order, id, is_filed);
+            self.side_fronts = count(self.side_fronts, id != group.lane());
+        }
+    }
+}
