@@ -31,6 +31,16 @@ def warm_up(broker: Broker, worker: Adapter) -> None:
     worker.lines.clear()
 
 
+def give_up(broker: Broker, worker: Adapter, value: str) -> None:
+    """Makes one running job exceed `--max-run-time`. On a busy machine, a short limit for the whole test would also hit healthy jobs."""
+    worker.wait_for("begin", value)
+    broker.run("pause", "q", "s")
+    broker.run("set_subscriber", "q", "s", "--max-run-time", "1s")
+    wait("the warning", lambda: worker.logged("a job was given up"))
+    broker.run("set_subscriber", "q", "s", "--max-run-time", "1h")
+    broker.run("unpause", "q", "s")
+
+
 def test_a_long_job_runs_once_despite_the_call_timeout_and_a_restart(broker: Broker, work: Start, listen: str, tmp_path: Path) -> None:
     broker.create_queue("q")
     broker.add_subscriber("--call-timeout", "100ms")
@@ -109,10 +119,12 @@ def test_a_retry_time_delays_only_its_key_and_costs_no_attempt(broker: Broker, w
 
 def test_a_listener_learns_that_its_job_was_given_up(broker: Broker, work: Start) -> None:
     broker.create_queue("q")
-    broker.add_subscriber("--max-run-time", "2s", "--max-attempts", "1")
+    broker.add_subscriber("--max-attempts", "1")
     worker = work(broker.url)
     warm_up(broker, worker)
     broker.put("before", "hung/until1/until1", "after")
+    wait("the result of the first message", lambda: broker.subscription()["lag_messages"] == 2)
+    give_up(broker, worker, "hung/until1/until1")
     worker.wait_for("abandoned", "hung/until1/until1")
     broker.wait_until_consumed()
     assert worker.finish().values("begin") == ["before", "hung/until1/until1", "after"]
@@ -124,9 +136,10 @@ def test_a_listener_learns_that_its_job_was_given_up(broker: Broker, work: Start
 @pytest.mark.parametrize("ordering", ["partition", "key"])
 def test_a_hung_job_becomes_a_dead_letter_and_the_next_message_runs(broker: Broker, work: Start, tmp_path: Path, ordering: str) -> None:
     broker.create_queue("q")
-    broker.add_subscriber("--ordering", ordering, "--max-run-time", "1s", "--max-attempts", "3")
+    broker.add_subscriber("--ordering", ordering, "--max-attempts", "3")
     worker = work(broker.url)
     broker.put("hung/hang1", "next", flags=("--key", "k"))
+    give_up(broker, worker, "hung/hang1")
     broker.wait_until_consumed()
     [letter] = broker.rows("dlq", "list", "q", "s")
     assert letter["value"] == "hung/hang1"
@@ -140,10 +153,10 @@ def test_a_hung_job_becomes_a_dead_letter_and_the_next_message_runs(broker: Brok
 
 def test_a_job_that_succeeds_after_it_was_given_up_does_not_run_again(broker: Broker, work: Start, tmp_path: Path) -> None:
     broker.create_queue("q")
-    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1000")
+    broker.add_subscriber("--max-attempts", "1000")
     worker = work(broker.url)
     broker.put("slow/hang1", "next")
-    wait("the warning", lambda: worker.logged("a job was given up"))
+    give_up(broker, worker, "slow/hang1")
     (tmp_path / "1").touch()
     broker.wait_until_consumed()
     assert worker.finish().values("begin") == ["slow/hang1", "next"]
@@ -153,10 +166,11 @@ def test_a_job_that_succeeds_after_it_was_given_up_does_not_run_again(broker: Br
 @needs("batch-listeners")
 def test_a_hung_batch_holds_up_none_of_its_messages(broker: Broker, work: Start, tmp_path: Path) -> None:
     broker.create_queue("q")
-    broker.add_subscriber("--max-run-time", "1s")
+    broker.add_subscriber()
     worker = work(broker.url, command="listen-batch")
     warm_up(broker, worker)
     broker.put("before", "hung/hang1", "after")
+    give_up(broker, worker, "hung/hang1")
     broker.wait_until_consumed()
     worker.wait_for("done", "after")
     assert worker.values("done") == ["before", "before", "hung/hang1", "after"]
@@ -165,10 +179,11 @@ def test_a_hung_batch_holds_up_none_of_its_messages(broker: Broker, work: Start,
 
 def test_the_health_check_fails_while_hung_jobs_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
     broker.create_queue("q")
-    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1")
+    broker.add_subscriber("--max-attempts", "1")
     app = launch(broker.url, GATES=tmp_path)
     app.call("subscribe q s concurrency=1")
     broker.put("hung/hang1")
+    give_up(broker, app, "hung/hang1")
     app.wait_for_state("REFUSED", "CLIENT")
     app.wait_for("callback", "CLIENT")
     (tmp_path / "1").touch()
@@ -181,11 +196,12 @@ def test_the_health_check_fails_while_hung_jobs_fill_every_slot(broker: Broker, 
 def test_the_health_check_fails_while_hung_jobs_of_another_subscriber_fill_every_slot(broker: Broker, launch: Launch, tmp_path: Path) -> None:
     for queue in ("q", "idle"):
         broker.create_queue(queue)
-    broker.add_subscriber("--max-run-time", "1s", "--max-attempts", "1")
+    broker.add_subscriber("--max-attempts", "1")
     app = launch(broker.url, 1, GATES=tmp_path)
     app.call("subscribe q s")
     app.call("subscribe idle other")
     broker.put("hung/hang1")
+    give_up(broker, app, "hung/hang1")
     app.wait_for_state("REFUSED", "CLIENT")
     app.wait_for("callback", "CLIENT")
     assert app.call("state other") == ["REFUSED", "CLIENT"]

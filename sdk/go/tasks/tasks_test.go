@@ -39,11 +39,15 @@ func newRegistry(broker *testbed.Broker, client hqueue.Config, config tasks.Conf
 
 // run starts the worker, and returns a function that drains it.
 func run(t *testing.T, jobs *tasks.Registry) (stop func()) {
+	return runWith(t, jobs, tasks.RunOptions{Options: map[string]string{"retry-min": "10ms", "retry-max": "20ms"}})
+}
+
+func runWith(t *testing.T, jobs *tasks.Registry, options tasks.RunOptions) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan bool)
 	go func() {
 		defer close(ended)
-		if err := jobs.Run(ctx, tasks.RunOptions{Options: map[string]string{"retry-min": "10ms", "retry-max": "20ms"}}); err != nil {
+		if err := jobs.Run(ctx, options); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -236,9 +240,6 @@ func TestARecordingValidatesAndNeedsNoBroker(t *testing.T) {
 func TestTheAttemptLimitHoldsHoweverATaskEnds(t *testing.T) {
 	t.Parallel()
 	broker := testbed.Start(t)
-	broker.Queue()
-	broker.Run("add_subscriber", "q", "tasks", "--from", "earliest", "--ordering", "key",
-		"--max-run-time", "1s", "--retry-min", "10ms", "--retry-max", "20ms")
 	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
 	var calls testbed.Output
 	send := tasks.Define[mail](jobs, "send")
@@ -254,11 +255,16 @@ func TestTheAttemptLimitHoldsHoweverATaskEnds(t *testing.T) {
 		return ctx.Err()
 	}, tasks.HandleOptions{Attempts: 1})
 	run(t, jobs)
-	for to, reason := range map[string]string{"exit": "ended its goroutine", "nil": "nil pointer", "slow": "out of attempts"} {
+	reasons := map[string]string{"exit": "ended its goroutine", "nil": "nil pointer", "slow": "out of attempts"}
+	for _, to := range []string{"exit", "nil", "slow"} {
 		// A name needs no delay.
 		receipt := testbed.Must(send.EnqueueWith(t.Context(), mail{To: to}, tasks.JobOptions{Name: to}))
+		if to == "slow" {
+			testbed.Until(t, "the start", func() bool { return calls.Count(to) > 0 })
+			broker.Run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
+		}
 		standing := waitFor(t, testbed.Must(jobs.Queue()), receipt, "dead_lettered")
-		if calls.Count(to) != 1 || !strings.Contains(standing.LastError, reason) {
+		if calls.Count(to) != 1 || !strings.Contains(standing.LastError, reasons[to]) {
 			t.Errorf("%s: %+v after %s", to, standing, &calls)
 		}
 	}

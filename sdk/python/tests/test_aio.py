@@ -131,12 +131,16 @@ def test_a_slow_task_holds_up_nothing_and_learns_of_a_stop(broker: Broker) -> No
 def test_a_task_whose_job_is_given_up_is_cancelled(broker: Broker) -> None:
     async def body(queue: aio.Queue) -> None:
         async def listen(message: hqueue_sdk.Message) -> None:
+            started.set()
             try:
                 await asyncio.sleep(3600 if message.text() == "hung" else 0)
             finally:
                 seen.append((message.text(), hqueue_sdk.current_job().is_abandoned))
 
-        async with queue.subscribe("s", listen, start="earliest", concurrency=1, options={"max-run-time": "1s", "max-attempts": "1"}):
+        started = asyncio.Event()
+        async with queue.subscribe("s", listen, start="earliest", concurrency=1, options={"max-attempts": "1"}):
+            await started.wait()
+            await asyncio.to_thread(broker.run, "set_subscriber", "q", "s", "--max-run-time", "1s")
             while len(seen) < 2:
                 await asyncio.sleep(0.01)
 

@@ -118,9 +118,11 @@ async fn an_async_listener_that_outlasts_the_run_time_is_cancelled() {
     let mut broker = Broker::start().await;
     let queue = broker.queue("q", 1).await;
     let gated = Gated::new();
-    add(&broker, "q", &[("max-run-time", "1s"), ("max-attempts", "1")]).await;
+    add(&broker, "q", &[("max-attempts", "1")]).await;
     queue.put_batch_to(0, &["slow", "next"].map(|value| NewMessage::new("t", value))).await.unwrap();
     let mut subscriber = start(&queue, Listeners::one(gated.clone()), true).await;
+    gated.0.wait_for(&["slow"]).await;
+    broker.limit_run_time("q", "s", "1s").await;
     gated.0.wait_for(&["slow", "next"]).await;
     subscriber.stop("test").await;
     broker.stop().await;
@@ -130,13 +132,14 @@ async fn an_async_listener_that_outlasts_the_run_time_is_cancelled() {
 async fn a_blocking_listener_that_outlasts_the_run_time_runs_once() {
     let mut broker = Broker::start().await;
     let (queue, gated) = (broker.queue("q", 1).await, Gated::new());
-    add(&broker, "q", &[("max-run-time", "1s"), ("retry-min", "100ms"), ("retry-max", "200ms")]).await;
+    add(&broker, "q", &[("retry-min", "100ms"), ("retry-max", "200ms")]).await;
     queue.put_to(0, "t", "slow").await.unwrap();
     let listener = gated.clone();
     let blocking = Listeners::blocking(move |message| Handle::current().block_on(listener.consume(message)));
     let mut subscriber = start(&queue, blocking, true).await;
     gated.0.wait_for(&["slow"]).await;
     queue.put_to(0, "t", "next").await.unwrap();
+    broker.limit_run_time("q", "s", "1s").await;
     eventually("a timeout", || async { status(&broker, "q").await.last_error.is_some() }).await;
     gated.1.close();
     gated.0.wait_for(&["slow", "next"]).await;
@@ -148,11 +151,12 @@ async fn a_blocking_listener_that_outlasts_the_run_time_runs_once() {
 async fn an_abandoned_push_does_not_repeat_what_another_member_has_consumed() {
     let mut broker = Broker::start().await;
     let (queue, stuck, other) = (broker.queue("q", 1).await, Gated::new(), Seen::default());
-    add(&broker, "q", &[("max-run-time", "3s"), ("retry-min", "50ms"), ("retry-max", "100ms")]).await;
+    add(&broker, "q", &[("retry-min", "50ms"), ("retry-max", "100ms")]).await;
     queue.put_batch_to(0, &["slow", "next"].map(|value| NewMessage::new("t", value))).await.unwrap();
     let mut first = start(&queue, Listeners::one(stuck.clone()), true).await;
     stuck.0.wait_for(&["slow"]).await;
     let mut second = start(&queue, Listeners::one(other.listener()), true).await;
+    broker.limit_run_time("q", "s", "3s").await;
     let finish = async {
         other.wait_for(&["slow", "next"]).await;
         stuck.1.close();

@@ -65,6 +65,12 @@ impl Broker {
         admin.set_subscriber(queue, name, &[("call-timeout".to_owned(), "10m".to_owned())].into()).await.unwrap();
     }
 
+    /// Call it once the slow job has started. On a busy machine, the limit could otherwise pass before that.
+    pub async fn limit_run_time(&self, queue: &str, name: &str, limit: &str) {
+        let options = [("max-run-time".to_owned(), limit.to_owned())].into();
+        self.connect().await.admin().set_subscriber(queue, name, &options).await.unwrap();
+    }
+
     pub async fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop().await;

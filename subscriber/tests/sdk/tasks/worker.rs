@@ -68,12 +68,17 @@ async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
     tasks.enqueue(&REPORT, &()).await.unwrap();
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&attempts);
-    let worker = tasks.worker().option("max-run-time", "1s").option("retry-min", "100ms");
+    let worker = tasks.worker().option("retry-min", "100ms");
     let worker = worker.handle(&REPORT.max_attempts(1), move |()| {
         seen.lock().unwrap().push(Job::current().unwrap().attempt());
         pending()
     });
-    worker.unwrap().run(consumed(&tasks)).await.unwrap();
+    let time_out = async {
+        eventually("the start", || async { !attempts.lock().unwrap().is_empty() }).await;
+        broker.limit_run_time("jobs", "tasks", "1s").await;
+        consumed(&tasks).await;
+    };
+    worker.unwrap().run(Box::pin(time_out)).await.unwrap();
 
     let queue = tasks.queue().await.unwrap();
     let letters = queue.dead_letters("tasks").await.unwrap().next_batch(10).await.unwrap();

@@ -121,14 +121,18 @@ class SubscriberTest {
   void aJobThatIsGivenUpIsInterruptedAndTheNextIsNot() throws Exception {
     Queue queue = BROKER.createQueue("overrun", 1);
     putWords(queue, 0, "hung next");
-    Subscription subscription = quick().setOption("max-run-time", "1s").setOption("max-attempts", "1").setConcurrency(1);
+    CompletableFuture<Void> started = new CompletableFuture<>();
+    Subscription subscription = quick().setOption("max-attempts", "1").setConcurrency(1);
     try (HQueueSubscriber subscriber = queue.subscribe(subscription, message -> {
+      started.complete(null);
       // Unlike a sleep, this leaves the flag set.
       while (message.getText().equals("hung") && !Thread.currentThread().isInterrupted()) {
         LockSupport.park();
       }
       seen.add(message.getText() + " " + Thread.currentThread().isInterrupted());
     })) {
+      started.get();
+      BROKER.run("set_subscriber", "overrun", subscription.name, "--max-run-time", "1s");
       await(() -> seen.size() == 2);
     }
     assertEquals(List.of("hung true", "next false"), seen);
