@@ -126,7 +126,8 @@ impl HQueueSubscriber {
     /// subscriber keeps its stored ordering, except on a broker before 0.1.2.
     ///
     /// An attached subscriber follows the stored ordering. A listening one also keeps this ordering among the calls that it receives,
-    /// and by default never overlaps the calls for one partition.
+    /// and by default never overlaps the calls for one partition. If its code sets the option `concurrency-per-key` or `keyless`, it follows
+    /// the stored options like an attached one.
     #[must_use]
     pub fn ordering(self, order: DeliveryOrder) -> Self {
         self.option(DeliveryOrder::OPTION, order.option())
@@ -163,8 +164,10 @@ impl HQueueSubscriber {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
         }
         let in_code = self.options.get(DeliveryOrder::OPTION).map(|order| DeliveryOrder::of_option(order.as_bytes()));
-        // Only an attached subscriber can rely on every push to name the stored ordering.
-        let order = (!self.is_attached).then(|| in_code.unwrap_or_default());
+        // Every push names its ordering if the subscriber is attached, or if the brokers are new enough for these options.
+        let follows_pushes =
+            self.is_attached || ["concurrency-per-key", "keyless"].iter().any(|name| self.options.contains_key(*name));
+        let order = (!follows_pushes).then(|| in_code.unwrap_or_default());
         let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
         let consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
         let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());

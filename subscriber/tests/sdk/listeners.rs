@@ -8,6 +8,7 @@ use hqueue::{
     ConsumeError, DeliveryOrder, KEY_HEADER, Listeners, Message, NewMessage, Position, ProducerOptions, Scan, Subscription,
     Target,
 };
+use tokio::runtime::Handle;
 
 use crate::support::cluster::Cluster;
 use crate::support::{Broker, PATIENCE, Seen, eventually};
@@ -100,6 +101,30 @@ async fn slow_listeners_of_different_partitions_run_in_parallel() {
 #[tokio::test]
 async fn slow_listeners_of_different_keys_run_in_parallel() {
     sixteen_calls_overlap(1, DeliveryOrder::Key).await;
+}
+
+#[tokio::test]
+async fn a_listening_subscriber_runs_one_key_in_parallel_if_its_options_say_so() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    let seen = Seen::default();
+    let record = seen.listener();
+    let started = seen.clone();
+    let listeners = Listeners::blocking(move |message: &Message| {
+        let result = record(message);
+        Handle::current().block_on(started.wait_for(&["first", "second"]));
+        result
+    });
+    let subscriber = queue.create_subscriber(from_earliest(), listeners).connections(2);
+    let mut subscriber = subscriber.ordering(DeliveryOrder::Key).option("concurrency-per-key", "2");
+    subscriber.start().await.unwrap();
+    queue.put_keyed("acme", "t", "first").await.unwrap();
+    seen.wait_for(&["first"]).await;
+    queue.put_keyed("acme", "t", "second").await.unwrap();
+    seen.wait_for(&["first", "second"]).await;
+    assert_eq!(broker.connect().await.admin().subscriber_status("q", "s").await.unwrap().unwrap().last_error, None);
+    subscriber.stop("test").await;
+    broker.stop().await;
 }
 
 #[tokio::test]
