@@ -15,6 +15,9 @@ import (
 // arrived after that would store a second job. This is the client's default timeout.
 const releaseMargin = 30 * time.Second
 
+// inventedKeyPrefix tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ.
+const inventedKeyPrefix = "hq-any-"
+
 func (r *Registry) put(ctx context.Context, put hqueue.Put) (hqueue.Receipt, error) {
 	client, end, err := r.beginCall()
 	if err != nil {
@@ -22,7 +25,7 @@ func (r *Registry) put(ctx context.Context, put hqueue.Put) (hqueue.Receipt, err
 	}
 	defer end()
 	if put.Name == "" {
-		put.IdempotencyKey = rand.Text()
+		put.IdempotencyKey = inventedKeyPrefix + rand.Text()
 	}
 	put.Key = cmp.Or(put.Key, put.Name, put.IdempotencyKey)
 	return retry(ctx, r.config.RetryFor, lastRepeat(put), func(ctx context.Context) (hqueue.Receipt, error) {

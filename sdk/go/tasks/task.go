@@ -87,7 +87,8 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 
 // JobOptions say when and in which order a job runs. The fields are as in [hqueue.Put].
 type JobOptions struct {
-	// Key makes jobs run one at a time, in order. The default is Name, or else a random key.
+	// Key makes jobs run one at a time, in order, unless the subscriber has a higher concurrency-per-key. The default is Name.
+	// A job with neither runs in parallel with the rest of its task.
 	Key         string
 	Headers     map[string]string
 	Delay       time.Duration

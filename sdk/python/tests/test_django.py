@@ -12,6 +12,7 @@ from helpers import TIMEOUT, rows, wait
 from postgres import Postgres
 
 import hqueue_sdk
+from hqueue_sdk.django import key
 from hqueue_sdk.testing import Broker
 
 PROJECT = Path(__file__).with_name("django_project")
@@ -21,15 +22,18 @@ DIRECT = """
 import asyncio
 from datetime import timedelta
 from django.utils import timezone
+from hqueue_sdk.django import key
 from shop.framework import task
 from shop.reports import report
 from shop.tasks import note, retried, write, write_async
 
-write.enqueue("a", "b", separator="-")
 write.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
-asyncio.run(write_async.aenqueue("async"))
 report.enqueue()
-result = retried.enqueue("attempt")
+with key("acme"):
+    with key(None):
+        write.enqueue("a", "b", separator="-")
+    asyncio.run(write_async.aenqueue("async"))
+    result = retried.enqueue("attempt")
 for mistake in (lambda: retried.enqueue(txet=""), lambda: write.using(priority=1), result.refresh, lambda: task(note).enqueue("")):
     try:
         mistake()
@@ -42,13 +46,14 @@ OUTBOX = """
 from datetime import timedelta
 from django.db import transaction
 from django.utils import timezone
+from hqueue_sdk.django import key
 from shop.tasks import write
 
 in_outbox = write.using(backend="outbox")
 with transaction.atomic():
     in_outbox.enqueue("rolled back")
     transaction.set_rollback(True)
-with transaction.atomic():
+with transaction.atomic(), key("globex"):
     in_outbox.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
     in_outbox.enqueue("committed", "100%")
 """
@@ -112,6 +117,7 @@ def test_a_project(project):
         queue = client.queue("shop-default")
         wait(lambda: len(project.notes()) == 4)
         assert project.notes() == ["a-b", "async", f"attempt 2 {result_id}", "report"]
+        check_the_keys(project, client)
         check_the_outbox(project, queue)
         check_a_restart_of_the_database(project, client)
         check_that_only_tasks_run(project, queue)
@@ -123,10 +129,20 @@ def test_a_project(project):
     assert sum("FAILED" in line for line in printed) == 1
 
 
+def check_the_keys(project, client):
+    jobs = {message.topic: message for name in ("shop-default", "shop-mail") for message in client.queue(name).scan()}
+    assert jobs["shop.tasks.retried"].key == jobs["shop.tasks.write_async"].key == "acme"
+    for keyless in (jobs["shop.tasks.write"], jobs["shop.reports.report"]):
+        assert keyless.key.startswith("hq-any-")
+        assert keyless.key == keyless.headers["django-task-id"].decode()
+    assert re.search(r'concurrency-per-key = "?3', project.broker.run("definitions", "shop-default"))
+
+
 def check_the_outbox(project, queue):
     project.shell(OUTBOX)
     wait(lambda: "committed 100%" in project.notes() and not project.database.sql("SELECT * FROM hqueue_outbox.messages"))
-    assert [message.json() for message in queue.scan() if "hq-outbox" in message.headers] == [{"*": ["committed", "100%"]}]
+    [relayed] = [message for message in queue.scan() if "hq-outbox" in message.headers]
+    assert (relayed.key, relayed.json()) == ("globex", {"*": ["committed", "100%"]})
     assert len(rows(project.broker, "delayed", "list", queue.name)) == 2
     assert len(project.notes()) == 5
 
@@ -149,15 +165,20 @@ def check_that_only_tasks_run(project, queue):
     assert "not a task" not in project.notes()
 
 
+def test_a_key_must_be_text():
+    with pytest.raises(TypeError, match="not int"), key(17):
+        pass
+
+
 def test_the_manual(hqueue_broker, tmp_path):
-    settings, tasks, enqueue = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    settings, tasks, enqueue, keyed = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/tasks.py").write_text(tasks)
     (tmp_path / "settings.py").write_text(settings)
     (tmp_path / "manage.py").write_text((PROJECT / "manage.py").read_text())
     project = Project(tmp_path, django6(), hqueue_broker)
-    project.shell(enqueue)
+    project.shell(enqueue + keyed)
     with project.manage("hqueue_worker", "--queue", "mail") as worker:
         wait(lambda: [each["lag_messages"] for each in rows(hqueue_broker, "status", "shop-mail")[0]["subscriptions"]] == [0])
         worker.terminate()

@@ -44,6 +44,7 @@ def test_the_queue_is_created_and_each_job_has_a_key(broker, client):
     first, second, third = tasks.queue.scan()
     assert [first.text(), second.text()] == ['{"name":"Zoë"}', '{"name":"b","greeting":"Hi"}']
     assert len({first.key, second.key} - {None}) == 2
+    assert first.key.startswith("hq-any-") and second.key.startswith("hq-any-")
     assert (third.topic, third.key, third.headers["h"]) == ("greet", "acme", b"v")
     assert tasks.queue.explain(receipt).id == first.id
 

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -70,6 +71,75 @@ def test_arguments_arrive_inside_the_hook(client):
     assert tasks.state is State.STOPPED
 
 
+def test_a_key_runs_as_many_jobs_as_its_limit(client):
+    tasks = Tasks("new", client=client, partitions=1)
+    started = []
+    gate = threading.Event()
+
+    @tasks.task
+    def export():
+        started.append(current_message().key)
+        gate.wait(TIMEOUT)
+
+    for _ in range(6):
+        export.using(key="acme").enqueue()
+    with running(tasks, options={"concurrency-per-key": 3, "keyless": "parallel"}):
+        wait(lambda: len(started) >= 3)
+        export.using(key="globex").enqueue()
+        wait(lambda: "globex" in started)
+        assert started == ["acme", "acme", "acme", "globex"]
+        gate.set()
+        wait(lambda: len(started) == 7)
+
+
+def test_a_job_passes_the_backlog_of_another_task(client):
+    tasks = Tasks("new", client=client, partitions=1)
+    started = []
+
+    @tasks.task
+    def newsletter():
+        started.append("newsletter")
+        # Quick jobs could all fit into one batch.
+        time.sleep(0.1)
+
+    @tasks.task
+    def reset():
+        started.append("reset")
+
+    for _ in range(100):
+        newsletter.enqueue()
+    reset.enqueue()
+    with running(tasks, concurrency=2):
+        wait(lambda: "reset" in started)
+    assert started.index("reset") < 50
+
+
+@pytest.mark.parametrize("limit", [1, "unlimited"])
+def test_the_jobs_of_one_name_never_overlap(client, limit):
+    tasks = Tasks("new", client=client, partitions=1)
+    started = []
+    gate = threading.Event()
+
+    @tasks.task
+    def report(name):
+        started.append(name)
+        gate.wait(TIMEOUT)
+
+    def release(name):
+        report.using(name=name, delay=0.001).enqueue(name)
+
+    with running(tasks, options={"concurrency-per-key": limit}):
+        release("daily")
+        wait(lambda: started)
+        release("daily")
+        wait(lambda: len(list(tasks.queue.scan())) == 2)
+        release("weekly")
+        wait(lambda: "weekly" in started)
+        assert started == ["daily", "weekly"]
+        gate.set()
+        wait(lambda: len(started) == 3)
+
+
 def test_outcomes(broker, queue, tasks):
     attempts = []
 
@@ -108,7 +178,9 @@ def test_a_job_that_times_out_on_its_last_attempt_does_not_run_again(broker, que
         await asyncio.Event().wait()
 
     hang.enqueue()
-    with running(tasks, options={**QUICK, "max-run-time": "1s"}):
+    with running(tasks, options=QUICK):
+        wait(lambda: attempts)
+        broker.run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
         assert "task hang has used up its attempts (1)" in dead_letters(broker, 1)
     assert attempts == [1]
 
@@ -124,7 +196,7 @@ def test_an_unknown_task_waits_for_a_newer_worker(broker, client, tasks):
     assert attempts == [1]
 
 
-def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(tasks):
+def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(broker, tasks):
     loops = []
     cancelled = threading.Event()
 
@@ -139,9 +211,10 @@ def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(tasks):
 
     hang.enqueue(True)
     hang.enqueue(False)
-    with running(tasks, options={"max-run-time": "1s", "max-attempts": 1}):
-        assert cancelled.wait(TIMEOUT)
+    with running(tasks, options={"max-attempts": 1}):
         wait(lambda: len(loops) >= 2)
+        broker.run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
+        assert cancelled.wait(TIMEOUT)
     assert len(set(loops)) == 1
 
 

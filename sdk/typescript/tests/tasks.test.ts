@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Busy, Tasks, type TasksOptions, type WorkerOptions } from "hqueue-sdk";
 import { startProxy } from "./proxy";
 import { all, atEnd, Broker, directory, hqueue, Lines, until } from "./support";
@@ -35,8 +36,43 @@ test("jobs have the format that the other languages use", async (t) => {
   assert.ok(stored.every((message) => message.topic === "mail" && message.text() === '{"to":"a"}'));
   const keys = new Set(stored.map((message) => message.key));
   assert.deepEqual([keys.size, keys.has("given"), keys.has("named"), keys.has(undefined)], [4, true, true, false]);
+  assert.equal(stored.filter((message) => message.key?.startsWith("hq-any-")).length, 2);
   await mail.enqueue({ to: "a" }, { name: "later", delayMs: HOUR_MS });
   assert.deepEqual([await tasks.cancel({ name: "later" }), await tasks.cancel({ name: "later" })], [true, false]);
+});
+
+test("a key runs as many jobs as its limit", async (t) => {
+  const tasks = define(t, { client: (await Broker.start(t)).client(), partitions: 1 });
+  const started: string[] = [];
+  let isOpen = false;
+  const mail = tasks.task("mail", async ({ to }: { to: string }) => {
+    started.push(to);
+    await until("the gate", () => isOpen);
+  });
+  for (let n = 0; n < 6; n++) await mail.enqueue({ to: "acme" }, { key: "acme" });
+  await work(tasks, { options: { "concurrency-per-key": 3, keyless: "parallel" } });
+  await until("three jobs", () => started.length >= 3);
+  await mail.enqueue({ to: "globex" }, { key: "globex" });
+  await until("the other key", () => started.includes("globex"));
+  isOpen = true;
+  assert.deepEqual(started, ["acme", "acme", "acme", "globex"]);
+  await until("the other jobs", () => started.length === 7);
+});
+
+test("a job passes the backlog of another task", async (t) => {
+  const tasks = define(t, { client: (await Broker.start(t)).client(), partitions: 1 });
+  const started: string[] = [];
+  const newsletter = tasks.task("newsletter", async () => {
+    started.push("newsletter");
+    // Quick jobs could all fit into one batch.
+    await sleep(100);
+  });
+  const reset = tasks.task("reset", () => started.push("reset"));
+  for (let n = 0; n < 100; n++) await newsletter.enqueue();
+  await reset.enqueue();
+  await work(tasks, { concurrency: 2 });
+  await until("the reset", () => started.includes("reset"));
+  assert.ok(started.indexOf("reset") < 50, `${started.indexOf("reset")} jobs went first`);
 });
 
 test("each kind of bad job has its outcome", async (t) => {
@@ -179,7 +215,8 @@ test("a recording validates like a broker's client, and follows names", async ()
 });
 
 test("a job that times out on its last attempt does not run again", async (t) => {
-  const tasks = define(t, { client: (await Broker.start(t)).client() });
+  const broker = await Broker.start(t);
+  const tasks = define(t, { client: broker.client() });
   let runs = 0;
   const slow = tasks.task(
     "slow",
@@ -190,8 +227,10 @@ test("a job that times out on its last attempt does not run again", async (t) =>
     },
     { attempts: 1 },
   );
-  await work(tasks, { options: { "max-run-time": "1s", "retry-min": "10ms", "retry-max": "20ms" } });
+  await work(tasks, { options: { "retry-min": "10ms", "retry-max": "20ms" } });
   const receipt = await slow.enqueue();
+  await until("the start", () => runs > 0);
+  await broker.run("set_subscriber", "jobs", "tasks", "--max-run-time", "1s");
   await until("the dead letter", async () => (await tasks.queue.explain(receipt)).subscribers[0].state === "dead_lettered");
   assert.equal(runs, 1);
 });

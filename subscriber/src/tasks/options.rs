@@ -24,8 +24,8 @@ impl JobOptions {
         Self::default()
     }
 
-    /// Jobs with the same key run one at a time, in order. Without a key, or with an empty one, a job has its name as its key, or else
-    /// a random one.
+    /// Jobs with the same key run one at a time, in order, unless the subscriber has a higher `concurrency-per-key`. A missing or empty
+    /// key means the job's name. A job with neither runs in parallel with the rest of its task.
     #[must_use]
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::slice;
 use std::time::{Duration, SystemTime};
 
+use hqueue_protocol::key::INVENTED_KEY_PREFIX;
 use serde::Serialize;
 
 use super::{JobOptions, Task, argument};
@@ -30,7 +31,7 @@ impl JobPut {
         let message = NewMessage::new(task.name(), argument::encode(task.name(), argument)?);
         let key = match options.identity() {
             Some((key, _)) => key.to_owned(),
-            None => options.key.clone().filter(|key| !key.is_empty()).unwrap_or_else(random_key),
+            None => options.key.clone().filter(|key| !key.is_empty()).unwrap_or_else(invent_key),
         };
         let mut publish = publish_options(&options);
         publish.0.key = Some(key.clone().into());
@@ -78,6 +79,10 @@ fn publish_options(options: &JobOptions) -> PublishOptions {
     publish = options.cron.iter().fold(publish, PublishOptions::cron);
     publish = options.time_zone.iter().fold(publish, PublishOptions::time_zone);
     options.every.into_iter().fold(publish, PublishOptions::every)
+}
+
+fn invent_key() -> String {
+    format!("{INVENTED_KEY_PREFIX}{}", random_key())
 }
 
 /// A collision would lose a job. `RandomState` is seeded by the operating system, whereas `fastrand` uses the clock or the application's seed.

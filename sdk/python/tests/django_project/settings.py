@@ -20,7 +20,12 @@ TASKS = {
     "default": {
         "BACKEND": BACKEND,
         "QUEUES": ["default", "mail"],
-        "OPTIONS": {"queue_prefix": "shop-", "partitions": 1, "imports": ["shop.reports"], "subscription": {"retry-min": "10ms"}},
+        "OPTIONS": {
+            "queue_prefix": "shop-",
+            "partitions": 1,
+            "imports": ["shop.reports"],
+            "subscription": {"retry-min": "10ms", "concurrency-per-key": 3, "keyless": "parallel"},
+        },
     },
     "outbox": {"BACKEND": BACKEND, "QUEUES": ["default", "mail"], "OPTIONS": {"queue_prefix": "shop-", "outbox": "default"}},
 }

@@ -13,6 +13,8 @@ import type { EnqueueOptions } from "./task";
 
 /** The last try has to fall within the default deduplication window of two minutes. */
 const MAX_TIMEOUT_MS = 60_000;
+/** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
+const INVENTED_KEY_PREFIX = "hq-any-";
 
 export function checkTimeout(timeoutMs: number): number {
   return checkNumber("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
@@ -48,7 +50,7 @@ export class Sender {
 
   put(task: string, value: string, options: EnqueueOptions): Promise<Receipt> {
     const client = this.#client();
-    const unique = randomUUID();
+    const unique = INVENTED_KEY_PREFIX + randomUUID();
     const put = {
       ...options,
       key: keyOf(options.key, options.name ?? unique),

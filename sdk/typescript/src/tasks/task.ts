@@ -25,7 +25,7 @@ export interface TaskOptions<Args> {
 /** A schedule that `Tasks.run` declares, for a task without arguments. */
 export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
 
-/** Without a key, a job with a name uses that as its key, and any other job gets a random one. */
+/** Without a key, a job with a name uses that as its key, and any other job runs in parallel with the rest of its task. */
 export type EnqueueOptions = Omit<PutOptions, "partition" | "idempotencyKey">;
 
 export interface Task<Args, Result = unknown> {

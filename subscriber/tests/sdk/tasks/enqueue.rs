@@ -21,6 +21,7 @@ async fn a_job_is_a_json_object_with_a_key_in_a_queue_that_is_created() {
 
     let [greet, report, keyed] = &stored(&tasks).await[..] else { panic!("expected three jobs") };
     assert_eq!([&greet.topic, &greet.value, &report.value], ["greet", r#"{"name":"a"}"#, "{}"]);
+    assert!(greet.key().unwrap().starts_with(b"hq-any-"));
     assert_ne!(greet.key().unwrap(), report.key().unwrap());
     assert_eq!(keyed.key().unwrap(), "acme");
     assert_eq!(tasks.queue().await.unwrap().explain(first.partition, first.ids[0]).await.unwrap().state, "stored");

@@ -1,6 +1,7 @@
 //! The task layer.
 
 mod enqueue;
+mod fairness;
 mod grants;
 mod recording;
 mod schedules;

@@ -1,4 +1,8 @@
 """A backend for Django's Tasks framework, and the command `hqueue_worker`. docs/django.md has the settings.
 
-This module imports nothing, because Django loads it before the task framework is ready.
+This module imports nothing from Django, which loads it before the task framework is ready.
 """
+
+from ._key import key
+
+__all__ = ["key"]

@@ -1,6 +1,5 @@
 """The backend to name in the TASKS setting."""
 
-import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,8 +9,10 @@ from django.utils import timezone
 
 from ..tasks import _arguments
 from ..tasks._request import Request
+from ..tasks._sender import invent_key
 from . import _outbox
 from ._framework import backends, base, signals
+from ._key import current_key
 from ._lookup import ID_HEADER, find_task, signature_of
 from ._settings import Settings
 
@@ -37,7 +38,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
             raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
         result = base.TaskResult(
             task=task,
-            id=uuid.uuid4().hex,
+            id=invent_key(),
             status=base.TaskResultStatus.READY,
             enqueued_at=timezone.now(),
             started_at=None,
@@ -69,10 +70,11 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
 
 
 def _request(result: Any) -> Request:
-    """The id is also the key, so that it shows in the lists of jobs."""
+    """The worker reads the id from the header, because it is the key only if the application gives none."""
     task = result.task
     run_after = task.run_after
     if run_after is not None and timezone.is_naive(run_after):
         run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
     value = _arguments.encode(task.module_path, signature_of(task), result.args, result.kwargs)
-    return Request(task=task.module_path, value=value, key=result.id, headers={ID_HEADER: result.id}, deliver_at=run_after)
+    key = current_key.get() or result.id
+    return Request(task=task.module_path, value=value, key=key, headers={ID_HEADER: result.id}, deliver_at=run_after)

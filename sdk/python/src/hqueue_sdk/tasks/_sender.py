@@ -31,6 +31,11 @@ def client_timeout(retry_for: float) -> float:
     return min(max(retry_for, _MIN_TIMEOUT_SECONDS), _TRY_SECONDS)
 
 
+def invent_key() -> str:
+    """The prefix tells a broker that the job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ."""
+    return f"hq-any-{uuid.uuid4().hex}"
+
+
 class Sender:
     def __init__(self, name: str, client: Client | None, partitions: int, ttl: float | timedelta, retry_for: float) -> None:
         if client is not None and not isinstance(client, Client):
@@ -64,12 +69,12 @@ class Sender:
             return call(self.client.ensure_queue(self.name, partitions=self._partitions, ttl=self._ttl))
 
     def put(self, request: Request) -> Receipt:
-        unique = uuid.uuid4().hex
+        unique = invent_key()
         return self._retrying(lambda: self.with_queue(lambda queue: _put(queue, request, unique)), request.repeatable_for() - _TRY_SECONDS)
 
     def put_once(self, request: Request) -> Receipt:
         """Neither retries nor creates a missing queue."""
-        return _put(self.queue, request, uuid.uuid4().hex)
+        return _put(self.queue, request, invent_key())
 
     def cancel(self, name: str, key: Data | None) -> bool:
         try:

@@ -72,9 +72,9 @@ class Task(Enqueuer[P], Generic[P, R_co]):
         time_zone: str | None = None,
         every: float | timedelta | None = None,
     ) -> Enqueuer[P]:
-        """Returns a way to enqueue with these arguments of `Queue.put`. Jobs with the same `key` run one at a time, in order.
+        """Returns a way to enqueue with these arguments of `Queue.put`. By default, jobs with the same `key` run one at a time, in order.
 
-        Without a key, a job with a `name` uses that as its key, and any other job gets a random one.
+        Without a key, a job with a `name` uses that as its key, and any other job runs in parallel with the rest of its task.
         """
         request = Request(
             task=self.name,

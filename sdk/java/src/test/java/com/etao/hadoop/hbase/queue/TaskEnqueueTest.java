@@ -82,6 +82,7 @@ class TaskEnqueueTest {
     assertEquals(List.of("mail", "{\"to\":\"a\"}", job.getKey(), "acme"),
         List.of(text(first.getTopic()), first.getText(), text(first.getKey()), text(first.getHeaders().get("tenant"))));
     assertEquals(first.getId(), job.explain().getId());
+    assertTrue(job.getKey().startsWith("hq-any-"), job.getKey());
     assertNotEquals(job.getKey(), mail.enqueue(Mail.to("a")).getKey());
     assertEquals(2, client.queue(name).getPartitionCount());
   }

@@ -22,6 +22,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import java.util.stream.Collectors;
 import org.junit.jupiter.api.AfterEach;
@@ -85,6 +86,40 @@ class TaskWorkerTest {
   }
 
   @Test
+  void aKeyRunsAsManyJobsAsItsLimit() throws Exception {
+    CountDownLatch gate = new CountDownLatch(1);
+    for (int n = 0; n < 6; n++) {
+      mail.enqueue(Mail.to("acme"), new JobOptions().setKey("acme"));
+    }
+    tasks.worker().setOption("concurrency-per-key", "3").setOption("keyless", "parallel").handle(mail, argument -> {
+      ran.add(argument.to);
+      gate.await();
+    }).start();
+    await(() -> ran.size() >= 3);
+    mail.enqueue(Mail.to("globex"), new JobOptions().setKey("globex"));
+    await(() -> ran.contains("globex"));
+    assertEquals(List.of("acme", "acme", "acme", "globex"), ran);
+    gate.countDown();
+    await(() -> ran.size() == 7);
+  }
+
+  @Test
+  void aJobPassesTheBacklogOfAnotherTask() throws Exception {
+    Task<Mail> reset = tasks.define("reset", Mail.class);
+    for (int n = 0; n < 100; n++) {
+      mail.enqueue(Mail.to("a"));
+    }
+    reset.enqueue(Mail.to("a"));
+    tasks.worker().setConcurrency(2).handle(reset, argument -> ran.add("reset")).handle(mail, argument -> {
+      ran.add("mail");
+      // Quick jobs could all fit into one batch.
+      Thread.sleep(100);
+    }).start();
+    await(() -> ran.contains("reset"));
+    assertTrue(ran.indexOf("reset") < 50, ran.indexOf("reset") + " jobs went first");
+  }
+
+  @Test
   void anUnknownTaskWaitsForANewerWorker() throws Exception {
     Task<Void> sms = tasks.define("sms", Void.class);
     sms.enqueue(null);
@@ -120,13 +155,16 @@ class TaskWorkerTest {
   @Test
   void aJobThatTimesOutOnItsLastAttemptDoesNotRunAgain() throws Exception {
     Task<Void> once = tasks.define("once", Void.class, 1);
-    tasks.worker().setOption("max-run-time", "1s").setOption("retry-min", "10ms").handle(once, (none, message) -> {
+    tasks.worker().setOption("retry-min", "10ms").handle(once, (none, message) -> {
       ran.add("attempt " + message.getAttempt());
       await(message::isAbandoned);
       // Returning would consume the job, and the retry would be acknowledged without running.
       throw new InterruptedException("abandoned");
     }).start();
-    awaitState("dead_lettered", once.enqueue(null).getReceipt());
+    PutResult receipt = once.enqueue(null).getReceipt();
+    await(() -> !ran.isEmpty());
+    BROKER.run("set_subscriber", name, "tasks", "--max-run-time", "1s");
+    awaitState("dead_lettered", receipt);
     assertEquals(List.of("attempt 1"), ran);
     String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
     assertTrue(letters.contains("task once has used up its attempts (1)"), letters);

@@ -12,6 +12,9 @@ import java.util.UUID;
 
 /** A job that has been enqueued or {@link Tasks#record recorded}. An option that was not set is null. */
 public final class Job {
+  /** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
+  private static final String INVENTED_KEY_PREFIX = "hq-any-";
+
   final Task<?> task;
   final JobOptions options;
   private final String key;
@@ -25,8 +28,7 @@ public final class Job {
     if (options.name != null) {
       key = Limits.keyOfNamed(options.name, options.key);
     } else {
-      // Messages without a key count as one key, so they would hold each other up.
-      key = options.key != null ? options.key : UUID.randomUUID().toString();
+      key = options.key != null ? options.key : INVENTED_KEY_PREFIX + UUID.randomUUID();
     }
     Message built = new Message(task.getName(), json);
     for (Map.Entry<String, String> header : options.headers.entrySet()) {
@@ -45,7 +47,7 @@ public final class Job {
     return message;
   }
 
-  /** The key that was given, or else the job's name, or else a random one. */
+  /** The key that was given, or else the job's name, or else a random one that starts with {@code hq-any-}. */
   public String getKey() {
     return key;
   }

@@ -25,7 +25,10 @@ public final class JobOptions {
   Duration every;
   final Map<String, String> headers = new LinkedHashMap<>();
 
-  /** Jobs with the same key run one at a time, in order. Without a key, or with an empty one, a job gets its name or else a random key. */
+  /**
+   * Jobs with the same key run one at a time, in order, unless the subscriber has a higher {@code concurrency-per-key}. A missing or empty
+   * key means the job's name. A job with neither runs in parallel with the rest of its task.
+   */
   public JobOptions setKey(String key) {
     this.key = key.isEmpty() ? null : key;
     return this;
