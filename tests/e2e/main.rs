@@ -58,6 +58,7 @@ mod names_and_values;
 mod notify;
 mod operator_settings;
 mod options_in_code;
+mod parallel_keys;
 mod pause_and_seek;
 mod positions;
 mod publish;

@@ -9,6 +9,7 @@ use hqueue_storage::store::{MessageStore, StoreError};
 use hqueue_tests::Cluster;
 use hqueue_tests::cluster::SHORT;
 use hqueue_tests::hbase::HBase;
+use hqueue_tests::parallel_key::ParallelKey;
 use hqueue_tests::waiting::Waits;
 use tokio::time::Instant;
 
@@ -58,4 +59,15 @@ fn waits_survive_a_failover() {
     cluster.brokers[victim].kill();
     waits.check_survived(&cluster.brokers[1 - victim]);
     waits.finish(&cluster.brokers[1 - victim]);
+}
+
+#[test]
+fn the_waits_of_a_parallel_key_survive_a_handover() {
+    let mut cluster = Cluster::in_hbase(2, SHORT, HBase::shared().gateway());
+    cluster.brokers[0].create("q", 1);
+    cluster.wait_until_owned("q", 1);
+    let key = ParallelKey::begin(&cluster.brokers[0]);
+    let owner = cluster.owner("q", 0).unwrap();
+    cluster.brokers[owner].stop();
+    key.finish(&cluster.brokers[1 - owner]);
 }

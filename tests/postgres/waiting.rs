@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hqueue_storage::delayed::{Change, DelayTable};
 use hqueue_storage::store::{MessageStore, StoreError};
 use hqueue_tests::cluster::{SESSION, SHORT};
+use hqueue_tests::parallel_key::ParallelKey;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::waiting::Waits;
 use hqueue_tests::{PATIENCE, wait};
@@ -124,4 +125,16 @@ fn a_truncation_counts_what_was_waiting_or_unread() {
     wait("nothing is left", PATIENCE, || broker.subscription("q", "s").0.lag_messages == Some(0));
     let status = broker.subscription("q", "s").0;
     assert_eq!((status.total_skipped, status.total_expired), (Some(8), Some(0)));
+}
+
+#[test]
+fn the_waits_of_a_parallel_key_survive_a_handover() {
+    let url = Postgres::shared_url();
+    let mut brokers = start([&url, &url], SESSION);
+    brokers[0].create("q", 1);
+    wait_until_even(&brokers, "q");
+    let key = ParallelKey::begin(&brokers[0]);
+    let owner = usize::from(owners(&brokers[0], "q").unwrap() == [name(&brokers[1])]);
+    brokers[owner].stop();
+    key.finish(&brokers[1 - owner]);
 }

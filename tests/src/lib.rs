@@ -35,6 +35,7 @@ pub mod message;
 mod metrics;
 pub mod openmetrics;
 pub mod order;
+pub mod parallel_key;
 mod port;
 pub mod postgres;
 pub mod raw;
