@@ -287,7 +287,12 @@ struct TRegistration {
   /** The jobs that the worker still holds. A broker ignores those of other brokers' partitions, and cancels those that it has given up. */
   15: optional list<TRunningJob> running,
   /** The filter of a new subscriber. An existing one must have the same topics and filter. Requires a method of HQueueFilterService. */
-  16: optional TFilter filter
+  16: optional TFilter filter,
+  /**
+   * The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
+   * overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
+   */
+  17: optional bool runsTasks
 }
 
 struct TRegistered {

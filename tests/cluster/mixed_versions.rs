@@ -128,7 +128,7 @@ fn the_second_release_blocks_only_what_is_newer() {
         run(&cluster.brokers[0], &format!("set_subscriber q s --{option} {value}")).refused(1, &[option, "upgrade broker old"]);
     }
     let options = Some([("ordering".to_owned(), "key".to_owned())].into());
-    let worker = TRegistration { worker_i_d: Some("w".to_owned()), options, ..registration("tasks", "127.0.0.1:1") };
+    let worker = TRegistration { runs_tasks: Some(true), options, ..registration("tasks", "127.0.0.1:1") };
     cluster.brokers[0].gateway().subscribe("q".into(), worker).expect("its defaults need no upgrade");
     assert_eq!(run(&cluster.brokers[0], "definitions q").err, "");
     for line in [LONG_BACKOFF, "add_subscriber q late --retry-min 2h --retry-max 2h"] {

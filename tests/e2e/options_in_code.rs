@@ -51,15 +51,16 @@ fn an_invalid_option_stops_a_new_process_but_not_a_running_one() {
 fn only_a_new_subscriber_for_tasks_gives_up_at_the_ttl() {
     let broker = Broker::start();
     broker.create("q", 1);
-    let attach_worker = |name: &str, options: &[(&str, &str)]| {
+    let attach_worker = |name: &str, runs_tasks: Option<bool>, options: &[(&str, &str)]| {
         let worker = TRegistration { subscriber: Some(name.into()), worker_i_d: Some("w".to_owned()), ..request(options) };
-        assert_eq!(attach(&broker, worker).unwrap().1.warnings, None);
+        assert_eq!(attach(&broker, TRegistration { runs_tasks, ..worker }).unwrap().1.warnings, None);
         broker.subscription("q", name).0.options.unwrap()["give-up-after"].clone()
     };
-    assert_eq!(attach_worker("s", &[]), "never");
-    assert_eq!(attach_worker("tasks", &[]), "ttl");
-    broker.run(&["set_subscriber", "q", "tasks", "--give-up-after", "never"]).text();
-    assert_eq!(attach_worker("tasks", &[]), "never");
-    broker.run(&["delete_subscriber", "q", "tasks", "--yes"]).text();
-    assert_eq!(attach_worker("tasks", &[("give-up-after", "3d")]), "3d");
+    assert_eq!(attach_worker("s", Some(false), &[]), "never");
+    assert_eq!(attach_worker("tasks", None, &[]), "never");
+    assert_eq!(attach_worker("jobs", Some(true), &[]), "ttl");
+    broker.run(&["set_subscriber", "q", "jobs", "--give-up-after", "never"]).text();
+    assert_eq!(attach_worker("jobs", Some(true), &[]), "never");
+    broker.run(&["delete_subscriber", "q", "jobs", "--yes"]).text();
+    assert_eq!(attach_worker("jobs", Some(true), &[("give-up-after", "3d")]), "3d");
 }

@@ -173,23 +173,25 @@ fn a_job_that_is_not_adopted_holds_its_worker_while_it_may_still_run() {
 #[test]
 fn only_a_new_subscriber_for_tasks_is_parallel_by_default() {
     let broker = start("");
-    let keyless_after_attaching = |name: &str, options: &[(&str, &str)]| {
+    let keyless_after_attaching = |runs_tasks: Option<bool>, options: &[(&str, &str)]| {
         let options = Some(options.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect());
-        let (_, attached) = Stream::try_attach(&broker, "w", TRegistration { options, ..worker(name, "w") }).unwrap();
+        let request = TRegistration { options, runs_tasks, ..worker("tasks", "w") };
+        let (_, attached) = Stream::try_attach(&broker, "w", request).unwrap();
         assert!(attached.warnings.unwrap_or_default().is_empty());
-        broker.subscription("q", name).0.options.unwrap()["keyless"].clone()
+        broker.subscription("q", "tasks").0.options.unwrap()["keyless"].clone()
     };
     let by_key = ("ordering", "key");
-    assert_eq!(keyless_after_attaching("other", &[by_key]), "ordered");
+    assert_eq!(keyless_after_attaching(None, &[by_key]), "ordered");
+    run(&broker, "delete_subscriber q tasks --yes").text();
     for options in [&[("ordering", "none")][..], &[by_key, ("Keyless", "ordered")]] {
-        assert_eq!(keyless_after_attaching("tasks", options), "ordered");
+        assert_eq!(keyless_after_attaching(Some(true), options), "ordered");
         run(&broker, "delete_subscriber q tasks --yes").text();
     }
-    assert_eq!(keyless_after_attaching("tasks", &[by_key]), "parallel");
+    assert_eq!(keyless_after_attaching(Some(true), &[by_key]), "parallel");
     run(&broker, "set_subscriber q tasks --ordering none").text();
     run(&broker, "set_subscriber q tasks --keyless parallel").refused(1, &["--ordering key"]);
     run(&broker, "set_subscriber q tasks --ordering key").text();
-    assert_eq!(keyless_after_attaching("tasks", &[by_key]), "ordered");
+    assert_eq!(keyless_after_attaching(Some(true), &[by_key]), "ordered");
 }
 
 #[test]

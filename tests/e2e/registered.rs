@@ -29,6 +29,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         worker_i_d: None,
         running: None,
         filter: None,
+        runs_tasks: None,
     }
 }
 

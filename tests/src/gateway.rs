@@ -166,6 +166,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         worker_i_d: None,
         running: None,
         filter: None,
+        runs_tasks: None,
     }
 }
 

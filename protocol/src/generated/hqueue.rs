@@ -1934,10 +1934,13 @@ pub struct TRegistration {
   pub running: Option<Vec<TRunningJob>>,
   /// The filter of a new subscriber. An existing one must have the same topics and filter. Requires a method of HQueueFilterService.
   pub filter: Option<TFilter>,
+  /// The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
+  /// overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
+  pub runs_tasks: Option<bool>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -1955,6 +1958,7 @@ impl TRegistration {
       worker_i_d: worker_i_d.into(),
       running: running.into(),
       filter: filter.into(),
+      runs_tasks: runs_tasks.into(),
     }
   }
 }
@@ -1978,6 +1982,7 @@ impl TSerializable for TRegistration {
     let mut f_14: Option<String> = None;
     let mut f_15: Option<Vec<TRunningJob>> = None;
     let mut f_16: Option<TFilter> = None;
+    let mut f_17: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2081,6 +2086,10 @@ impl TSerializable for TRegistration {
           let val = TFilter::read_from_in_protocol(i_prot)?;
           f_16 = Some(val);
         },
+        17 => {
+          let val = i_prot.read_bool()?;
+          f_17 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2105,6 +2114,7 @@ impl TSerializable for TRegistration {
       worker_i_d: f_14,
       running: f_15,
       filter: f_16,
+      runs_tasks: f_17,
     };
     Ok(ret)
   }
@@ -2213,6 +2223,11 @@ impl TSerializable for TRegistration {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.runs_tasks {
+      o_prot.write_field_begin(&TFieldIdentifier::new("runsTasks", TType::Bool, 17))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2237,6 +2252,7 @@ impl Default for TRegistration {
       worker_i_d: Some("".to_owned()),
       running: Some(Vec::new()),
       filter: None,
+      runs_tasks: Some(false),
     }
   }
 }

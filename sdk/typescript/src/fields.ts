@@ -105,6 +105,7 @@ export const REGISTRATION_OPTIONS = 13;
 export const REGISTRATION_WORKER_ID = 14;
 export const REGISTRATION_RUNNING = 15;
 export const REGISTRATION_FILTER = 16;
+export const REGISTRATION_RUNS_TASKS = 17;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;

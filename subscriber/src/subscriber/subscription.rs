@@ -75,6 +75,7 @@ impl Subscription {
             worker_i_d: None,
             running: None,
             filter: None,
+            runs_tasks: None,
         }
     }
 }

@@ -107,7 +107,7 @@ impl Worker {
         let known = dispatcher.names();
         let subscription = Subscription::new(SUBSCRIBER).from(Position::Earliest);
         let mut subscriber =
-            queue.create_subscriber(subscription, Listeners::one(dispatcher)).attach().ordering(DeliveryOrder::Key);
+            queue.create_subscriber(subscription, Listeners::one(dispatcher)).attach().for_tasks().ordering(DeliveryOrder::Key);
         subscriber = concurrency.into_iter().fold(subscriber, HQueueSubscriber::connections);
         subscriber = options.into_iter().fold(subscriber, |subscriber, (name, value)| subscriber.option(name, value));
         let work = Box::pin(async {

@@ -22,9 +22,6 @@ use crate::peer::calls::Narrowing;
 use crate::reconcile::{shown_until, unapplied_options};
 use crate::refusal::Refusal;
 
-/// The subscriber to which the task layer of every SDK attaches its workers.
-const TASKS_SUBSCRIBER: &str = "tasks";
-
 /// The subscription that a registration asks for.
 #[derive(Debug)]
 pub struct Wanted {
@@ -61,7 +58,7 @@ impl Wanted {
         };
         record.options.filter = filters::of_subscriber(request.filter)?;
         check_size(&record)?;
-        let runs_tasks = name == TASKS_SUBSCRIBER && request.worker_i_d.is_some();
+        let runs_tasks = request.runs_tasks.unwrap_or_default();
         Ok(Self { name, record, options: request.options.unwrap_or_default(), is_returning, runs_tasks, start, partition_starts })
     }
 

@@ -131,6 +131,7 @@ const (
 	RegistrationWorkerID                = 14
 	RegistrationRunning                 = 15
 	RegistrationFilter                  = 16
+	RegistrationRunsTasks               = 17
 )
 
 // TRegistered

@@ -103,6 +103,8 @@ async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
             && format!("{:?}", admin.subscriber_status("jobs", "tasks").await).contains("unknown task report")
     };
     old.run(eventually("the later job has run", passed)).await.unwrap();
+    let status = admin.subscriber_status("jobs", "tasks").await.unwrap().unwrap();
+    assert_eq!(status.options.unwrap()["keyless"], "parallel");
 
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&attempts);

@@ -109,6 +109,7 @@ final class FieldIds {
   static final int REGISTRATION_WORKER_ID = 14;
   static final int REGISTRATION_RUNNING = 15;
   static final int REGISTRATION_FILTER = 16;
+  static final int REGISTRATION_RUNS_TASKS = 17;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
