@@ -248,3 +248,27 @@ impl<'a> Reader<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_follows_what_earlier_releases_read() {
+        let timeline = Timeline { instant: Instant::now(), time: 0 };
+        let cases: [(&[u8], &[u8], _, _); 6] = [
+            (b"\x02\x00", b"", Kind::Key, Some(&b""[..])),
+            (b"\x02\x00", b"\x00", Kind::Parallel, None),
+            (b"\x02\x01k", b"\x00", Kind::Parallel, Some(b"k")),
+            (b"\x02\x01k", b"\x01", Kind::Named, Some(b"k")),
+            (b"\x00", b"\x02\x00", Kind::Detached, None),
+            (b"\x00", b"\x02\x01k", Kind::Detached, Some(b"k")),
+        ];
+        for (encoded_kind, role, kind, key) in cases {
+            let row = [&[0, 9, 9, 1, 0, 0, 0, 0], encoded_kind, &[0, 9, 1, 0, 0, 1, 0, 1, 0, 1, 0], role].concat();
+            let (lane, epoch) = decode_lane(&row, timeline).unwrap();
+            assert_eq!((lane.kind, lane.key()), (kind, key));
+            assert_eq!(encode_lane(&lane, lane.stored.unwrap(), &[lane.backlog.head()], epoch, timeline), row);
+        }
+    }
+}

@@ -47,7 +47,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
         return;
     }
     let mut staying = largest_waiting(lanes);
-    staying.extend(lanes.index().oldest().map(|(_, id)| id));
+    // The checkpoint needs the oldest lane. One whose first run is not loaded can have the same place as another.
+    let oldest = lanes.index().oldest().map(|(place, _)| place);
+    staying.extend(lanes.index().by_place(0).take_while(|(place, _)| Some(*place) == oldest).map(|(_, id)| id));
     let mut evict_last_first = |lanes: &mut Lanes, ids: Vec<LaneId>, may_leave: &dyn Fn(&Lanes, LaneId) -> bool| {
         for id in ids.into_iter().rev().filter(|id| !staying.contains(id)) {
             if lanes.index().tally().bytes <= target {
