@@ -77,7 +77,7 @@ type registration struct {
 	consumerID string
 }
 
-func newRegistration(subscriber string, options SubscribeOptions) registration {
+func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool) registration {
 	fields := wire.Fields{}.String(wire.RegistrationSubscriber, subscriber).
 		String(wire.RegistrationAddress, "").
 		NoI16s(wire.RegistrationPartitions).
@@ -85,6 +85,7 @@ func newRegistration(subscriber string, options SubscribeOptions) registration {
 		String(wire.RegistrationConnections, strconv.Itoa(cmp.Or(options.Concurrency, defaultConcurrency))).
 		Flag(wire.RegistrationConnectionsIsDefault, options.Concurrency == 0).
 		Map(wire.RegistrationOptions, options.Options).
+		Flag(wire.RegistrationRunsTasks, runsTasks).
 		String(wire.RegistrationWorkerID, rand.Text())
 	fields, method := options.Filter.appendTo(fields, wire.RegistrationTopics, wire.RegistrationFilter, "attach")
 	return registration{method: method, fields: fields, consumerID: newConsumerID()}

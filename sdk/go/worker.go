@@ -46,7 +46,7 @@ func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler
 		queue:           q,
 		subscriber:      subscriber,
 		handler:         handler,
-		registration:    newRegistration(subscriber, options),
+		registration:    newRegistration(subscriber, options, ctx.Value(worker.TasksKey{}) == q),
 		followsOperator: options.Concurrency == 0,
 		changed:         make(chan struct{}, 1),
 		done:            make(chan struct{}),

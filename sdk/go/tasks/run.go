@@ -8,6 +8,7 @@ import (
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/backoff"
+	internal "hqueue.invalid/sdk/go/internal/worker"
 )
 
 const (
@@ -58,7 +59,7 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 	var worker *hqueue.Worker
 	err = r.untilAnswered(ctx, func() (err error) {
 		worker, err = withQueue(ctx, r, client, func(queue *hqueue.Queue) (*hqueue.Worker, error) {
-			return queue.StartWorker(ctx, subscriber, r.handle, subscription)
+			return queue.StartWorker(context.WithValue(ctx, internal.TasksKey{}, queue), subscriber, r.handle, subscription)
 		})
 		return err
 	})

@@ -108,6 +108,9 @@ func TestEachKindOfJobGetsItsOutcome(t *testing.T) {
 	if calls.Count(`after {"to":"panic"}`) != 2 || !strings.Contains(broker.Run("attempts", "q", "tasks", "--trace"), "tasks_test.go") {
 		t.Error("the hook or the trace has missed the panic:", &calls)
 	}
+	if stored := broker.Run("definitions", "q"); !strings.Contains(stored, `keyless = "parallel"`) {
+		t.Error("the subscriber lacks the defaults for tasks:", stored)
+	}
 	testbed.Until(t, "the deferral", func() bool { return strings.Contains(broker.Run("status", "q"), "unknown task new") })
 	tasks.Define[struct{}](jobs, "new").Handle(func(context.Context, struct{}) error { return nil }, tasks.HandleOptions{Attempts: 1})
 	waitFor(t, queue, unknown, "delivered")

@@ -136,6 +136,7 @@ def check_the_keys(project, client):
         assert keyless.key.startswith("hq-any-")
         assert keyless.key == keyless.headers["django-task-id"].decode()
     assert re.search(r'concurrency-per-key = "?3', project.broker.run("definitions", "shop-default"))
+    assert 'keyless = "parallel"' in project.broker.run("definitions", "shop-default")
 
 
 def check_the_outbox(project, queue):

@@ -226,6 +226,7 @@ def test_a_worker_waits_for_the_broker(broker, tasks, caplog):
         broker.start()
         wait(lambda: tasks.state is State.ACTIVE)
     assert 'ordering = "key"' in broker.run("definitions", "q")
+    assert 'keyless = "parallel"' in broker.run("definitions", "q")
 
 
 def test_a_stop_does_not_wait_for_a_broker_that_hangs(broker):

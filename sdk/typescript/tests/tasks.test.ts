@@ -90,6 +90,7 @@ test("each kind of bad job has its outcome", async (t) => {
   const parse = (): { n: number } => assert.fail("not a number");
   const parsed = tasks.task("parsed", ({ n }) => n, { parse, attempts: 1 });
   await work(tasks, { options: { "retry-min": "10ms", "retry-max": "20ms" } });
+  assert.match(await broker.run("definitions", "jobs"), /keyless = "parallel"/);
   const cases = [
     [await failing.enqueue(), /Error: boom/],
     [await parsed.enqueue({ n: 1 }), /not a number/],

@@ -32,6 +32,7 @@ class Registration:
         self.filter = wanted
         self.connections = 1
         self.connections_is_default = True
+        self.runs_tasks = False
         # TRegistration and TSubscriberSpec have these fields in common, under the same ids.
         self._common = (
             _encode.string(_fields.REGISTRATION_SUBSCRIBER, name)
@@ -80,6 +81,7 @@ class Registration:
             _encode.string(_fields.REGISTRATION_WORKER_ID, self._worker_id),
             _encode.sequence(_fields.REGISTRATION_RUNNING, STRUCT, running),
             self.filter.conditions(_fields.REGISTRATION_FILTER),
+            _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, self.runs_tasks),
         )
         arguments = (
             _encode.string(_fields.ATTACH_ARGS_QUEUE_NAME, self.queue),

@@ -24,7 +24,7 @@ TASKS = {
             "queue_prefix": "shop-",
             "partitions": 1,
             "imports": ["shop.reports"],
-            "subscription": {"retry-min": "10ms", "concurrency-per-key": 3, "keyless": "parallel"},
+            "subscription": {"retry-min": "10ms", "concurrency-per-key": 3},
         },
     },
     "outbox": {"BACKEND": BACKEND, "QUEUES": ["default", "mail"], "OPTIONS": {"queue_prefix": "shop-", "outbox": "default"}},

@@ -12,7 +12,7 @@ import type { Queue } from "../queue";
 import { ignorable } from "../time";
 import { decode } from "../wire/reader";
 import type { WorkerState } from "../worker/mail";
-import type { WorkerOptions } from "../worker/subscription";
+import { RUNS_TASKS, type WorkerOptions } from "../worker/subscription";
 import type { Worker } from "../worker/worker";
 import { type Definition, encodeArguments, listener } from "./listener";
 import { Recorder, type Recording } from "./recording";
@@ -154,7 +154,8 @@ export class Tasks {
     const startup = new Startup(client.queue(this.#queueName), this.#log, signal);
     const handler = listener(this.#definitions, this.#options.around, this.#log);
     const { concurrency, drainTimeoutMs } = options;
-    const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: { ordering: "key", ...options.options } };
+    const settings = { ordering: "key", ...options.options };
+    const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: settings, [RUNS_TASKS]: true };
     try {
       const subscribe = (queue: Queue) => queue.subscribe(SUBSCRIBER, handler, subscription);
       const worker = await startup.patiently(() => this.#sender.withQueue(client, { signal }, subscribe));

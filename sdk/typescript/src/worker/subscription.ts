@@ -25,6 +25,9 @@ export interface SubscribeOptions extends WorkerOptions, FilterOptions {
   start?: Position | undefined;
 }
 
+/** The option with which the task layer asks for its defaults. The package does not export it. */
+export const RUNS_TASKS = Symbol("runsTasks");
+
 /** Plain data, which can be sent to another thread. */
 export interface Subscription {
   queue: string;
@@ -59,7 +62,8 @@ export function describeSubscription(queue: string, subscriber: string, options:
     .bool(F.REGISTRATION_CONNECTIONS_IS_DEFAULT, isDefaultConcurrency)
     .dataMap(F.REGISTRATION_OPTIONS, settings)
     .data(F.REGISTRATION_WORKER_ID, randomBytes(16).toString("hex"))
-    .struct(F.REGISTRATION_FILTER, filter.conditions);
+    .struct(F.REGISTRATION_FILTER, filter.conditions)
+    .bool(F.REGISTRATION_RUNS_TASKS, RUNS_TASKS in options);
   const host = hostname().replace(/[^\w.-]/g, "_");
   return {
     queue,

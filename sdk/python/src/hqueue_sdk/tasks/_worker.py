@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from .._blocking import Queue, Subscriber
+from .._blocking import Queue, Subscriber, _open
 from .._errors import Error, is_refusal
 from .._health import State
 from .._message import Message
@@ -42,7 +42,8 @@ class Subscription:
     on_reattached: Callable[[], None] = lambda: None
 
     def open(self, jobs: Queue) -> Subscriber:
-        return jobs.subscribe(
+        subscriber = Subscriber(
+            jobs,
             SUBSCRIBER,
             self.listener,
             start="earliest",
@@ -50,6 +51,8 @@ class Subscription:
             drain_timeout=self.drain_timeout,
             options={"ordering": "key", **(self.options or {})},
         )
+        subscriber._registration.runs_tasks = True
+        return _open(subscriber)
 
 
 class Worker:

@@ -28,6 +28,7 @@ public final class Subscription {
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
   private final Map<String, byte[]> options = new TreeMap<>();
   private String start;
+  private boolean runsTasks;
 
   /** Subscribes to the topics that the operator has set, or to all. Processes that use the same name share the messages. */
   public Subscription(String name) {
@@ -106,12 +107,23 @@ public final class Subscription {
     return this;
   }
 
+  /**
+   * Gives a new subscriber the broker's defaults for tasks. It is public only because the task layer is another package.
+   *
+   * @hidden
+   */
+  public Subscription forTasks() {
+    runsTasks = true;
+    return this;
+  }
+
   Subscription copy() {
     Subscription copy = new Subscription(name).setStart(start).setConcurrency(concurrency).setExecutor(executor);
     copy.concurrencyIsDefault = concurrencyIsDefault;
     copy.drainTimeoutMs = drainTimeoutMs;
     copy.topics.addAll(topics);
     copy.filter = filter;
+    copy.runsTasks = runsTasks;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
     copy.options.putAll(options);
@@ -140,6 +152,7 @@ public final class Subscription {
         .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(Math.min(concurrency, maxConcurrency)))
         .bool(FieldIds.REGISTRATION_CONNECTIONS_IS_DEFAULT, concurrencyIsDefault)
         .string(FieldIds.REGISTRATION_QUEUE_ID, queueId)
+        .bool(FieldIds.REGISTRATION_RUNS_TASKS, runsTasks)
         .mapByName(FieldIds.REGISTRATION_OPTIONS, options);
     filter.write(out, FieldIds.REGISTRATION_FILTER);
   }

@@ -91,7 +91,7 @@ class TaskWorkerTest {
     for (int n = 0; n < 6; n++) {
       mail.enqueue(Mail.to("acme"), new JobOptions().setKey("acme"));
     }
-    tasks.worker().setOption("concurrency-per-key", "3").setOption("keyless", "parallel").handle(mail, argument -> {
+    tasks.worker().setOption("concurrency-per-key", "3").handle(mail, argument -> {
       ran.add(argument.to);
       gate.await();
     }).start();
@@ -101,6 +101,7 @@ class TaskWorkerTest {
     assertEquals(List.of("acme", "acme", "acme", "globex"), ran);
     gate.countDown();
     await(() -> ran.size() == 7);
+    assertTrue(BROKER.run("definitions", name).contains("keyless = \"parallel\""));
   }
 
   @Test
