@@ -63,9 +63,7 @@ impl StreamEndpoint {
             Ordering::Key => "key",
             Ordering::None => "none",
         };
-        // A consumer that is dialed keeps the ordering in its code, whatever a push says.
-        let is_attached = matches!(opener, Opener::Attached(_));
-        let last_attempt = (is_attached && options.relaxes_key_order()).then_some(options.max_attempts);
+        let last_attempt = options.relaxes_key_order().then_some(options.max_attempts);
         Self {
             address,
             opener,
