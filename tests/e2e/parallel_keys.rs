@@ -93,7 +93,9 @@ fn a_webhook_gets_as_many_requests_of_a_key_as_the_limit_allows() {
     let closed = gate.write().unwrap();
     let entrance = Arc::clone(&gate);
     let receiver = Receiver::start(move |_, _| entrance.read().ok().and_then(|_open| status("200")));
-    let broker = start(&format!("--concurrency-per-key 3 --connections 8 --address {}", receiver.url()));
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key"), ("concurrency-per-key", "3"), ("connections", "8")]);
     put(&broker, &["acme"; 20]);
     receiver.wait_for(3);
     put(&broker, &["quiet"]);
