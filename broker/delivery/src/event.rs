@@ -83,6 +83,8 @@ pub enum Event<'a> {
         call: CallId,
         count: u32,
     },
+    /// A call takes so much longer than usual that its endpoint may open another connection.
+    Late(CallId),
     /// An endpoint was added or removed.
     EndpointsChanged,
     /// The partition has moved to a healthier endpoint.

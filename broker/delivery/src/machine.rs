@@ -135,6 +135,7 @@ impl Delivery {
             Event::Completed { call, reply, error, time_left } => self.replies(call).apply(call, reply, error, time_left),
             Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
             Event::Kept { call, count } => self.replies(call).keep(call, count),
+            Event::Late(call) => self.replies(call).note_late(call),
             Event::EndpointsChanged if self.returning_until.is_some_and(|until| now < until) => {}
             Event::EndpointsChanged => self.wake(Cause::NewEndpoint),
             Event::Rerouted => self.wake(Cause::Reroute),

@@ -154,6 +154,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
         parts,
         lanes: ends.into_iter().collect(),
         groups: SmallVec::new(),
+        is_late: false,
         leader,
         is_redelivery,
     };

@@ -103,6 +103,7 @@ pub fn gather(
         groups: SmallVec::new(),
         leader: leader.id,
         is_redelivery: false,
+        is_late: false,
     };
     request.slices.reserve_exact(members.len());
     let mut bytes = capacity.bytes;

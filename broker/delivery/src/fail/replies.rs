@@ -9,7 +9,7 @@ use super::poison::Poison;
 use super::retry::RetryState;
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
-use crate::lanes::{Bodies, Calls, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
+use crate::lanes::{Bodies, Calls, GroupEvent, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
 
 /// A handler that always asks for no wait must not cause a busy loop.
 const MIN_POSTPONE: Duration = Duration::from_millis(10);
@@ -92,6 +92,14 @@ impl Replies<'_> {
         let Some(call) = self.calls.get_mut(id) else { return };
         self.retry.reset();
         finish(call, count, self.lanes, self.pacer.as_deref_mut());
+    }
+
+    pub fn note_late(&mut self, id: CallId) {
+        let Some(call) = self.calls.get_mut(id).filter(|call| !call.is_late) else { return };
+        call.is_late = true;
+        for group in &call.groups {
+            self.lanes.note(*group, GroupEvent::CallIsLate);
+        }
     }
 
     /// Takes back all but the first `count` messages of a call.

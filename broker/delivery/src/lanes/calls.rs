@@ -26,6 +26,7 @@ pub struct OpenCall {
     pub leader: LaneId,
     /// Its lanes are those of the redriven messages.
     pub is_redelivery: bool,
+    pub is_late: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,7 +77,7 @@ impl OpenCall {
         self.groups.retain(|group| {
             let stays = left.binary_search(group).is_ok();
             if !stays {
-                lanes.note(*group, GroupEvent::CallEnded);
+                lanes.note(*group, GroupEvent::CallEnded { was_late: self.is_late });
             }
             stays
         });

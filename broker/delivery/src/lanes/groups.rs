@@ -6,7 +6,7 @@
 //! |---|---|
 //! | has no call | with all other lanes |
 //! | has fewer calls than its limit | as *busy* |
-//! | is at its limit, or waits for its rate | nowhere |
+//! | is at its limit, has many late calls, or waits for its rate | nowhere |
 //!
 //! So a call costs a few steps, however many retries its group has.
 
@@ -19,9 +19,14 @@ use super::files::Files;
 use super::naming::{Group, LaneId, LaneMap};
 use super::parking::Parking;
 
+/// An endpoint opens another connection for each late call. A group with this many gets no more calls, or one customer whose requests
+/// hang would take all 256 connections.
+const MAX_LATE_CALLS: u32 = 32;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Standing {
     calls: u32,
+    late_calls: u32,
     /// Its calls from the other set of lanes, which is the redriven or the ordinary one.
     other_calls: u32,
     /// When its last message counts as sent, while the rate limit holds it back.
@@ -35,7 +40,10 @@ struct Standing {
 #[derive(Clone, Copy, Debug)]
 pub enum GroupEvent {
     CallBegan,
-    CallEnded,
+    CallIsLate,
+    CallEnded {
+        was_late: bool,
+    },
     OtherCalls(u32),
     Paced(Option<Instant>),
     /// This parked lane has left memory.
@@ -170,7 +178,11 @@ impl Groups {
     pub(super) fn note(&mut self, group: Group, event: GroupEvent, idle: &mut Files) {
         self.change(group, idle, |groups, standing| match event {
             GroupEvent::CallBegan => standing.calls += 1,
-            GroupEvent::CallEnded => standing.calls -= 1,
+            GroupEvent::CallIsLate => standing.late_calls += 1,
+            GroupEvent::CallEnded { was_late } => {
+                standing.calls -= 1;
+                standing.late_calls -= u32::from(was_late);
+            }
             GroupEvent::OtherCalls(calls) => standing.other_calls = calls,
             GroupEvent::Paced(since) => standing.paced_since = since,
             GroupEvent::Evicted(id) => groups.parking.add(id),
@@ -205,7 +217,9 @@ impl Groups {
     }
 
     const fn is_open(&self, group: Group, standing: &Standing) -> bool {
-        standing.paced_since.is_none() && standing.calls + standing.other_calls < self.limit(group)
+        standing.paced_since.is_none()
+            && standing.late_calls < MAX_LATE_CALLS
+            && standing.calls + standing.other_calls < self.limit(group)
     }
 
     fn change(&mut self, group: Group, idle: &mut Files, change: impl FnOnce(&mut Self, &mut Standing)) {

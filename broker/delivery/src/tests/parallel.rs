@@ -210,3 +210,20 @@ fn a_record_whose_parallel_lanes_are_not_understood_repeats_nothing() {
     model.drain();
     assert!(model.log.iter().all(|message| message.consumed.len() == 1));
 }
+
+#[test]
+fn a_key_whose_calls_hang_leaves_the_extra_connections_to_the_others() {
+    let mut model = model(u32::MAX);
+    model.call_time = Box::new(|key| Duration::from_millis(if key == 0 { 30_000 } else { 1 }));
+    model.put([0; 500]);
+    for call in 1..200 {
+        model.run(10);
+        model.handle(Event::Late(call));
+        model.connections += 1;
+    }
+    model.put([*QUIET.start()]);
+    model.run(10);
+    assert_eq!((model.calls_of(0), model.longest_wait(QUIET)), (16 + 31, 1));
+    model.run(30_000);
+    assert_eq!(model.calls_of(0), model.connections);
+}

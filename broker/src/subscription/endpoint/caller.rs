@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hqueue_delivery::Event;
 use hqueue_protocol::tls::WriteProgress;
 use tokio::time::Instant;
 
@@ -82,7 +83,10 @@ impl<'a, 'f> Caller<'a, 'f> {
             if let Some(outcome) = self.release_memory(&call, progress.as_ref()) {
                 break outcome;
             }
-            endpoint.scheduler().check_late(self.flight.active);
+            let is_late = endpoint.scheduler().check_late(self.flight.active);
+            if is_late {
+                self.flight.source.clone().notify(Event::Late(self.flight.batch.call));
+            }
             if self.is_in_the_way() {
                 break Outcome::GivenBack;
             }

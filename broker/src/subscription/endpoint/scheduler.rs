@@ -225,10 +225,13 @@ impl Scheduler {
         ActiveCall { trial: self.health.begin(now), measured, is_apart: false }
     }
 
-    pub fn check_late(&mut self, active: &mut ActiveCall) {
-        if self.flow.check_late(&mut active.measured) && self.flow.is_starved() {
+    /// Returns true if the call has just become late, and may get another connection beside it.
+    pub fn check_late(&mut self, active: &mut ActiveCall) -> bool {
+        let is_late = self.flow.check_late(&mut active.measured);
+        if is_late && self.flow.is_starved() {
             self.connections.shrink_to(0);
         }
+        is_late && self.flow.fixed_limit().is_none()
     }
 
     /// Whether ready messages wait for one of the connections that the options or the broker allow.
