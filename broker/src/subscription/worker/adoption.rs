@@ -6,7 +6,7 @@ use std::time::Duration;
 use hqueue_delivery::{Action, Demand, Event, Rows, Unadopted};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::hold::Jobs;
 use super::host::Host;
@@ -15,7 +15,6 @@ use super::reader::BatchReader;
 use super::state::WorkerState;
 use crate::partition::{Found, look_up};
 use crate::subscription::endpoint::{Batch, await_workers};
-use crate::subscription::outcome::JOB_GRACE;
 use crate::time::Moment;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
@@ -141,7 +140,9 @@ async fn start_redriven_call(
 /// Gives the workers of these jobs time to report, and then keeps the jobs of those that have not.
 pub(super) async fn search(worker: Arc<impl Host>, jobs: Jobs) {
     let since = Instant::now();
-    sleep(JOB_GRACE).await;
+    // The hold lasts a full grace from the latest release. Jobs that were released during the previous search have had part of it.
+    let until = worker.lock().hold.until();
+    sleep_until(until.unwrap_or(since)).await;
     await_workers(&worker.context().dispatcher, &(Arc::clone(&worker) as _), &jobs, since).await;
     worker.update(|state| state.hold.end_search(worker.context().gate.is_leaving(worker.partition())));
 }
