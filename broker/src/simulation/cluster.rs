@@ -29,7 +29,7 @@ use crate::time::Moment;
 use crate::wire::read_id;
 
 pub const BROKERS: u8 = 3;
-const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+pub const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// The host of the operator and the producers, which never fails.
 const OFFICE: u8 = 100;

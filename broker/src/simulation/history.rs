@@ -44,6 +44,8 @@ pub struct History {
     pub alters: usize,
     /// Each time that a handler began a message.
     pub begun: BTreeMap<Label, Vec<Instant>>,
+    /// The jobs that a broker cancelled while they ran, with the time at which they began.
+    pub cancelled: BTreeSet<(Label, Instant)>,
     /// When a handler first consumed it.
     pub consumed: BTreeMap<Label, Instant>,
     /// When each stored checkpoint was first seen.

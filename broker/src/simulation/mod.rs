@@ -7,6 +7,7 @@
 mod balancing;
 mod clients;
 mod cluster;
+mod concurrency;
 mod delayed;
 mod evidence;
 mod floods;

@@ -26,7 +26,7 @@ const KEYS: u8 = 120;
 const CRASHING_KEY: u8 = 200;
 const LONG_KEY: u8 = 201;
 /// A slot may be free this long. That covers a few round trips on a slow link, and a worker that gives back what it cannot start.
-const MAX_IDLE: Duration = Duration::from_millis(1500);
+pub(super) const MAX_IDLE: Duration = Duration::from_millis(1500);
 /// The pushes that were on their way to a crashed worker are not ready for this long.
 const RECOVERY: Duration = Duration::from_secs(5);
 /// An upper bound for the messages in those pushes.

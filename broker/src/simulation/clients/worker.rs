@@ -1,13 +1,13 @@
 //! A consumer that keeps its slow jobs across streams, as the SDKs do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_protocol::client::FrameStream;
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushResult, TRunningJob};
+use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRunningJob};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -20,10 +20,14 @@ use crate::simulation::history::Label;
 use crate::simulation::world::host::{Host, millis};
 
 const SLOW: Duration = Duration::from_millis(200);
+/// A handler returns this to have its job retried after `DEFERRAL`. It is not a value of the protocol.
+pub const DEFERRED: TPushFailure = TPushFailure(-1);
+pub const DEFERRAL: Duration = Duration::from_secs(3);
 
 type Outbox = mpsc::Sender<TConsumerFrame>;
 
 struct Job {
+    label: Label,
     /// The broker and the id of its push, until the job is named.
     origin: Option<(u8, i64)>,
     name: TRunningJob,
@@ -44,14 +48,27 @@ impl Job {
 #[derive(Default)]
 struct State {
     streams: BTreeMap<u8, Outbox>,
-    /// By the id under which they are named. Finished ones stay until a broker cancels them.
+    /// By the id under which they are named. Successful ones stay until a broker cancels them.
     jobs: BTreeMap<i64, Job>,
+    /// The pushes that were cancelled or moved on the current streams, by broker and id.
+    withdrawn: BTreeSet<(u8, i64)>,
     busy_threads: u8,
 }
 
 impl State {
     fn broadcast(&self, frame: &TConsumerFrame) {
         self.streams.values().for_each(|outbox| drop(outbox.try_send(frame.clone())));
+    }
+
+    /// An old failure must not be reported to the partition's next owner.
+    fn forget_failures(&mut self, push: &TPush) {
+        let has_failed = |job: &Job| job.result.as_ref().is_some_and(|result| result.failure.is_some());
+        self.jobs.retain(|_, job| !(has_failed(job) && job.name.partition_i_d == push.partition_i_d));
+    }
+
+    /// Ends a job that is forgotten. A broker that knows its name would otherwise adopt it later, and wait for its result.
+    fn give_back(&self, id: i64) {
+        self.broadcast(&TConsumerFrame::new(vec![result_of(id, 0, None, Some(0))], None, None, None));
     }
 
     fn name_jobs(&mut self, matches: impl Fn(i64, &Job) -> bool) {
@@ -83,19 +100,33 @@ impl Worker {
     async fn stay_attached(self: &Arc<Self>, broker: u8, dial: &DialOptions, id: &str) {
         let (dialer, mut handlers) = (Dialer::new(address(broker).to_string(), dial.clone()), JoinSet::new());
         loop {
-            let running = self.state.lock().jobs.values().filter(|job| job.origin.is_none()).map(Job::name).collect();
+            let running: Vec<_> = self.state.lock().jobs.values().filter(|job| job.origin.is_none()).map(Job::name).collect();
+            let registered: Vec<i64> = running.iter().filter_map(|job| job.push_i_d).collect();
             if let Ok(Some(stream)) = timeout(PATIENCE, self.consumer.attach(&dialer, id, self.threads, Some(running))).await {
-                self.serve(broker, stream, &mut handlers).await;
+                self.serve(broker, stream, &registered, &mut handlers).await;
                 self.state.lock().name_jobs(|_, job| job.origin.is_none_or(|(origin, _)| origin == broker));
             }
             sleep(millis(100..500)).await;
         }
     }
 
-    async fn serve(self: &Arc<Self>, broker: u8, stream: FrameStream, handlers: &mut JoinSet<()>) -> Option<()> {
+    async fn serve(
+        self: &Arc<Self>,
+        broker: u8,
+        stream: FrameStream,
+        registered: &[i64],
+        handlers: &mut JoinSet<()>,
+    ) -> Option<()> {
         let ((mut reader, mut writer), (outbox, mut frames)) = (stream.split(), mpsc::channel(4096));
         self.state.lock().streams.insert(broker, outbox.clone());
+        self.state.lock().withdrawn.retain(|(origin, _)| *origin != broker);
         self.state.lock().name_jobs(|_, job| job.origin.is_none());
+        for id in registered {
+            let state = self.state.lock();
+            if !state.jobs.contains_key(id) {
+                state.give_back(*id);
+            }
+        }
         let (mut heartbeats, mut heard) = (interval(Duration::from_secs(1)), Instant::now());
         while heard.elapsed() < PATIENCE {
             let frame = tokio::select! {
@@ -104,9 +135,11 @@ impl Worker {
                     let lists = |ids: &Option<Vec<i64>>, own: i64, job: &Job| {
                         ids.iter().flatten().any(|id| *id == own || job.origin == Some((broker, *id)))
                     };
-                    self.state.lock().jobs.retain(|id, job| !lists(&cancelled, *id, job));
+                    self.state.lock().withdrawn.extend(cancelled.iter().chain(&moved).flatten().map(|id| (broker, *id)));
+                    self.cancel(|id, job| lists(&cancelled, id, job));
                     self.state.lock().name_jobs(|id, job| lists(&moved, id, job));
                     for push in pushes.into_iter().flatten() {
+                        self.state.lock().forget_failures(&push);
                         handlers.spawn(Arc::clone(self).handle(broker, push, outbox.clone()));
                     }
                     heard = Instant::now();
@@ -120,9 +153,20 @@ impl Worker {
         None
     }
 
+    fn cancel(&self, matches: impl Fn(i64, &Job) -> bool) {
+        let mut state = self.state.lock();
+        for (id, job) in state.jobs.iter().filter(|(id, job)| job.result.is_none() && matches(**id, job)) {
+            tracing::info!(label = ?job.label, "a running job is cancelled");
+            self.consumer.history.lock().cancelled.insert((job.label, job.started));
+            state.give_back(*id);
+        }
+        state.jobs.retain(|id, job| !matches(*id, job));
+    }
+
     async fn handle(self: Arc<Self>, broker: u8, push: TPush, outbox: Outbox) {
+        let push_id = push.push_i_d.unwrap();
         let answer = |consumed: i32, failure: Option<i32>, kept: Option<i32>| {
-            let result = TPushResult::new(push.push_i_d, consumed, failure, None, None, kept, None);
+            let result = result_of(push_id, consumed, failure, kept);
             drop(outbox.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0))));
         };
         let messages = push.messages.as_deref().unwrap_or_default();
@@ -133,12 +177,23 @@ impl Worker {
         }
         self.state.lock().busy_threads += 1;
         let (mut consumed, mut failure, id) = (0, None, fastrand::i64(..0));
+        let mut kept = None;
         for message in messages {
+            if outbox.is_closed() || self.state.lock().withdrawn.contains(&(broker, push_id)) {
+                kept = Some(0);
+                break;
+            }
             let (time, outcome) = (self.consumer.handler)(Label::of(message));
             if time >= SLOW {
                 answer(std::mem::take(&mut consumed), None, Some(1));
                 let name = TRunningJob::new(id, push.partition_i_d, Vec::from_iter(message.id.clone()), 0, push.attempt);
-                let job = Job { origin: Some(broker).zip(push.push_i_d), name, started: Instant::now(), result: None };
+                let job = Job {
+                    label: Label::of(message),
+                    origin: Some((broker, push_id)),
+                    name,
+                    started: Instant::now(),
+                    result: None,
+                };
                 self.state.lock().jobs.insert(id, job);
             }
             failure = self.consumer.run(Label::of(message), time, outcome).await;
@@ -147,11 +202,20 @@ impl Worker {
                 break;
             }
         }
-        answer(consumed, failure, None);
+        answer(consumed, failure, kept);
         let mut state = self.state.lock();
-        state.jobs.entry(id).and_modify(|job| job.result = Some(TPushResult::new(id, consumed, failure, None, None, None, None)));
+        state.jobs.entry(id).and_modify(|job| job.result = Some(result_of(id, consumed, failure, None)));
         state.name_jobs(|other, job| other == id && job.origin.is_none());
         state.busy_threads -= 1;
         state.broadcast(&TConsumerFrame::new(None, None, None, i32::from(self.threads)));
     }
+}
+
+fn result_of(id: i64, consumed: i32, failure: Option<i32>, kept: Option<i32>) -> TPushResult {
+    let mut result = TPushResult::new(id, consumed, failure, None, None, kept, None);
+    if failure == Some(DEFERRED.0) {
+        result.failure = Some(TPushFailure::BUSY.0);
+        result.retry_after_ms = DEFERRAL.as_millis().try_into().ok();
+    }
+    result
 }
