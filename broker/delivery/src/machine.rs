@@ -472,11 +472,12 @@ impl Delivery {
         if !self.phase.sends() {
             return Err(Unadopted::NotYet);
         }
+        let max_bytes = self.room().max_detached_bytes();
         match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after, false) {
             Ok(Adoption::Done(request)) => Ok(Action::Send(request)),
             Ok(Adoption::Load) => Ok(Action::Scan(self.queries(Rows::Needed))),
             Ok(Adoption::Hidden(id)) => match fetched.filter(|slice| ordinal(slice.first) == id) {
-                Some(message) => match adoption::uncover(&mut self.lanes, message) {
+                Some(message) => match adoption::uncover(&mut self.lanes, message, max_bytes) {
                     Ok(()) => Ok(Action::Scan(self.queries(Rows::Needed))),
                     Err(why) => Err(if self.phase.reads() { why } else { Unadopted::NotYet }),
                 },

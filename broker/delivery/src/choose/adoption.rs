@@ -86,31 +86,29 @@ pub fn next_read(room: Room<'_>, found: usize) -> Option<u32> {
     (is_near && !is_overtaking && messages > 0).then_some(messages)
 }
 
-/// Takes a step toward a [hidden](Adoption::Hidden) message, after which the record's pending scans have to be run.
-pub fn uncover(lanes: &mut Lanes, message: &StoredSlice) -> Result<(), Unadopted> {
+/// Detaches the runs of a parallel lane up to a [hidden](Adoption::Hidden) message, because a key's jobs finish and are named in any
+/// order. If more of the lane is needed, the record's pending scans load it. Detached lanes may take `max_bytes`.
+pub fn uncover(lanes: &mut Lanes, message: &StoredSlice, max_bytes: usize) -> Result<(), Unadopted> {
     let joined = lanes.rules().lane_of(message.messages().flatten().next().as_ref());
     let id = joined.and_then(Group::of_parallel).ok_or(Unadopted::Never)?.lane();
-    if lanes.get(id).ok_or(Unadopted::Never)?.is_resolved {
-        expose(lanes, id, ordinal(message.first))?;
-    }
-    Ok(())
-}
-
-/// Detaches the runs of a parallel lane up to this message, because a key's jobs finish and are named in any order. The lane has to be
-/// resolved. Returns false if more of it has to be loaded first.
-fn expose(lanes: &mut Lanes, id: LaneId, message: Ordinal) -> Result<bool, Unadopted> {
+    let message = ordinal(message.first);
     loop {
-        let lane = lanes.get(id).filter(|lane| !lane.backlog.is_empty() && lane.first() <= message).ok_or(Unadopted::Never)?;
-        if lane.class == Class::DEAD || lanes.index().tally().linked_bytes >= 2 * MAX_LINKED_BYTES {
+        let lane = lanes.get(id).ok_or(Unadopted::Never)?;
+        let tally = lanes.index().tally();
+        if !lane.is_resolved {
+            return Ok(());
+        } else if lane.backlog.is_empty() || lane.first() > message {
+            return Err(Unadopted::Never);
+        } else if lane.class == Class::DEAD || tally.linked_bytes >= 2 * MAX_LINKED_BYTES || tally.detached_bytes > max_bytes {
             return Err(Unadopted::NotYet);
         }
         let Some(end) = lane.backlog.front().front().map(|run| run.end()) else {
             lanes.adjust(id, |lane| lane.needed_to = lane.needed_to.max(lane.first() + 1));
-            return Ok(false);
+            return Ok(());
         };
         detach::detach(lanes, id, end.min(message + 1), false);
         if message < end {
-            return Ok(true);
+            return Ok(());
         }
     }
 }
@@ -130,7 +128,7 @@ fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redeliv
         Class::FORMER => Err(Unadopted::NotYet),
         _ if lane.is_lent || lane.flight.is_some() => Err(Unadopted::NotYet),
         _ if lane.kind == Kind::Parallel && !lane.is_resolved => Ok(None),
-        _ if lane.kind == Kind::Parallel => Ok(expose(lanes, lane_id, id)?.then(|| lanes.at(id)).flatten().map(|(id, _)| id)),
+        _ if lane.kind == Kind::Parallel => Ok(detach::detach(lanes, lane_id, id + 1, false).first().map(|(id, _)| *id)),
         _ => Ok(Some(detach::split(lanes, lane_id, id).unwrap_or(lane_id))),
     }
 }

@@ -156,11 +156,15 @@ impl Room<'_> {
         (self.allowance / 4 / LANE_BYTES / connections.max(1) as usize).clamp(1, MAX_DETACHED_PER_CALL)
     }
 
+    /// It is above what loading can reach, so that due retries alone do not stop the calls.
+    pub const fn max_detached_bytes(&self) -> usize {
+        self.allowance / 4 * 5 + DETACHED_SLACK
+    }
+
     /// Whether calls have to wait for the record, because detached messages fail faster than it takes them.
     pub fn is_congested(&self) -> bool {
         let tally = self.lanes.index().tally();
-        let is_over =
-            tally.linked_bytes >= 2 * MAX_LINKED_BYTES || tally.detached_bytes > self.allowance / 4 * 5 + DETACHED_SLACK;
+        let is_over = tally.linked_bytes >= 2 * MAX_LINKED_BYTES || tally.detached_bytes > self.max_detached_bytes();
         is_over && self.needs_eviction()
     }
 

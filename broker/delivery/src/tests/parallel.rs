@@ -227,3 +227,20 @@ fn a_key_whose_calls_hang_leaves_the_extra_connections_to_the_others() {
     model.run(30_000);
     assert_eq!(model.calls_of(0), model.connections);
 }
+
+#[test]
+fn a_job_deep_in_its_backlog_is_adopted_within_the_memory() {
+    let mut fixture =
+        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() }, 1500, 1);
+    fixture.disk.parallelism = Parallelism::new(2, false);
+    fixture.delivery.memory = LITTLE_MEMORY;
+    fixture.restart();
+    let is_adopted = (0..10).any(|_| {
+        let result = fixture.adopt(&[1400]);
+        assert!(fixture.delivery.report().memory < 4 * LITTLE_MEMORY);
+        fixture.disk.keep(&mut fixture.delivery, fixture.now);
+        result.is_ok()
+    });
+    fixture.drain(|_| Reply::All);
+    assert_eq!((is_adopted, fixture.delivery.report().unfinished), (true, 1));
+}
