@@ -243,6 +243,22 @@ struct TRunningJob {
   5: i32 attempt
 }
 
+/** A task that a worker can run, with its policy. Policies are not stored: that of the worker that gets a job applies. */
+struct TTask {
+  /** The topic of its jobs. */
+  1: binary topic,
+  /** A job fails or times out at most this often, even during an outage. At least 1. Absent: max-attempts and its rules. */
+  2: optional i32 attempts,
+  /** These three replace retry-min, retry-max and max-run-time. Each time in this struct is from 1 ms to 365 days. */
+  3: optional i64 retryMinMs,
+  4: optional i64 retryMaxMs,
+  5: optional i64 timeoutMs,
+  /** A job that has been due for longer than this when it would start is skipped. */
+  6: optional i64 expiresMs,
+  /** An occurrence of a schedule is skipped if a later one is waiting. */
+  7: optional bool skipsMissed
+}
+
 /** Registers an endpoint through a broker, for subscribers without a ZooKeeper client. */
 struct TRegistration {
   1: Text subscriber,
@@ -292,7 +308,12 @@ struct TRegistration {
    * The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
    * overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
    */
-  17: optional bool runsTasks
+  17: optional bool runsTasks,
+  /**
+   * The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
+   * the first failure. Absent: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+   */
+  18: optional list<TTask> tasks
 }
 
 struct TRegistered {
@@ -342,7 +363,9 @@ struct TAttached {
   /** With connectionsIsDefault: how many pushes the consumer should run at a time. This is the subscription's number, or else its own. */
   6: optional i32 connections,
   /** The broker treats this consumer as a worker. Otherwise the consumer must not send `running`, `slots` or `kept`. */
-  7: optional bool worker
+  7: optional bool worker,
+  /** The broker follows TRegistration.tasks. */
+  8: optional bool knowsTasks
 }
 
 /** Messages of one partition, in order, pushed on a stream. */
@@ -356,7 +379,9 @@ struct TPush {
   /** The order to keep: partition, key or none (also with concurrency-per-key or keyless). Treat any other value as partition. */
   5: string ordering,
   /** Empty: a health check. Answer it at once, with consumed = 0. */
-  6: list<TMessage> messages
+  6: list<TMessage> messages,
+  /** Whether this is the last attempt of these messages. Present only if the broker applies the policies of TRegistration.tasks. */
+  7: optional bool lastAttempt
 }
 
 /** Values of TPushResult.failure. */
@@ -912,8 +937,10 @@ struct TSubscriptionStatus {
   32: optional list<i16> partitions,
   /** Unfinished messages that the TTL or the size limit has removed. Unlike expiredMessages, this count survives restarts. */
   33: optional i64 totalExpired,
-  /** Unfinished messages that a seek, a new filter or a truncation has skipped. This count survives restarts too. */
-  34: optional i64 totalSkipped
+  /** Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped. This count survives restarts too. */
+  34: optional i64 totalSkipped,
+  /** See pauseTopics. */
+  35: optional list<binary> pausedTopics
 }
 
 struct TPartitionStatus {
@@ -1213,7 +1240,11 @@ service HQueueAdminService {
       throws (1: HQueueError error),
   /** Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed. */
   TSkippedMessages changeSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes, 4: bool dryRun)
-      throws (1: HQueueError error)
+      throws (1: HQueueError error),
+  /** Stops pushing the messages of these topics. They wait, and so do the messages that are ordered after them. Calls in flight finish. */
+  void pauseTopics(1: Text queueName, 2: Text subscriber, 3: list<binary> topics) throws (1: HQueueError error),
+  /** Ends the pause of these topics, which no other method does. */
+  void unpauseTopics(1: Text queueName, 2: Text subscriber, 3: list<binary> topics) throws (1: HQueueError error)
 }
 
 /**

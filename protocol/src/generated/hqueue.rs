@@ -1893,6 +1893,161 @@ impl Default for TRunningJob {
 }
 
 //
+// TTask
+//
+
+/// A task that a worker can run, with its policy. Policies are not stored: that of the worker that gets a job applies.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TTask {
+  /// The topic of its jobs.
+  pub topic: Option<Vec<u8>>,
+  /// A job fails or times out at most this often, even during an outage. At least 1. Absent: max-attempts and its rules.
+  pub attempts: Option<i32>,
+  /// These three replace retry-min, retry-max and max-run-time. Each time in this struct is from 1 ms to 365 days.
+  pub retry_min_ms: Option<i64>,
+  pub retry_max_ms: Option<i64>,
+  pub timeout_ms: Option<i64>,
+  /// A job that has been due for longer than this when it would start is skipped.
+  pub expires_ms: Option<i64>,
+  /// An occurrence of a schedule is skipped if a later one is waiting.
+  pub skips_missed: Option<bool>,
+}
+
+impl TTask {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(topic: F1, attempts: F2, retry_min_ms: F3, retry_max_ms: F4, timeout_ms: F5, expires_ms: F6, skips_missed: F7) -> TTask where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<bool>> {
+    TTask {
+      topic: topic.into(),
+      attempts: attempts.into(),
+      retry_min_ms: retry_min_ms.into(),
+      retry_max_ms: retry_max_ms.into(),
+      timeout_ms: timeout_ms.into(),
+      expires_ms: expires_ms.into(),
+      skips_missed: skips_missed.into(),
+    }
+  }
+}
+
+impl TSerializable for TTask {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TTask> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<u8>> = Some(Vec::new());
+    let mut f_2: Option<i32> = None;
+    let mut f_3: Option<i64> = None;
+    let mut f_4: Option<i64> = None;
+    let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i32()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TTask {
+      topic: f_1,
+      attempts: f_2,
+      retry_min_ms: f_3,
+      retry_max_ms: f_4,
+      timeout_ms: f_5,
+      expires_ms: f_6,
+      skips_missed: f_7,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TTask");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempts", TType::I32, 2))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.retry_min_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retryMinMs", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.retry_max_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("retryMaxMs", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.timeout_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("timeoutMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.expires_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("expiresMs", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.skips_missed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("skipsMissed", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TTask {
+  fn default() -> Self {
+    TTask{
+      topic: Some(Vec::new()),
+      attempts: Some(0),
+      retry_min_ms: Some(0),
+      retry_max_ms: Some(0),
+      timeout_ms: Some(0),
+      expires_ms: Some(0),
+      skips_missed: Some(false),
+    }
+  }
+}
+
+//
 // TRegistration
 //
 
@@ -1937,10 +2092,13 @@ pub struct TRegistration {
   /// The consumer runs tasks, so a new subscriber defaults to give-up-after=ttl and, with ordering=key, to keyless=parallel. `options`
   /// overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
   pub runs_tasks: Option<bool>,
+  /// The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
+  /// the first failure. Absent: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+  pub tasks: Option<Vec<TTask>>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -1959,6 +2117,7 @@ impl TRegistration {
       running: running.into(),
       filter: filter.into(),
       runs_tasks: runs_tasks.into(),
+      tasks: tasks.into(),
     }
   }
 }
@@ -1983,6 +2142,7 @@ impl TSerializable for TRegistration {
     let mut f_15: Option<Vec<TRunningJob>> = None;
     let mut f_16: Option<TFilter> = None;
     let mut f_17: Option<bool> = None;
+    let mut f_18: Option<Vec<TTask>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2090,6 +2250,16 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_bool()?;
           f_17 = Some(val);
         },
+        18 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TTask> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_17 = TTask::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_17);
+          }
+          i_prot.read_list_end()?;
+          f_18 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2115,6 +2285,7 @@ impl TSerializable for TRegistration {
       running: f_15,
       filter: f_16,
       runs_tasks: f_17,
+      tasks: f_18,
     };
     Ok(ret)
   }
@@ -2228,6 +2399,15 @@ impl TSerializable for TRegistration {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.tasks {
+      o_prot.write_field_begin(&TFieldIdentifier::new("tasks", TType::List, 18))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2253,6 +2433,7 @@ impl Default for TRegistration {
       running: Some(Vec::new()),
       filter: None,
       runs_tasks: Some(false),
+      tasks: Some(Vec::new()),
     }
   }
 }
@@ -2314,8 +2495,8 @@ impl TSerializable for TRegistered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_17 = i_prot.read_string()?;
-            val.push(list_elem_17);
+            let list_elem_18 = i_prot.read_string()?;
+            val.push(list_elem_18);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2423,8 +2604,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_18 = i_prot.read_bytes()?;
-            val.push(list_elem_18);
+            let list_elem_19 = i_prot.read_bytes()?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2433,8 +2614,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_i16()?;
-            val.push(list_elem_19);
+            let list_elem_20 = i_prot.read_i16()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2447,8 +2628,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = i_prot.read_string()?;
-            val.push(list_elem_20);
+            let list_elem_21 = i_prot.read_string()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2637,10 +2818,12 @@ pub struct TAttached {
   pub connections: Option<i32>,
   /// The broker treats this consumer as a worker. Otherwise the consumer must not send `running`, `slots` or `kept`.
   pub worker: Option<bool>,
+  /// The broker follows TRegistration.tasks.
+  pub knows_tasks: Option<bool>,
 }
 
 impl TAttached {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(address: F1, owners: F2, heartbeat_ms: F3, queue_i_d: F4, warnings: F5, connections: F6, worker: F7) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i32>>, F7: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(address: F1, owners: F2, heartbeat_ms: F3, queue_i_d: F4, warnings: F5, connections: F6, worker: F7, knows_tasks: F8) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i32>>, F7: Into<Option<bool>>, F8: Into<Option<bool>> {
     TAttached {
       address: address.into(),
       owners: owners.into(),
@@ -2649,6 +2832,7 @@ impl TAttached {
       warnings: warnings.into(),
       connections: connections.into(),
       worker: worker.into(),
+      knows_tasks: knows_tasks.into(),
     }
   }
 }
@@ -2663,6 +2847,7 @@ impl TSerializable for TAttached {
     let mut f_5: Option<Vec<String>> = None;
     let mut f_6: Option<i32> = None;
     let mut f_7: Option<bool> = None;
+    let mut f_8: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2678,8 +2863,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = i_prot.read_string()?;
-            val.push(list_elem_21);
+            let list_elem_22 = i_prot.read_string()?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2696,8 +2881,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = i_prot.read_string()?;
-            val.push(list_elem_22);
+            let list_elem_23 = i_prot.read_string()?;
+            val.push(list_elem_23);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -2709,6 +2894,10 @@ impl TSerializable for TAttached {
         7 => {
           let val = i_prot.read_bool()?;
           f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_bool()?;
+          f_8 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -2725,6 +2914,7 @@ impl TSerializable for TAttached {
       warnings: f_5,
       connections: f_6,
       worker: f_7,
+      knows_tasks: f_8,
     };
     Ok(ret)
   }
@@ -2774,6 +2964,11 @@ impl TSerializable for TAttached {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.knows_tasks {
+      o_prot.write_field_begin(&TFieldIdentifier::new("knowsTasks", TType::Bool, 8))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2789,6 +2984,7 @@ impl Default for TAttached {
       warnings: Some(Vec::new()),
       connections: Some(0),
       worker: Some(false),
+      knows_tasks: Some(false),
     }
   }
 }
@@ -2810,10 +3006,12 @@ pub struct TPush {
   pub ordering: Option<String>,
   /// Empty: a health check. Answer it at once, with consumed = 0.
   pub messages: Option<Vec<TMessage>>,
+  /// Whether this is the last attempt of these messages. Present only if the broker applies the policies of TRegistration.tasks.
+  pub last_attempt: Option<bool>,
 }
 
 impl TPush {
-  pub fn new<F1, F2, F3, F4, F5, F6>(push_i_d: F1, queue_name: F2, partition_i_d: F3, attempt: F4, ordering: F5, messages: F6) -> TPush where F1: Into<Option<i64>>, F2: Into<Option<Text>>, F3: Into<Option<i16>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<Vec<TMessage>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(push_i_d: F1, queue_name: F2, partition_i_d: F3, attempt: F4, ordering: F5, messages: F6, last_attempt: F7) -> TPush where F1: Into<Option<i64>>, F2: Into<Option<Text>>, F3: Into<Option<i16>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<Vec<TMessage>>>, F7: Into<Option<bool>> {
     TPush {
       push_i_d: push_i_d.into(),
       queue_name: queue_name.into(),
@@ -2821,6 +3019,7 @@ impl TPush {
       attempt: attempt.into(),
       ordering: ordering.into(),
       messages: messages.into(),
+      last_attempt: last_attempt.into(),
     }
   }
 }
@@ -2834,6 +3033,7 @@ impl TSerializable for TPush {
     let mut f_4: Option<i32> = Some(0);
     let mut f_5: Option<String> = Some("".to_owned());
     let mut f_6: Option<Vec<TMessage>> = Some(Vec::new());
+    let mut f_7: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2865,11 +3065,15 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_23 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_23);
+            let list_elem_24 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_24);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -2885,6 +3089,7 @@ impl TSerializable for TPush {
       attempt: f_4,
       ordering: f_5,
       messages: f_6,
+      last_attempt: f_7,
     };
     Ok(ret)
   }
@@ -2925,6 +3130,11 @@ impl TSerializable for TPush {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.last_attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastAttempt", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2939,6 +3149,7 @@ impl Default for TPush {
       attempt: Some(0),
       ordering: Some("".to_owned()),
       messages: Some(Vec::new()),
+      last_attempt: Some(false),
     }
   }
 }
@@ -3153,8 +3364,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_24);
+            let list_elem_25 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3163,8 +3374,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = i_prot.read_i64()?;
-            val.push(list_elem_25);
+            let list_elem_26 = i_prot.read_i64()?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3173,8 +3384,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = i_prot.read_string()?;
-            val.push(list_elem_26);
+            let list_elem_27 = i_prot.read_string()?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3191,8 +3402,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_i64()?;
-            val.push(list_elem_27);
+            let list_elem_28 = i_prot.read_i64()?;
+            val.push(list_elem_28);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -3327,8 +3538,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_28);
+            let list_elem_29 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3341,8 +3552,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_29);
+            let list_elem_30 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3499,8 +3710,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = i_prot.read_bytes()?;
-            val.push(list_elem_30);
+            let list_elem_31 = i_prot.read_bytes()?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3675,8 +3886,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_31);
+            let list_elem_32 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3958,9 +4169,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_32 = i_prot.read_string()?;
-            let map_val_33 = i_prot.read_string()?;
-            val.insert(map_key_32, map_val_33);
+            let map_key_33 = i_prot.read_string()?;
+            let map_val_34 = i_prot.read_string()?;
+            val.insert(map_key_33, map_val_34);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -4180,9 +4391,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_34 = i_prot.read_string()?;
-            let map_val_35 = i_prot.read_string()?;
-            val.insert(map_key_34, map_val_35);
+            let map_key_35 = i_prot.read_string()?;
+            let map_val_36 = i_prot.read_string()?;
+            val.insert(map_key_35, map_val_36);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -4195,8 +4406,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = i_prot.read_string()?;
-            val.push(list_elem_36);
+            let list_elem_37 = i_prot.read_string()?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4217,9 +4428,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_37 = i_prot.read_string()?;
-            let map_val_38 = i_prot.read_string()?;
-            val.insert(map_key_37, map_val_38);
+            let map_key_38 = i_prot.read_string()?;
+            let map_val_39 = i_prot.read_string()?;
+            val.insert(map_key_38, map_val_39);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -4430,8 +4641,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = i_prot.read_string()?;
-            val.push(list_elem_39);
+            let list_elem_40 = i_prot.read_string()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4440,8 +4651,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_bytes()?;
-            val.push(list_elem_40);
+            let list_elem_41 = i_prot.read_bytes()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4450,8 +4661,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_i16()?;
-            val.push(list_elem_41);
+            let list_elem_42 = i_prot.read_i16()?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4464,9 +4675,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_42 = i_prot.read_string()?;
-            let map_val_43 = i_prot.read_string()?;
-            val.insert(map_key_42, map_val_43);
+            let map_key_43 = i_prot.read_string()?;
+            let map_val_44 = i_prot.read_string()?;
+            val.insert(map_key_43, map_val_44);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -4475,8 +4686,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_string()?;
-            val.push(list_elem_44);
+            let list_elem_45 = i_prot.read_string()?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5065,8 +5276,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_45);
+            let list_elem_46 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_46);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -5276,8 +5487,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_46);
+            let list_elem_47 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5420,8 +5631,8 @@ impl TSerializable for TAttemptQuery {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_48 = i_prot.read_string()?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5819,8 +6030,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = TAttempt::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_48);
+            let list_elem_49 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5833,8 +6044,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = i_prot.read_string()?;
-            val.push(list_elem_49);
+            let list_elem_50 = i_prot.read_string()?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6156,8 +6367,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_50);
+            let list_elem_51 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6166,8 +6377,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_52 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6184,8 +6395,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = i_prot.read_string()?;
-            val.push(list_elem_52);
+            let list_elem_53 = i_prot.read_string()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -6821,12 +7032,14 @@ pub struct TSubscriptionStatus {
   pub partitions: Option<Vec<i16>>,
   /// Unfinished messages that the TTL or the size limit has removed. Unlike expiredMessages, this count survives restarts.
   pub total_expired: Option<i64>,
-  /// Unfinished messages that a seek, a new filter or a truncation has skipped. This count survives restarts too.
+  /// Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped. This count survives restarts too.
   pub total_skipped: Option<i64>,
+  /// See pauseTopics.
+  pub paused_topics: Option<Vec<Vec<u8>>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34, F35>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34, paused_topics: F35) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>>, F35: Into<Option<Vec<Vec<u8>>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -6857,6 +7070,7 @@ impl TSubscriptionStatus {
       partitions: partitions.into(),
       total_expired: total_expired.into(),
       total_skipped: total_skipped.into(),
+      paused_topics: paused_topics.into(),
     }
   }
 }
@@ -6893,6 +7107,7 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_32: Option<Vec<i16>> = None;
     let mut f_33: Option<i64> = None;
     let mut f_34: Option<i64> = None;
+    let mut f_35: Option<Vec<Vec<u8>>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6912,8 +7127,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_string()?;
-            val.push(list_elem_53);
+            let list_elem_54 = i_prot.read_string()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6922,8 +7137,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_bytes()?;
-            val.push(list_elem_54);
+            let list_elem_55 = i_prot.read_bytes()?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6976,8 +7191,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_56 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -6986,8 +7201,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_string()?;
-            val.push(list_elem_56);
+            let list_elem_57 = i_prot.read_string()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -6996,8 +7211,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_bytes()?;
-            val.push(list_elem_57);
+            let list_elem_58 = i_prot.read_bytes()?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -7010,9 +7225,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_58 = i_prot.read_string()?;
-            let map_val_59 = i_prot.read_string()?;
-            val.insert(map_key_58, map_val_59);
+            let map_key_59 = i_prot.read_string()?;
+            let map_val_60 = i_prot.read_string()?;
+            val.insert(map_key_59, map_val_60);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -7025,8 +7240,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_string()?;
-            val.push(list_elem_60);
+            let list_elem_61 = i_prot.read_string()?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -7035,8 +7250,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_62 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -7045,8 +7260,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_63 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -7059,8 +7274,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_bytes()?;
-            val.push(list_elem_63);
+            let list_elem_64 = i_prot.read_bytes()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -7069,8 +7284,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_i16()?;
-            val.push(list_elem_64);
+            let list_elem_65 = i_prot.read_i16()?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -7082,6 +7297,16 @@ impl TSerializable for TSubscriptionStatus {
         34 => {
           let val = i_prot.read_i64()?;
           f_34 = Some(val);
+        },
+        35 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_66 = i_prot.read_bytes()?;
+            val.push(list_elem_66);
+          }
+          i_prot.read_list_end()?;
+          f_35 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -7120,6 +7345,7 @@ impl TSerializable for TSubscriptionStatus {
       partitions: f_32,
       total_expired: f_33,
       total_skipped: f_34,
+      paused_topics: f_35,
     };
     Ok(ret)
   }
@@ -7316,6 +7542,15 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.paused_topics {
+      o_prot.write_field_begin(&TFieldIdentifier::new("pausedTopics", TType::List, 35))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7353,6 +7588,7 @@ impl Default for TSubscriptionStatus {
       partitions: Some(Vec::new()),
       total_expired: Some(0),
       total_skipped: Some(0),
+      paused_topics: Some(Vec::new()),
     }
   }
 }
@@ -7594,8 +7830,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_67 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7604,8 +7840,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_66);
+            let list_elem_68 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7614,8 +7850,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = i_prot.read_string()?;
-            val.push(list_elem_67);
+            let list_elem_69 = i_prot.read_string()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7632,9 +7868,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_68 = i_prot.read_string()?;
-            let map_val_69 = i_prot.read_i64()?;
-            val.insert(map_key_68, map_val_69);
+            let map_key_70 = i_prot.read_string()?;
+            let map_val_71 = i_prot.read_i64()?;
+            val.insert(map_key_70, map_val_71);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -7643,9 +7879,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_70 = i_prot.read_string()?;
-            let map_val_71 = i_prot.read_i64()?;
-            val.insert(map_key_70, map_val_71);
+            let map_key_72 = i_prot.read_string()?;
+            let map_val_73 = i_prot.read_i64()?;
+            val.insert(map_key_72, map_val_73);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -8021,8 +8257,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_74 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -8031,9 +8267,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_73 = i_prot.read_string()?;
-            let map_val_74 = i_prot.read_i64()?;
-            val.insert(map_key_73, map_val_74);
+            let map_key_75 = i_prot.read_string()?;
+            let map_val_76 = i_prot.read_i64()?;
+            val.insert(map_key_75, map_val_76);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -8369,8 +8605,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_77 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8379,8 +8615,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_78 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8393,8 +8629,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = i_prot.read_string()?;
-            val.push(list_elem_77);
+            let list_elem_79 = i_prot.read_string()?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8407,15 +8643,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_78 = i_prot.read_string()?;
+            let map_key_80 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_79: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_81: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_80 = i_prot.read_string()?;
-              map_val_79.push(list_elem_80);
+              let list_elem_82 = i_prot.read_string()?;
+              map_val_81.push(list_elem_82);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_78, map_val_79);
+            val.insert(map_key_80, map_val_81);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -8424,8 +8660,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_83 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -8666,9 +8902,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_82 = i_prot.read_string()?;
-            let map_val_83 = i_prot.read_string()?;
-            val.insert(map_key_82, map_val_83);
+            let map_key_84 = i_prot.read_string()?;
+            let map_val_85 = i_prot.read_string()?;
+            val.insert(map_key_84, map_val_85);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -8867,8 +9103,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = i_prot.read_i16()?;
-            val.push(list_elem_84);
+            let list_elem_86 = i_prot.read_i16()?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9116,8 +9352,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = i_prot.read_string()?;
-            val.push(list_elem_85);
+            let list_elem_87 = i_prot.read_string()?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9126,8 +9362,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = i_prot.read_bytes()?;
-            val.push(list_elem_86);
+            let list_elem_88 = i_prot.read_bytes()?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9136,9 +9372,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_87 = i_prot.read_string()?;
-            let map_val_88 = i_prot.read_string()?;
-            val.insert(map_key_87, map_val_88);
+            let map_key_89 = i_prot.read_string()?;
+            let map_val_90 = i_prot.read_string()?;
+            val.insert(map_key_89, map_val_90);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -9147,8 +9383,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = i_prot.read_string()?;
-            val.push(list_elem_89);
+            let list_elem_91 = i_prot.read_string()?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9667,8 +9903,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_92 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9677,8 +9913,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_93 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9948,8 +10184,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -13946,8 +14182,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14240,8 +14476,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_96 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -14497,8 +14733,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_97 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14687,8 +14923,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = i_prot.read_bytes()?;
-            val.push(list_elem_96);
+            let list_elem_98 = i_prot.read_bytes()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14822,8 +15058,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = i_prot.read_bytes()?;
-            val.push(list_elem_97);
+            let list_elem_99 = i_prot.read_bytes()?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14903,8 +15139,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_100 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -16221,8 +16457,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_101 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16580,8 +16816,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_102 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -16661,8 +16897,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_103 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17757,8 +17993,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_104 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17914,8 +18150,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_105 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18060,6 +18296,10 @@ pub trait THQueueAdminServiceSyncClient {
   fn move_subscriber(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>, keep_waiting: bool) -> thrift::Result<TSkippedMessages>;
   /// Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed.
   fn change_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> thrift::Result<TSkippedMessages>;
+  /// Stops pushing the messages of these topics. They wait, and so do the messages that are ordered after them. Calls in flight finish.
+  fn pause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
+  /// Ends the pause of these topics, which no other method does.
+  fn unpause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -19355,6 +19595,60 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn pause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServicePauseTopicsArgs { queue_name, subscriber, topics };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("pauseTopics", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServicePauseTopicsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn unpause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceUnpauseTopicsArgs { queue_name, subscriber, topics };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("unpauseTopics", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceUnpauseTopicsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -19458,6 +19752,10 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_move_subscriber(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>, keep_waiting: bool) -> thrift::Result<TSkippedMessages>;
   /// Like updateSubscriberFiltered, and counts what the new topics and filter skip. With dryRun nothing is changed.
   fn handle_change_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> thrift::Result<TSkippedMessages>;
+  /// Stops pushing the messages of these topics. They wait, and so do the messages that are ordered after them. Calls in flight finish.
+  fn handle_pause_topics(&self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
+  /// Ends the pause of these topics, which no other method does.
+  fn handle_unpause_topics(&self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -19610,6 +19908,12 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_change_subscriber(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_change_subscriber(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_pause_topics(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_pause_topics(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_unpause_topics(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_unpause_topics(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -22436,6 +22740,126 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_pause_topics<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServicePauseTopicsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_pause_topics(args.queue_name, args.subscriber, args.topics) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServicePauseTopicsResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServicePauseTopicsResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("pauseTopics", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_unpause_topics<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceUnpauseTopicsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_unpause_topics(args.queue_name, args.subscriber, args.topics) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceUnpauseTopicsResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceUnpauseTopicsResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("unpauseTopics", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -22583,6 +23007,12 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "changeSubscriber" => {
         self.process_change_subscriber(message_ident.sequence_number, i_prot, o_prot)
       },
+      "pauseTopics" => {
+        self.process_pause_topics(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "unpauseTopics" => {
+        self.process_unpause_topics(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -22688,8 +23118,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = i_prot.read_string()?;
-            val.push(list_elem_104);
+            let list_elem_106 = i_prot.read_string()?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22811,8 +23241,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_107 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23663,9 +24093,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_106 = i_prot.read_string()?;
-            let map_val_107 = i_prot.read_string()?;
-            val.insert(map_key_106, map_val_107);
+            let map_key_108 = i_prot.read_string()?;
+            let map_val_109 = i_prot.read_string()?;
+            val.insert(map_key_108, map_val_109);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -24037,8 +24467,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = i_prot.read_i16()?;
-            val.push(list_elem_108);
+            let list_elem_110 = i_prot.read_i16()?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -24178,8 +24608,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_111 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24335,8 +24765,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_112 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24704,8 +25134,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_113 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25567,8 +25997,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25928,8 +26358,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_115 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26189,8 +26619,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = i_prot.read_string()?;
-            val.push(list_elem_114);
+            let list_elem_116 = i_prot.read_string()?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26810,8 +27240,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = i_prot.read_i16()?;
-            val.push(list_elem_115);
+            let list_elem_117 = i_prot.read_i16()?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27279,8 +27709,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_116);
+            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27614,8 +28044,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_117);
+            let list_elem_119 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -27700,8 +28130,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_120 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28639,8 +29069,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = i_prot.read_i16()?;
-            val.push(list_elem_119);
+            let list_elem_121 = i_prot.read_i16()?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -28922,6 +29352,278 @@ impl HQueueAdminServiceChangeSubscriberResult {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServicePauseTopicsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServicePauseTopicsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  topics: Vec<Vec<u8>>,
+}
+
+impl HQueueAdminServicePauseTopicsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseTopicsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<Vec<u8>>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_122 = i_prot.read_bytes()?;
+            val.push(list_elem_122);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServicePauseTopicsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServicePauseTopicsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServicePauseTopicsArgs.topics", &f_3)?;
+    let ret = HQueueAdminServicePauseTopicsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      topics: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("pauseTopics_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("topics", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::String, self.topics.len() as i32))?;
+    for e in &self.topics {
+      o_prot.write_bytes(e)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServicePauseTopicsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServicePauseTopicsResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServicePauseTopicsResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseTopicsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServicePauseTopicsResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServicePauseTopicsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceUnpauseTopicsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceUnpauseTopicsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  topics: Vec<Vec<u8>>,
+}
+
+impl HQueueAdminServiceUnpauseTopicsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUnpauseTopicsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<Vec<u8>>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_123 = i_prot.read_bytes()?;
+            val.push(list_elem_123);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceUnpauseTopicsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceUnpauseTopicsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceUnpauseTopicsArgs.topics", &f_3)?;
+    let ret = HQueueAdminServiceUnpauseTopicsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      topics: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("unpauseTopics_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("topics", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::String, self.topics.len() as i32))?;
+    for e in &self.topics {
+      o_prot.write_bytes(e)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceUnpauseTopicsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceUnpauseTopicsResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceUnpauseTopicsResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUnpauseTopicsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceUnpauseTopicsResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceUnpauseTopicsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.error {
       o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
       fld_var.write_to_out_protocol(o_prot)?;
@@ -31353,8 +32055,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_124 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31591,8 +32293,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_125 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31678,8 +32380,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = i_prot.read_i16()?;
-            val.push(list_elem_122);
+            let list_elem_126 = i_prot.read_i16()?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -31769,8 +32471,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = i_prot.read_i16()?;
-            val.push(list_elem_123);
+            let list_elem_127 = i_prot.read_i16()?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -31854,8 +32556,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_128 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

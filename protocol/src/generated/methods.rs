@@ -83,6 +83,8 @@ methods! {
     ResumeKey = "resumeKey" ResumeKeyArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: key: Vec<u8>) -> TEndedWaits;
     MoveSubscriber = "moveSubscriber" MoveSubscriberArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: position: String, 4: partitions: Vec<i16>, 5: keep_waiting: bool) -> TSkippedMessages;
     ChangeSubscriber = "changeSubscriber" ChangeSubscriberArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: changes: TSubscriberChanges, 4: dry_run: bool) -> TSkippedMessages;
+    PauseTopics = "pauseTopics" PauseTopicsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topics: Vec<Vec<u8>>) -> ();
+    UnpauseTopics = "unpauseTopics" UnpauseTopicsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topics: Vec<Vec<u8>>) -> ();
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

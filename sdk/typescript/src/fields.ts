@@ -88,6 +88,15 @@ export const RUNNING_JOB_IDS = 3;
 export const RUNNING_JOB_RUNNING_MS = 4;
 export const RUNNING_JOB_ATTEMPT = 5;
 
+// TTask
+export const TASK_TOPIC = 1;
+export const TASK_ATTEMPTS = 2;
+export const TASK_RETRY_MIN_MS = 3;
+export const TASK_RETRY_MAX_MS = 4;
+export const TASK_TIMEOUT_MS = 5;
+export const TASK_EXPIRES_MS = 6;
+export const TASK_SKIPS_MISSED = 7;
+
 // TRegistration
 export const REGISTRATION_SUBSCRIBER = 1;
 export const REGISTRATION_ADDRESS = 2;
@@ -106,6 +115,7 @@ export const REGISTRATION_WORKER_ID = 14;
 export const REGISTRATION_RUNNING = 15;
 export const REGISTRATION_FILTER = 16;
 export const REGISTRATION_RUNS_TASKS = 17;
+export const REGISTRATION_TASKS = 18;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -132,6 +142,7 @@ export const ATTACHED_QUEUE_ID = 4;
 export const ATTACHED_WARNINGS = 5;
 export const ATTACHED_CONNECTIONS = 6;
 export const ATTACHED_WORKER = 7;
+export const ATTACHED_KNOWS_TASKS = 8;
 
 // TPush
 export const PUSH_PUSH_ID = 1;
@@ -140,6 +151,7 @@ export const PUSH_PARTITION_ID = 3;
 export const PUSH_ATTEMPT = 4;
 export const PUSH_ORDERING = 5;
 export const PUSH_MESSAGES = 6;
+export const PUSH_LAST_ATTEMPT = 7;
 
 // TPushResult
 export const PUSH_RESULT_PUSH_ID = 1;
@@ -376,6 +388,7 @@ export const SUBSCRIPTION_STATUS_EXACT_TOPICS = 31;
 export const SUBSCRIPTION_STATUS_PARTITIONS = 32;
 export const SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
 export const SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
+export const SUBSCRIPTION_STATUS_PAUSED_TOPICS = 35;
 
 // TPartitionStatus
 export const PARTITION_STATUS_PARTITION = 1;
@@ -819,6 +832,16 @@ export const CHANGE_SUBSCRIBER_ARGS_QUEUE_NAME = 1;
 export const CHANGE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
 export const CHANGE_SUBSCRIBER_ARGS_CHANGES = 3;
 export const CHANGE_SUBSCRIBER_ARGS_DRY_RUN = 4;
+
+// The arguments of pauseTopics
+export const PAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
+export const PAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
+export const PAUSE_TOPICS_ARGS_TOPICS = 3;
+
+// The arguments of unpauseTopics
+export const UNPAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
+export const UNPAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
+export const UNPAUSE_TOPICS_ARGS_TOPICS = 3;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

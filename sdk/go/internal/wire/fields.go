@@ -113,6 +113,17 @@ const (
 	RunningJobAttempt     = 5
 )
 
+// TTask
+const (
+	TaskTopic       = 1
+	TaskAttempts    = 2
+	TaskRetryMinMs  = 3
+	TaskRetryMaxMs  = 4
+	TaskTimeoutMs   = 5
+	TaskExpiresMs   = 6
+	TaskSkipsMissed = 7
+)
+
 // TRegistration
 const (
 	RegistrationSubscriber              = 1
@@ -132,6 +143,7 @@ const (
 	RegistrationRunning                 = 15
 	RegistrationFilter                  = 16
 	RegistrationRunsTasks               = 17
+	RegistrationTasks                   = 18
 )
 
 // TRegistered
@@ -166,6 +178,7 @@ const (
 	AttachedWarnings    = 5
 	AttachedConnections = 6
 	AttachedWorker      = 7
+	AttachedKnowsTasks  = 8
 )
 
 // TPush
@@ -176,6 +189,7 @@ const (
 	PushAttempt     = 4
 	PushOrdering    = 5
 	PushMessages    = 6
+	PushLastAttempt = 7
 )
 
 // TPushResult
@@ -462,6 +476,7 @@ const (
 	SubscriptionStatusPartitions        = 32
 	SubscriptionStatusTotalExpired      = 33
 	SubscriptionStatusTotalSkipped      = 34
+	SubscriptionStatusPausedTopics      = 35
 )
 
 // TPartitionStatus
@@ -1085,6 +1100,20 @@ const (
 	ChangeSubscriberArgsSubscriber = 2
 	ChangeSubscriberArgsChanges    = 3
 	ChangeSubscriberArgsDryRun     = 4
+)
+
+// The arguments of pauseTopics
+const (
+	PauseTopicsArgsQueueName  = 1
+	PauseTopicsArgsSubscriber = 2
+	PauseTopicsArgsTopics     = 3
+)
+
+// The arguments of unpauseTopics
+const (
+	UnpauseTopicsArgsQueueName  = 1
+	UnpauseTopicsArgsSubscriber = 2
+	UnpauseTopicsArgsTopics     = 3
 )
 
 // The arguments of addDeadLetter

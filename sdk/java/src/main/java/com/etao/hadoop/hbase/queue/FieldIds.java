@@ -92,6 +92,15 @@ final class FieldIds {
   static final int RUNNING_JOB_RUNNING_MS = 4;
   static final int RUNNING_JOB_ATTEMPT = 5;
 
+  // TTask
+  static final int TASK_TOPIC = 1;
+  static final int TASK_ATTEMPTS = 2;
+  static final int TASK_RETRY_MIN_MS = 3;
+  static final int TASK_RETRY_MAX_MS = 4;
+  static final int TASK_TIMEOUT_MS = 5;
+  static final int TASK_EXPIRES_MS = 6;
+  static final int TASK_SKIPS_MISSED = 7;
+
   // TRegistration
   static final int REGISTRATION_SUBSCRIBER = 1;
   static final int REGISTRATION_ADDRESS = 2;
@@ -110,6 +119,7 @@ final class FieldIds {
   static final int REGISTRATION_RUNNING = 15;
   static final int REGISTRATION_FILTER = 16;
   static final int REGISTRATION_RUNS_TASKS = 17;
+  static final int REGISTRATION_TASKS = 18;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -136,6 +146,7 @@ final class FieldIds {
   static final int ATTACHED_WARNINGS = 5;
   static final int ATTACHED_CONNECTIONS = 6;
   static final int ATTACHED_WORKER = 7;
+  static final int ATTACHED_KNOWS_TASKS = 8;
 
   // TPush
   static final int PUSH_PUSH_ID = 1;
@@ -144,6 +155,7 @@ final class FieldIds {
   static final int PUSH_ATTEMPT = 4;
   static final int PUSH_ORDERING = 5;
   static final int PUSH_MESSAGES = 6;
+  static final int PUSH_LAST_ATTEMPT = 7;
 
   // TPushResult
   static final int PUSH_RESULT_PUSH_ID = 1;
@@ -380,6 +392,7 @@ final class FieldIds {
   static final int SUBSCRIPTION_STATUS_PARTITIONS = 32;
   static final int SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
   static final int SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
+  static final int SUBSCRIPTION_STATUS_PAUSED_TOPICS = 35;
 
   // TPartitionStatus
   static final int PARTITION_STATUS_PARTITION = 1;
@@ -823,6 +836,16 @@ final class FieldIds {
   static final int CHANGE_SUBSCRIBER_ARGS_SUBSCRIBER = 2;
   static final int CHANGE_SUBSCRIBER_ARGS_CHANGES = 3;
   static final int CHANGE_SUBSCRIBER_ARGS_DRY_RUN = 4;
+
+  // The arguments of pauseTopics
+  static final int PAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
+  static final int PAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
+  static final int PAUSE_TOPICS_ARGS_TOPICS = 3;
+
+  // The arguments of unpauseTopics
+  static final int UNPAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
+  static final int UNPAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
+  static final int UNPAUSE_TOPICS_ARGS_TOPICS = 3;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
