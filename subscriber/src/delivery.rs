@@ -30,6 +30,8 @@ tokio::task_local! {
 pub struct Delivery {
     pub(crate) queue: Bytes,
     pub(crate) attempt: u32,
+    /// `None` unless the broker applies the policies of this worker's tasks.
+    pub(crate) is_last_attempt: Option<bool>,
     pub(crate) abandoned: CancellationToken,
     pub(crate) stopping: Option<Arc<AtomicBool>>,
     pub(crate) progress: Arc<Progress>,

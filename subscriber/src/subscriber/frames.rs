@@ -60,6 +60,7 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
     let delivery = Delivery {
         queue: Bytes::new(),
         attempt: 1,
+        is_last_attempt: None,
         abandoned: CancellationToken::new(),
         stopping: None,
         progress: Arc::default(),
@@ -74,6 +75,7 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
             (4, Kind::I32) => push.delivery.attempt = binary::read_i32(bytes, at)?.unsigned_abs(),
             (5, Kind::String) => push.order = DeliveryOrder::of_option(Binary::string(bytes, at)?),
             (6, Kind::List) => push.messages = Message::read_list(bytes, at)?,
+            (7, Kind::Bool) => push.delivery.is_last_attempt = Some(Binary::bool(bytes, at)?),
             (_, kind) => skip::<Binary>(bytes, at, kind, 3)?,
         }
     }

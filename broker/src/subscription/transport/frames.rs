@@ -26,6 +26,8 @@ pub struct Push {
     pub ordering: &'static str,
     pub partition: i16,
     pub attempt: u32,
+    /// `None` unless the worker has named its tasks.
+    pub is_last_attempt: Option<bool>,
     /// `None` for a health check.
     pub bodies: Option<Arc<Bodies>>,
 }
@@ -130,6 +132,9 @@ impl BrokerFrame {
             string(&mut out, 5, push.ordering);
             list(&mut out, 6, Kind::Struct, push.slices().iter().map(|slice| slice.count as usize).sum());
             cuts.push(out.len());
+            if let Some(is_last) = push.is_last_attempt {
+                Binary::write_bool_field(&mut out, is_last, 7, 6);
+            }
             Binary::write_end(&mut out);
         }
         self.encode_notices(&mut out);
