@@ -2,6 +2,7 @@
 //!
 //! [`SubscriptionOptions`] can be built with a struct literal, so it cannot gain fields. Newer options are added here.
 
+use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut, Not};
 use std::time::Duration;
 
@@ -26,6 +27,9 @@ pub struct SubscriptionConfig {
     /// The conditions that go with the subscription's topics. The record stores them beside the options.
     #[serde(skip)]
     pub filter: Filter,
+    /// Not an option, so that no change of the options ends a pause. The record stores it beside them.
+    #[serde(skip)]
+    pub(crate) paused_topics: BTreeSet<Vec<u8>>,
     /// Connections per endpoint. A record without it gets one connection, or `calls` for unordered delivery, or `auto` for key ordering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,

@@ -16,6 +16,7 @@ mod option_table;
 mod options;
 mod passed;
 pub mod paths;
+mod paused_topics;
 mod progress;
 mod queue;
 mod rate;

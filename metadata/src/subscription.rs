@@ -99,6 +99,9 @@ struct Stored {
     paused: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pause_reason: Option<String>,
+    /// Older releases ignore this field, and keep it when they change the record.
+    #[serde(with = "crate::topics", skip_serializing_if = "Vec::is_empty")]
+    paused_topics: Vec<Vec<u8>>,
     topics: TopicsRecord,
     #[serde(skip_serializing_if = "Option::is_none")]
     retained_topics: Option<TopicsRecord>,
@@ -128,7 +131,8 @@ impl From<SubscriptionRecord> for Stored {
             record;
         let (filter, topics) = (options.filter.clone(), TopicsRecord(topics));
         let public_destinations = options.is_public_only() && !addresses.is_empty();
-        let common = Self { secrets, paused, pause_reason, partitions, options, ..Self::default() };
+        let paused_topics = options.paused_topics().map(<[u8]>::to_vec).collect();
+        let common = Self { secrets, paused, pause_reason, paused_topics, partitions, options, ..Self::default() };
         if filter.is_empty() && !public_destinations {
             return Self { addresses: Some(addresses.into()), topics, retained_topics, ..common };
         }
@@ -147,12 +151,24 @@ impl TryFrom<Stored> for SubscriptionRecord {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        let Stored { addresses, secrets, paused, pause_reason, topics, retained_topics, partitions, options, filter } = stored;
+        let Stored {
+            addresses,
+            secrets,
+            paused,
+            pause_reason,
+            paused_topics,
+            topics,
+            retained_topics,
+            partitions,
+            options,
+            filter,
+        } = stored;
         let mut record = Self { secrets, paused, pause_reason, retained_topics, partitions, options, ..Self::default() };
         let listed = addresses.filter(|addresses| *addresses != FENCE).map(Vec::<String>::deserialize).transpose();
         record.addresses = listed.map_err(|error| format!("addresses: {error}"))?.unwrap_or_default();
         record.addresses.retain(|address| address != FENCE);
         record.topics = topics.0;
+        record.options.paused_topics = paused_topics.into_iter().collect();
         if let Some(filter) = filter {
             record.addresses = filter.addresses;
             record.topics = filter.topics.0;

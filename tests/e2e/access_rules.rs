@@ -60,6 +60,7 @@ const RULES: &[(&str, &str)] = &[
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
     ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
+    ("owner root", "pauseTopics unpauseTopics"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 
@@ -102,6 +103,7 @@ fn encode_parameter(parameter: &str) -> Vec<u8> {
         "i32" | "ScannerID" => vec![8, 0, id, 0, 0, 0, 1],
         "i64" => vec![10, 0, id, 0, 0, 0, 0, 0, 0, 0, 1],
         "map<string,string>" => vec![13, 0, id, 11, 11, 0, 0, 0, 0],
+        "list<binary>" => vec![15, 0, id, 11, 0, 0, 0, 0],
         "list<i16>" => vec![15, 0, id, 6, 0, 0, 0, 0],
         "list<TDeadLetterID>" | "list<TMessageID>" | "list<TPublishRequest>" => vec![15, 0, id, 12, 0, 0, 0, 0],
         "list<TMessage>" => messages(id),

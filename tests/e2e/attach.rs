@@ -22,7 +22,7 @@ fn one_stream_carries_all_partitions_and_results_in_any_order() {
     let (mut stream, attached) = Stream::attach(&broker, "laptop");
     assert_eq!(
         attached,
-        TAttached::new(broker.address(), vec![broker.address()], 1000, attached.queue_i_d.clone(), None, None, None)
+        TAttached::new(broker.address(), vec![broker.address()], 1000, attached.queue_i_d.clone(), None, None, None, None)
     );
     let mut pushes = Vec::new();
     while pushes.len() < 4 {
@@ -30,7 +30,8 @@ fn one_stream_carries_all_partitions_and_results_in_any_order() {
     }
     pushes.sort_by_key(|push| push.partition_i_d);
     for (push, partition) in pushes.iter().zip(0..) {
-        let expected = TPush::new(push.push_i_d, b"q".to_vec(), partition, 1, "partition".to_owned(), push.messages.clone());
+        let expected =
+            TPush::new(push.push_i_d, b"q".to_vec(), partition, 1, "partition".to_owned(), push.messages.clone(), None);
         assert_eq!((push, push.messages.as_ref().unwrap().len()), (&expected, 2));
     }
     assert_eq!(broker.subscription("q", "s").endpoints(), ["attached://laptop"]);

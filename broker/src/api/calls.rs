@@ -106,6 +106,10 @@ macro_rules! client_calls {
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             UnpauseSubscriber(a: UnpauseSubscriberArgs) -> subscriptions.unpause
                 => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
+            PauseTopics(a: PauseTopicsArgs) -> subscriptions.pause_topics
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
+            UnpauseTopics(a: UnpauseTopicsArgs) -> subscriptions.unpause_topics
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::topic_list(&a.topics);
             EndWaits(a: EndWaitsArgs) -> resumes.end_waits => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
             ResumeKey(a: ResumeKeyArgs) -> resumes.resume_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}", shown(&a.key));

@@ -93,6 +93,7 @@ impl Feature {
     pub const KEYLESS: Self = Self::new("the keyless option", Release::V0_1_4);
     pub const GIVE_UP_AFTER: Self = Self::new("the give-up-after option", Release::V0_1_4);
     pub const KEEP_WAITING: Self = Self::new("seek --keep-waiting", Release::V0_1_4);
+    pub const PAUSED_TOPICS: Self = Self::new("pause --topic", Release::V0_1_4);
     pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
 
     const fn new(name: &'static str, since: Release) -> Self {

@@ -79,7 +79,7 @@ samples! {
     HQueueError = HQueueError::new(2, "no such queue".to_owned(), 1);
     Vec<TPublishRequest> = vec![TPublishRequest::sample()];
     Vec<TPublishOutcome> = vec![TPublishOutcome::new(TPublishResult::sample(), HQueueError::sample(), 3)];
-    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4, true);
+    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4, true, true);
     TPrepared = TPrepared::new(texts(), vec![1], "id".to_owned(), None);
     TIdentity = TIdentity::new("cluster".to_owned(), "broker".to_owned(), 7);
 }
@@ -267,6 +267,9 @@ same_bytes! {
         ExplainDelayedArgs(queue_name: Text, handle: String, subscriber: Text) -> TExplanation;
     UnpauseSubscriber unpause_subscriber handle_unpause_subscriber
         UnpauseSubscriberArgs(queue_name: Text, subscriber: Text) -> ();
+    PauseTopics pause_topics handle_pause_topics PauseTopicsArgs(queue_name: Text, subscriber: Text, topics: Vec<Text>) -> ();
+    UnpauseTopics unpause_topics handle_unpause_topics
+        UnpauseTopicsArgs(queue_name: Text, subscriber: Text, topics: Vec<Text>) -> ();
     EndWaits end_waits handle_end_waits EndWaitsArgs(queue_name: Text, subscriber: Text) -> TEndedWaits;
     ResumeKey resume_key handle_resume_key ResumeKeyArgs(queue_name: Text, subscriber: Text, key: Text) -> TEndedWaits;
     MoveSubscriber move_subscriber handle_move_subscriber

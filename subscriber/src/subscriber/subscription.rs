@@ -76,6 +76,7 @@ impl Subscription {
             running: None,
             filter: None,
             runs_tasks: None,
+            tasks: None,
         }
     }
 }

@@ -83,15 +83,17 @@ pub(super) fn subscriber_changes(changes: &TSubscriberChanges) -> String {
     let TSubscriberChanges { addresses, topics, options, secrets, filter } = changes;
     join([
         addresses.as_ref().map(|addresses| if addresses.is_empty() { "addresses=none".to_owned() } else { hosts(addresses) }),
-        topics
-            .as_ref()
-            .map(|all| if all.is_empty() { "topics=all".to_owned() } else { format!("topics=[{}]", list(all.iter())) }),
+        topics.as_ref().map(|all| if all.is_empty() { "topics=all".to_owned() } else { topic_list(all) }),
         filter.as_ref().and_then(|filter| Some(format!("topic-prefixes=[{}]", list(filter.topic_prefixes.as_ref()?.iter())))),
         // The values of headers are part of the messages.
         filter.as_ref().and_then(|filter| Some(format!("match=[{}]", list(filter.headers.as_ref()?.keys())))),
         secrets.as_ref().map(|secrets| format!("secrets={}", hidden(secrets.is_empty()))),
         options.as_ref().map(option_values),
     ])
+}
+
+pub(super) fn topic_list(topics: &[Vec<u8>]) -> String {
+    format!("topics=[{}]", list(topics.iter()))
 }
 
 /// Shows only valid values, because any other may be a secret under a mistyped name.

@@ -13,6 +13,7 @@ pub mod jobs;
 pub mod leftovers;
 pub mod messages;
 pub mod named_puts;
+mod paused_topics;
 pub mod queues;
 pub mod resume;
 pub mod seek;

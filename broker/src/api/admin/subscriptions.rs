@@ -27,7 +27,7 @@ use crate::subscription::{Evidence, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Includes the time that another broker needs to drain the subscriber's calls.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -307,7 +307,7 @@ impl SubscriptionAdmin {
 }
 
 /// The arguments of `update_local`, which reads the changes from the record.
-fn no_changes(queue: &Queue, name: &str) -> rpc::UpdateSubscriberArgs {
+pub(super) fn no_changes(queue: &Queue, name: &str) -> rpc::UpdateSubscriberArgs {
     rpc::UpdateSubscriberArgs { queue_name: queue.wire_name(), subscriber: name.into(), changes: TSubscriberChanges::default() }
 }
 

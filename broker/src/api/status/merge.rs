@@ -111,6 +111,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         call_latency_ms: a.call_latency_ms.max(b.call_latency_ms),
         addresses: a.addresses.or(b.addresses),
         partitions: a.partitions.or(b.partitions),
+        paused_topics: a.paused_topics.or(b.paused_topics),
     }
 }
 

@@ -105,6 +105,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
         addresses: Some(record.addresses),
         partitions: Some(record.partitions),
+        paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
     }
 }
 

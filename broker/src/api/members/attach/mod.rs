@@ -119,7 +119,7 @@ impl Attachments {
         let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
         session.upgrade(stream);
         let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
-        Ok(TAttached::new(address, owners, heartbeat_ms, queue.uid.to_string(), enrolled.warnings, connections, is_worker))
+        Ok(TAttached::new(address, owners, heartbeat_ms, queue.uid.to_string(), enrolled.warnings, connections, is_worker, None))
     }
 }
 
