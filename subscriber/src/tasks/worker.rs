@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hqueue_metadata::MAX_CONNECTIONS;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
 
 use super::connection::Connection;
 use super::dispatch::Dispatcher;
@@ -110,17 +111,25 @@ impl Worker {
             queue.create_subscriber(subscription, Listeners::one(dispatcher)).attach().for_tasks().ordering(DeliveryOrder::Key);
         subscriber = concurrency.into_iter().fold(subscriber, HQueueSubscriber::connections);
         subscriber = options.into_iter().fold(subscriber, |subscriber, (name, value)| subscriber.option(name, value));
+        let stopping = CancellationToken::new();
         let work = Box::pin(async {
             // Jobs come first, because a full queue may refuse a schedule until they have run.
-            start(connection, &mut subscriber).await?;
+            start(connection, &mut subscriber, &stopping).await?;
             let health = subscriber.health();
-            let activations = health.activations();
-            schedules::declare(&queue, &schedules).await?;
-            schedules::report_stale(&client.admin(), queue.name(), &known, &schedules).await;
-            schedules::restore(&queue, schedules, &health, activations).await
+            let keep_schedules = async {
+                let activations = health.activations();
+                schedules::declare(&queue, &schedules).await?;
+                schedules::report_stale(&client.admin(), queue.name(), &known, &schedules).await;
+                schedules::restore(&queue, schedules, &health, activations).await
+            };
+            stopping.run_until_cancelled(keep_schedules).await.transpose()
         });
+        let stop = async {
+            shutdown.await;
+            stopping.cancel();
+        };
         let result = tokio::select! {
-            stopped = client.run(shutdown) => stopped,
+            stopped = client.run(stop) => stopped,
             Err(error) = work => Err(error),
         };
         if result.is_err() {
@@ -135,7 +144,8 @@ fn check_concurrency(count: u16) -> Result<NonZeroU16, Error> {
     NonZeroU16::new(count).filter(|count| count.get() <= MAX_CONNECTIONS).ok_or_else(invalid)
 }
 
-async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber) -> Result<(), Error> {
+/// A stop makes the registration fail, which is no error. Dropping this future instead would abandon the jobs that have already begun.
+async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber, stopping: &CancellationToken) -> Result<(), Error> {
     let mut wait = Wait::new(&connection.spec.name);
     loop {
         let started = async {
@@ -143,8 +153,8 @@ async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber) -> Re
             subscriber.start().await
         };
         match started.await {
-            Ok(()) => return Ok(()),
-            Err(error) => wait.after(error).await?,
+            Err(error) if !stopping.is_cancelled() => wait.after(error).await?,
+            _ => return Ok(()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A proxy in front of a broker that can lose a reply.
+//! A proxy in front of a broker that can lose or withhold a reply.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -7,11 +7,17 @@ use hqueue::HQueue;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::Broker;
+use super::{Broker, eventually};
+
+#[derive(Debug, PartialEq)]
+enum Fault {
+    Close,
+    Withhold,
+}
 
 /// It ends with the test's runtime.
 #[derive(Clone, Default)]
-pub struct Lossy(Arc<Mutex<Option<&'static str>>>);
+pub struct Lossy(Arc<Mutex<Option<(&'static str, Fault)>>>);
 
 impl Lossy {
     pub async fn connect(broker: &Broker) -> (Self, HQueue) {
@@ -30,7 +36,17 @@ impl Lossy {
 
     /// Closes the connection in place of the next reply to this method.
     pub fn lose_reply(&self, method: &'static str) {
-        assert_eq!(self.0.lock().unwrap().replace(method), None, "the previous reply has not come");
+        self.plan(method, Fault::Close);
+    }
+
+    /// Silences the connection that carries the next reply to this method. The future completes when that has happened.
+    pub fn withhold_reply(&self, method: &'static str) -> impl Future<Output = ()> {
+        self.plan(method, Fault::Withhold);
+        eventually("the reply", || async { self.0.lock().unwrap().is_none() })
+    }
+
+    fn plan(&self, method: &'static str, fault: Fault) {
+        assert_eq!(self.0.lock().unwrap().replace((method, fault)), None, "the previous reply has not come");
     }
 
     async fn forward(self, mut client: TcpStream, mut broker: TcpStream) -> io::Result<()> {
@@ -41,10 +57,12 @@ impl Lossy {
                 let length = replies.read_u32().await?;
                 let mut frame = vec![0; length as usize];
                 replies.read_exact(&mut frame).await?;
-                if self.0.lock().unwrap().take_if(|method| String::from_utf8_lossy(&frame).contains(*method)).is_some() {
-                    return Ok(());
+                let fault = self.0.lock().unwrap().take_if(|(method, _)| String::from_utf8_lossy(&frame).contains(*method));
+                match fault {
+                    Some((_, Fault::Close)) => return Ok(()),
+                    Some((_, Fault::Withhold)) => return std::future::pending().await,
+                    None => to_client.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?,
                 }
-                to_client.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?;
             }
         };
         tokio::select! {

@@ -12,7 +12,8 @@ use crate::support::{Broker, PATIENCE};
 #[tokio::test]
 async fn a_key_runs_as_many_jobs_as_its_limit() {
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("jobs", &broker.connect().await).partitions(1);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("jobs", &client).partitions(1);
     let enqueue = async |key: &str| tasks.enqueue_with(&GREET, &greeting(key), &JobOptions::new().key(key)).await.unwrap();
     for _ in 0..6 {
         enqueue("acme").await;
@@ -36,7 +37,7 @@ async fn a_key_runs_as_many_jobs_as_its_limit() {
         assert_eq!(next(&mut started).await, "globex");
         assert!(started.is_empty());
         open.send_replace(true);
-        consumed(&tasks).await;
+        consumed(&client, "jobs").await;
     };
     worker.unwrap().run(Box::pin(check)).await.unwrap();
     assert_eq!(started.len(), 3);

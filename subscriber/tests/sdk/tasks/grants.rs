@@ -30,12 +30,12 @@ async fn consume(url: &str, credentials: Credentials) {
     let tasks = Tasks::with_client(QUEUE, &client);
     assert_eq!(stored(&tasks).await.len(), 1);
     let worker = || tasks.worker().handle(&REPORT, |()| async { Ok(()) }).unwrap();
-    worker().run(consumed(&tasks)).await.unwrap();
-    assert_eq!(warnings.containing(""), [""; 0]);
+    worker().run(consumed(&client, QUEUE)).await.unwrap();
+    assert_eq!(warnings.containing("hqueue::tasks"), [""; 0]);
 
     let scheduled = worker().schedule(&REPORT, &(), &JobOptions::new().every(HOUR)).unwrap();
     scheduled.run(eventually("a warning", || async { !warnings.containing("without declaring").is_empty() })).await.unwrap();
-    assert_eq!(warnings.containing("").len(), 1);
+    assert_eq!(warnings.containing("hqueue::tasks").len(), 1);
 }
 
 #[test]

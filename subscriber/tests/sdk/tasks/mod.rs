@@ -10,7 +10,7 @@ mod worker;
 use std::time::Duration;
 
 use hqueue::tasks::{Task, Tasks};
-use hqueue::{Message, Scan};
+use hqueue::{HQueue, Message, Scan};
 use serde::{Deserialize, Serialize};
 
 use crate::support::eventually;
@@ -38,6 +38,11 @@ async fn stored(tasks: &Tasks) -> Vec<Message> {
     messages
 }
 
-async fn consumed(tasks: &Tasks) {
-    eventually("no lag", || async { tasks.queue().await.unwrap().lag("tasks").await == Ok(0) }).await;
+/// The lag of a subscriber that is still opening its partitions is 0 too, but not exact.
+async fn consumed(client: &HQueue, queue: &str) {
+    let has_no_lag = || async {
+        let report = client.admin().subscription_report(queue, "tasks").await;
+        report.is_ok_and(|report| report.status.lag_exact && report.status.lag_messages == 0)
+    };
+    eventually("no lag", has_no_lag).await;
 }

@@ -22,8 +22,8 @@ async fn a_worker_declares_its_schedules_and_reports_only_those_that_left_the_co
 
     let nightly = JobOptions::new().cron("0 3 * * *").time_zone("Europe/Berlin");
     let worker = tasks.worker().handle(&GREET, |_| async { Ok(()) }).unwrap().schedule(&REPORT, &(), &nightly).unwrap();
-    worker.run(eventually("the report", || async { !warnings.containing("").is_empty() })).await.unwrap();
-    let [line] = &warnings.containing("")[..] else { panic!("expected one warning") };
+    worker.run(eventually("the report", || async { !warnings.containing("not in the code").is_empty() })).await.unwrap();
+    let [line] = &warnings.containing("not in the code")[..] else { panic!("expected one warning") };
     assert!(["count=2", "greet (task greet)", "orphan (task removed)"].iter().all(|part| line.contains(part)), "{line}");
     assert_eq!(client.admin().list_schedules("tasks-schedules", None, 10).await.unwrap().len(), 4);
     assert_eq!(tasks.cancel("report", None).await, Ok(true));

@@ -10,12 +10,14 @@ use tokio::sync::Notify;
 
 use super::{GREET, REPORT, consumed, greeting};
 use crate::support::log::Warnings;
+use crate::support::lossy::Lossy;
 use crate::support::{Broker, eventually};
 
 #[tokio::test]
 async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("jobs", &broker.connect().await);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("jobs", &client);
     for name in ["fine", "fails", "panics", "rejects"] {
         tasks.enqueue(&GREET, &greeting(name)).await.unwrap();
     }
@@ -42,7 +44,7 @@ async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
             _ => Ok(()),
         }
     });
-    worker.unwrap().run(consumed(&tasks)).await.unwrap();
+    worker.unwrap().run(consumed(&client, "jobs")).await.unwrap();
 
     let letters = queue.dead_letters("tasks").await.unwrap().next_batch(10).await.unwrap();
     let errors: BTreeMap<_, _> = letters.into_iter().map(|letter| (letter.message.value, letter.last_error)).collect();
@@ -64,7 +66,8 @@ async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
 #[tokio::test]
 async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("jobs", &broker.connect().await).partitions(1);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("jobs", &client).partitions(1);
     tasks.enqueue(&REPORT, &()).await.unwrap();
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&attempts);
@@ -76,7 +79,7 @@ async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
     let time_out = async {
         eventually("the start", || async { !attempts.lock().unwrap().is_empty() }).await;
         broker.limit_run_time("jobs", "tasks", "1s").await;
-        consumed(&tasks).await;
+        consumed(&client, "jobs").await;
     };
     worker.unwrap().run(Box::pin(time_out)).await.unwrap();
 
@@ -91,7 +94,8 @@ async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
 #[tokio::test]
 async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("jobs", &broker.connect().await).partitions(1);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("jobs", &client).partitions(1);
     tasks.enqueue(&REPORT, &()).await.unwrap();
     let known = tasks.enqueue(&GREET, &greeting("a")).await.unwrap();
     let queue = tasks.queue().await.unwrap();
@@ -112,7 +116,7 @@ async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
         seen.lock().unwrap().push(Job::current().unwrap().attempt());
         async { Ok(()) }
     });
-    new.unwrap().run(consumed(&tasks)).await.unwrap();
+    new.unwrap().run(consumed(&client, "jobs")).await.unwrap();
     assert_eq!(*attempts.lock().unwrap(), [1]);
     broker.stop().await;
 }
@@ -121,7 +125,8 @@ async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
 async fn a_worker_waits_for_the_broker_and_can_be_stopped_meanwhile() {
     let warnings = Warnings::of_queue("tasks-waiting");
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("tasks-waiting", &broker.connect().await);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("tasks-waiting", &client);
     tasks.enqueue(&REPORT, &()).await.unwrap();
     broker.stop().await;
     let worker = || tasks.worker().handle(&REPORT, |()| async { Ok(()) }).unwrap();
@@ -131,9 +136,23 @@ async fn a_worker_waits_for_the_broker_and_can_be_stopped_meanwhile() {
     let restart = async {
         waits(2).await;
         broker.start_again().await;
-        consumed(&tasks).await;
+        consumed(&client, "tasks-waiting").await;
     };
     worker().run(restart).await.unwrap();
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_worker_that_is_stopped_while_it_registers_does_not_warn() {
+    let warnings = Warnings::of_queue("tasks-registering");
+    let mut broker = Broker::start().await;
+    // The stop and the failed registration end together, and `select!` polls them in a random order.
+    for _ in 0..10 {
+        let (proxy, client) = Lossy::connect(&broker).await;
+        let worker = Tasks::with_client("tasks-registering", &client).partitions(1).worker();
+        worker.run(proxy.withhold_reply("attach")).await.unwrap();
+    }
+    assert_eq!(warnings.containing(""), [""; 0]);
     broker.stop().await;
 }
 
@@ -150,7 +169,8 @@ async fn a_worker_fails_on_an_invalid_setting() {
 #[tokio::test]
 async fn a_spawned_worker_finishes_its_running_job_when_it_stops() {
     let mut broker = Broker::start().await;
-    let tasks = Tasks::with_client("jobs", &broker.connect().await);
+    let client = broker.connect().await;
+    let tasks = Tasks::with_client("jobs", &client);
     let producer = tasks.clone();
     tokio::spawn(async move { producer.enqueue(&REPORT, &()).await.and(producer.cancel("n", None).await) })
         .await
@@ -166,6 +186,6 @@ async fn a_spawned_worker_finishes_its_running_job_when_it_stops() {
         }
     });
     tokio::spawn(worker.unwrap().run(async move { started.notified().await })).await.unwrap().unwrap();
-    consumed(&tasks).await;
+    consumed(&client, "jobs").await;
     broker.stop().await;
 }
