@@ -119,6 +119,7 @@ class Attached(Struct):
     warnings: Sequence[str] = ()
     connections: int | None = None
     is_worker = False
+    knows_tasks = False
     thrift_spec = _spec(
         address=(_fields.ATTACHED_ADDRESS, TEXT),
         owners=(_fields.ATTACHED_OWNERS, list_of(TEXT)),
@@ -127,6 +128,7 @@ class Attached(Struct):
         warnings=(_fields.ATTACHED_WARNINGS, list_of(TEXT)),
         connections=(_fields.ATTACHED_CONNECTIONS, I32),
         is_worker=(_fields.ATTACHED_WORKER, BOOL),
+        knows_tasks=(_fields.ATTACHED_KNOWS_TASKS, BOOL),
     )
 
 
@@ -228,12 +230,14 @@ class Pushed(Struct):
     attempt = 1
     ordering = "partition"
     messages: Sequence[Message] = ()
+    is_last_attempt: bool | None = None
     thrift_spec = _spec(
         id=(_fields.PUSH_PUSH_ID, I64),
         partition=(_fields.PUSH_PARTITION_ID, I16),
         attempt=(_fields.PUSH_ATTEMPT, I32),
         ordering=(_fields.PUSH_ORDERING, TEXT),
         messages=(_fields.PUSH_MESSAGES, MESSAGES),
+        is_last_attempt=(_fields.PUSH_LAST_ATTEMPT, BOOL),
     )
 
 

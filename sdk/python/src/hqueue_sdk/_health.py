@@ -69,9 +69,13 @@ class Health:
         self.last_error = error
         _runtime.report(self._on_error, error)
 
-    def note_given_up(self, message: Message, seconds: float) -> None:
+    def note_given_up(self, message: Message, seconds: float, is_last_attempt: bool) -> None:
         text = "%s: a job was given up after %.1f s: partition %d, id %s"
-        _runtime.log(logging.WARNING, text, self._label, seconds, message.partition, message.id)
+        arguments = (self._label, seconds, message.partition, message.id)
+        if is_last_attempt:
+            _runtime.log(logging.ERROR, text + ", on the last attempt of task %s", *arguments, message.topic)
+        else:
+            _runtime.log(logging.WARNING, text, *arguments)
 
     def blocked_error(self) -> Error:
         return Error(f"{self._label} cannot run jobs: every slot is held by a job that was given up and has not returned")

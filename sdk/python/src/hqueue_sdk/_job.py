@@ -10,6 +10,8 @@ class Job:
     """The job was given up, for example after `max-run-time`. It may be running elsewhere."""
     is_stopping: bool = False
     """The subscriber is draining. A long job can raise `Busy` to leave its message to another worker."""
+    _is_last_attempt: bool | None = None
+    """None unless the broker applies the policies of this worker's tasks."""
 
 
 running: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)

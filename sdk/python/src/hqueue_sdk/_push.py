@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import inspect
+import logging
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from . import _decode, _encode, _job, _trace
+from . import _decode, _encode, _job, _runtime, _trace
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._fields import (
@@ -37,7 +38,7 @@ class Push:
     _stack_trace: str | None = None
     """A default of the class, so that a push that succeeds spends nothing on it."""
 
-    def __init__(self, pushed: _decode.Pushed, is_batch: bool) -> None:
+    def __init__(self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False) -> None:
         self.id = pushed.id
         self.partition = pushed.partition
         self.messages = pushed.messages
@@ -49,6 +50,7 @@ class Push:
         self.since = time.monotonic()
         """When it arrived, and later when it got a thread."""
         self.job = _job.Job()
+        self.job._is_last_attempt = pushed.is_last_attempt
         self.lease = UNLIMITED
         self.is_slow = False
         self.is_given_back = False
@@ -61,6 +63,7 @@ class Push:
         self._hung_attempts: dict[MessageId, int] | None = None
         """Once it is hung: the message that it still holds up, if any, and the attempt of this run."""
         self._is_batch = is_batch
+        self._runs_tasks = runs_tasks
         self._unstarted: deque[Message]
         self._retry_after_ms: int | None = None
         self._failure = _BUSY
@@ -74,6 +77,8 @@ class Push:
     def decline(self, reason: str, failure: int = _BUSY) -> None:
         self._reason = reason
         self._failure = failure
+        if failure == _FAILED and self.job._is_last_attempt:
+            _runtime.log(logging.ERROR, "task %s has failed for good: %r: %s", self.current().topic, self.current(), reason)
 
     def current(self) -> Message:
         """Returns the message that its listener is running, or the first of a batch."""
@@ -178,7 +183,16 @@ class Push:
             self._failure, self._reason = _REJECTED, text
         else:
             self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
-            logger.warning("the listener failed on %r", self.messages[self.consumed], exc_info=error)
+        self._log_failure(error)
+
+    def _log_failure(self, error: BaseException) -> None:
+        message = self.messages[self.consumed]
+        is_final = self._failure == _REJECTED or self.job._is_last_attempt
+        # The broker ignores the result of a job that it has given up.
+        if self._runs_tasks and is_final and not self.job.is_abandoned:
+            logger.error("task %s has failed for good: %r", message.topic, message, exc_info=error)
+        elif self._failure == _FAILED:
+            logger.warning("the listener failed on %r", message, exc_info=error)
 
     def result(self) -> bytes:
         """The encoded TPushResult."""

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from . import _decode, _encode, _fields
+from . import _decode, _encode, _fields, _policy
 from ._encode import BOOL, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
@@ -32,7 +32,8 @@ class Registration:
         self.filter = wanted
         self.connections = 1
         self.connections_is_default = True
-        self.runs_tasks = False
+        self.tasks: dict[str, _policy.Policy] | None = None
+        """The tasks of a worker. Any thread may add one, and none is changed or removed."""
         # TRegistration and TSubscriberSpec have these fields in common, under the same ids.
         self._common = (
             _encode.string(_fields.REGISTRATION_SUBSCRIBER, name)
@@ -45,6 +46,10 @@ class Registration:
         self._worker_id = os.urandom(16).hex()
         self._queue_id: str | None = None
         self._created_ms: int | None = None
+
+    @property
+    def task_count(self) -> int:
+        return len(self.tasks or ())
 
     def _common_fields(self, is_new_queue: bool) -> bytes:
         return self._common + _encode.string(_fields.REGISTRATION_START_POSITION, "earliest" if is_new_queue else self._start)
@@ -70,6 +75,7 @@ class Registration:
         is_new_queue = self._created_ms is not None and identity.created_ms not in (None, self._created_ms)
         if self._options and identity.cluster is None:
             await self.add_subscriber(connection, is_new_queue, timeout)
+        tasks = None if self.tasks is None else self.tasks.copy()
         registration = _encode.nested(
             _fields.ATTACH_ARGS_REGISTRATION,
             self._common_fields(is_new_queue),
@@ -81,7 +87,8 @@ class Registration:
             _encode.string(_fields.REGISTRATION_WORKER_ID, self._worker_id),
             _encode.sequence(_fields.REGISTRATION_RUNNING, STRUCT, running),
             self.filter.conditions(_fields.REGISTRATION_FILTER),
-            _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, self.runs_tasks),
+            _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, tasks is not None),
+            _policy.encode(tasks),
         )
         arguments = (
             _encode.string(_fields.ATTACH_ARGS_QUEUE_NAME, self.queue),
@@ -91,4 +98,7 @@ class Registration:
         method = self.filter.method("attach")
         attached: _decode.Attached = await connection.call(method, _decode.struct(_decode.Attached), arguments, timeout)
         self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms
+        if tasks and not attached.knows_tasks and (ignored := _policy.needing_the_broker(tasks)):
+            warning = f"the broker ignores these policies of tasks, which need version 0.1.4: {', '.join(ignored)}"
+            attached.warnings = [*attached.warnings, warning]
         return attached

@@ -16,13 +16,16 @@ _RESULTS_PER_FRAME = 512
 
 
 class Stream:
-    def __init__(self, connection: Link, attached: _decode.Attached, asked_at: float) -> None:
+    def __init__(self, connection: Link, attached: _decode.Attached, asked_at: float, task_count: int) -> None:
         self.address = attached.address
         self.owners = attached.owners
         self.connections = attached.connections
         self.connection = connection
         self.unanswered: dict[int, Push] = {}
         self.is_worker = attached.is_worker
+        self.task_count = task_count if attached.knows_tasks else None
+        """How many tasks the worker has named on this stream, if the broker follows that list."""
+        self.is_outdated = False
         self.unconfirmed: dict[int, Push] = {}
         """The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already."""
         self.placeholder: Push | None = None
@@ -70,6 +73,12 @@ class Stream:
 
     def detach(self) -> None:
         self.connection.send(_encode.frame(_encode.number(_fields.CONSUMER_FRAME_DETACH, BOOL, True)))
+
+    def close_as_outdated(self) -> None:
+        """Sends the waiting results first, or their jobs would run again."""
+        self.is_outdated = True
+        self._send()
+        self.connection.close()
 
     def _send_soon(self) -> None:
         if not self._is_send_scheduled:

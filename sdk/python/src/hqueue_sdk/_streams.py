@@ -33,6 +33,7 @@ class Consumer(Protocol):
 class Streams:
     def __init__(self, brokers: Brokers, registration: Registration, health: Health, consumer: Consumer) -> None:
         self.open: set[Stream] = set()
+        self.attach_count = 0
         self._brokers = brokers
         self._registration = registration
         self._health = health
@@ -78,6 +79,12 @@ class Streams:
         for stream in self.open:
             stream.connection.close()
 
+    def follow_tasks(self) -> None:
+        """Replaces the streams whose list lacks a task. Running jobs continue, as after any reconnection."""
+        for stream in self.open:
+            if not self.is_detached and stream.task_count not in (None, self._registration.task_count):
+                stream.close_as_outdated()
+
     def _follow_jobs(self) -> None:
         """A consumer that is leaving attaches only to name the jobs that it is still running."""
         if self._consumer._dispatcher.orphans.has_running() and not self._is_closed:
@@ -94,6 +101,7 @@ class Streams:
         try:
             identity = await identify(connection, self._registration.queue, timeout)
             running = self._consumer._dispatcher.orphans.names()
+            task_count = self._registration.task_count
             asked_at = time.monotonic()
             attached = await self._registration.attach(connection, identity, list(running.values()), timeout)
         except Error as error:
@@ -108,7 +116,8 @@ class Streams:
             self._identity, self._led_to[address] = identity, attached.address
         for warning in attached.warnings:
             self._health.warn_once(warning)
-        stream = Stream(connection, attached, asked_at)
+        stream = Stream(connection, attached, asked_at, task_count)
+        self.attach_count += 1
         self.open.add(stream)
         if stream.is_worker:
             self._consumer._dispatcher.orphans.introduce(stream, set(running))
@@ -117,6 +126,7 @@ class Streams:
         _runtime.spawn(self._read(stream), self._consumer._die)
         if self.is_detached:
             stream.detach()
+        self.follow_tasks()
 
     async def _try_attach(self, address: str) -> None:
         try:
@@ -136,7 +146,7 @@ class Streams:
         try:
             await stream.read(self._on_frame)
         except Error as error:
-            if not self.is_detached:
+            if not self.is_detached and not stream.is_outdated:
                 self._health.note_failure(stream.connection.address, "lost a stream", error)
         finally:
             self.open.remove(stream)

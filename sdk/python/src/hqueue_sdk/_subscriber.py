@@ -126,7 +126,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         self._changes.notify()
 
     def _on_push(self, stream: Stream, pushed: _decode.Pushed) -> None:
-        push = Push(pushed, self._is_batch)
+        push = Push(pushed, self._is_batch, self._registration.tasks is not None)
         if self._streams.is_detached:
             stream.answer(push)
             return
@@ -189,6 +189,13 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
 
     async def _stopped(self, timeout: float | None = None) -> bool:
         return await self._changes.until(lambda: self._health.state is State.STOPPED, timeout)
+
+    async def _reattached(self, attach_count: int, timeout: float | None) -> int | None:
+        """Waits for a further attach or the timeout, and then until it is active. Returns the new count, or None once it is stopping."""
+        streams = self._streams
+        await self._changes.until(lambda: streams.is_detached or streams.attach_count > attach_count, timeout)
+        await self._changes.until(lambda: streams.is_detached or self._health.state is State.ACTIVE)
+        return None if streams.is_detached else streams.attach_count
 
     async def _run(self) -> None:
         await self._stopped()

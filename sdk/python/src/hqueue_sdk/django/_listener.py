@@ -13,8 +13,8 @@ from django.utils import timezone
 
 from .._errors import Busy
 from .._message import Message
-from ..tasks import _arguments
-from ..tasks._listener import handling, unknown_task
+from ..tasks import _arguments, _fallback
+from ..tasks._listener import handling
 from ._framework import base, signals
 from ._lookup import ID_HEADER, find_task, signature_of
 
@@ -28,10 +28,11 @@ class Listener:
     def __call__(self, message: Message) -> None:
         task = find_task(message.topic)
         if task is None:
-            raise unknown_task(message)
-        result = self._running(task.using(backend=self._backend.alias, queue_name=self._queue_name), message)
-        with handling(message), _usable_connections():
-            self._run(result)
+            raise _fallback.unknown_task(message)
+        with _fallback.limiting_attempts(message, self._backend._settings.policies.get(message.topic)):
+            result = self._running(task.using(backend=self._backend.alias, queue_name=self._queue_name), message)
+            with handling(message), _usable_connections():
+                self._run(result)
 
     def _running(self, task: Any, message: Message) -> Any:
         args, kwargs = _arguments.decode(signature_of(task), message.value)

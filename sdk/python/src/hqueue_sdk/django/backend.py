@@ -13,7 +13,7 @@ from ..tasks._sender import invent_key
 from . import _outbox
 from ._framework import backends, base, signals
 from ._key import current_key
-from ._lookup import ID_HEADER, find_task, signature_of
+from ._lookup import ID_HEADER, find_task, signature_of, task_defined
 from ._settings import Settings
 
 __all__ = ["HQueueBackend"]
@@ -30,6 +30,11 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
         self._settings = Settings.read(alias, self.options)
+
+    def validate_task(self, task: Any) -> None:
+        """Django calls this whenever it creates a task."""
+        super().validate_task(task)
+        task_defined.send(type(self), topic=task.module_path)
 
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Returns a TaskResult that stays READY, because results are not stored. Raises TypeError if the arguments do not fit the task."""

@@ -48,9 +48,9 @@ def _check_keys(value: object) -> None:
 
 
 def decode(signature: Signature, value: bytes) -> tuple[list[Any], dict[str, Any]]:
-    """Returns the arguments to call with. Raises Reject if the value is not a JSON object."""
+    """Returns the arguments to call with. Raises Reject if the value is neither empty nor a JSON object."""
     try:
-        named = json.loads(value)
+        named = json.loads(value) if value else {}
     except (ValueError, RecursionError) as error:
         raise Reject(f"the value is not a JSON object: {error}") from None
     if not isinstance(named, dict):

@@ -3,7 +3,7 @@
 import dataclasses
 import functools
 from collections import Counter
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterator
 
 from .. import _decode, _encode, _fields
 from .._errors import Error, ErrorCode, UnsupportedError, has_code
@@ -11,8 +11,11 @@ from .._runtime import block_on
 from .._threads import logger
 from ._request import Request
 from ._sender import Sender
+from ._task import Put
 from ._worker import Worker
 
+_RESTORE_SECONDS = 20
+"""A schedule returns soon after a truncation, at the cost of three small calls a minute from each worker."""
 _PAGE = 1000
 """The most that a broker returns."""
 _MAX_PAGES = 100
@@ -22,41 +25,68 @@ _MAX_NAMED = 20
 _SCHEDULES = _decode.list_of(_decode.struct(_decode.DelayedPut))
 
 
-def declare(worker: Worker, sender: Sender, schedules: Mapping[str, Request]) -> None:
-    try:
-        for request in schedules.values():
-            worker.retrying(sender, functools.partial(sender.put, request))
-    except Error as error:
-        if not has_code(error, ErrorCode.FORBIDDEN):
-            raise
-        text = "the worker runs without declaring its schedules (%s), because that needs the grant produce:%s"
-        logger.warning(text, ", ".join(schedules), sender.name)
+class Declarations:
+    """Keeps the schedules stored while one worker runs. Other threads may add to `schedules`."""
 
+    def __init__(self, worker: Worker, sender: Sender, schedules: dict[str, Request]) -> None:
+        self._worker = worker
+        self._sender = sender
+        self._schedules = schedules
+        self._declared: set[str] = set()
+        self._is_denied = False
 
-def restore(worker: Worker, sender: Sender, schedules: Mapping[str, Request]) -> None:
-    """Declares the missing schedules. It keeps the stored ones, so that two versions of the code do not overwrite each other."""
-    for request in schedules.values():
-        try:
-            worker.retrying(sender, functools.partial(sender.put_once, dataclasses.replace(request, if_pending="keep")))
-        except Error as error:
-            # A missing grant was reported at the start.
-            if not has_code(error, ErrorCode.FORBIDDEN):
+    def declare(self) -> None:
+        for request in self._schedules.copy().values():
+            self._put(self._sender.put, request)
+
+    def restore(self) -> None:
+        for request in self._schedules.copy().values():
+            try:
+                self._put(self._sender.put_once, request)
+            except Error as error:
                 logger.warning("cannot declare the schedule of task %r again: %s", request.task, error)
 
+    def restore_seconds(self) -> float | None:
+        return _RESTORE_SECONDS if self._schedules and not self._is_denied else None
 
-def report_stale(worker: Worker, sender: Sender, tasks: Container[str], schedules: Container[str]) -> None:
-    """Deletes nothing, because a newer version of the code may be running beside this one."""
+    def _put(self, put: Put, request: Request) -> None:
+        """Only the first declaration replaces a stored schedule, so that two versions of the code do not keep overwriting each other."""
+        is_repeated = request.task in self._declared
+        self._declared.add(request.task)
+        if is_repeated:
+            request = dataclasses.replace(request, if_pending="keep")
+        try:
+            receipt = self._worker.retrying(self._sender, functools.partial(put, request))
+        except Error as error:
+            if not has_code(error, ErrorCode.FORBIDDEN):
+                raise
+            if not self._is_denied:
+                text = "the worker runs without declaring its schedules (%s), because that needs the grant produce:%s"
+                logger.warning(text, ", ".join(self._schedules), self._sender.name)
+            self._is_denied = True
+            return
+        self._is_denied = False
+        if is_repeated and not receipt.duplicate:
+            logger.warning("restored the schedule of task %r, which was missing from queue %r", request.task, self._sender.name)
+
+
+def report_stale(worker: Worker, sender: Sender, tasks: Container[str], unscheduled: Container[str]) -> None:
+    """Deletes nothing, because a newer version of the code may be running beside this one.
+
+    `unscheduled` has the tasks that this worker runs, and for which it declares no schedule.
+    """
     stale: Counter[str] = Counter()
     try:
         for stored in _stored(worker, sender):
             task = stored.topic.decode(errors="surrogateescape")
             # A schedule with another name or key was made at run time, for example for one customer.
             is_declared = stored.name == task and stored.key == stored.topic
-            if task not in tasks or (is_declared and task not in schedules):
+            if task not in tasks or (is_declared and task in unscheduled):
                 stale[task] += 1
     except UnsupportedError:
         return
     except Error as error:
+        worker.check_running()
         logger.warning("cannot list the schedules of queue %r: %s", sender.name, error)
     if stale:
         named = [repr(task) if count == 1 else f"{task!r} ({count} schedules)" for task, count in stale.most_common(_MAX_NAMED)]

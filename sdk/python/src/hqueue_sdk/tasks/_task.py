@@ -45,13 +45,12 @@ class Enqueuer(Generic[P]):
 class Task(Enqueuer[P], Generic[P, R_co]):
     """A function that `Tasks.task` has decorated. Calling it runs the function here, without a broker and without the hook."""
 
-    def __init__(self, put: Put, function: Callable[P, R_co], name: str, attempts: int | None) -> None:
+    def __init__(self, put: Put, function: Callable[P, R_co], name: str) -> None:
         functools.update_wrapper(self, function, updated=())
         super().__init__(put, inspect.signature(function), Request(task=name))
         self.name = name
         """The topic of its jobs."""
         self._function = function
-        self._attempts = attempts
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co:
         return self._function(*args, **kwargs)

@@ -10,6 +10,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 from .._blocking import Client, Queue
 from .._health import State
 from .._message import Data, Receipt
+from .._policy import Missed, Policy
 from .._registration import Options
 from . import _arguments, _schedules
 from ._async_runner import AsyncRunner
@@ -51,6 +52,8 @@ class Tasks:
         self._target: Sender | Recorder = self._sender
         self._around = around
         self._tasks: dict[str, Task[..., Any]] = {}
+        self._policies: dict[str, Policy] = {}
+        """Has only the tasks that the worker runs."""
         self._schedules: dict[str, Request] = {}
         self._worker = Worker()
 
@@ -74,9 +77,15 @@ class Tasks:
         *,
         name: str | None = None,
         attempts: int | None = None,
+        retry_min: float | timedelta | None = None,
+        retry_max: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+        expires: float | timedelta | None = None,
+        missed: Missed = "run",
         cron: str | None = None,
         time_zone: str | None = None,
         every: float | timedelta | None = None,
+        enqueue_only: bool = False,
     ) -> _Decorator: ...
 
     def task(
@@ -86,31 +95,47 @@ class Tasks:
         *,
         name: str | None = None,
         attempts: int | None = None,
+        retry_min: float | timedelta | None = None,
+        retry_max: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+        expires: float | timedelta | None = None,
+        missed: Missed = "run",
         cron: str | None = None,
         time_zone: str | None = None,
         every: float | timedelta | None = None,
+        enqueue_only: bool = False,
     ) -> Task[..., Any] | _Decorator:
         """Makes a function, which may be async, a task. `name` is the topic of its jobs, by default the function's name.
 
-        `attempts` lowers the subscription's `max-attempts` for this task. With `every`, or with `cron` in the IANA `time_zone`, `run`
-        declares a schedule that calls it without arguments.
+        A job fails or times out at most `attempts` times. `retry_min`, `retry_max` and `timeout` replace the subscriber's `retry-min`,
+        `retry-max` and `max-run-time`. A job that has been due for longer than `expires` is skipped. Times are seconds or timedeltas.
+
+        With `every`, or with `cron` in the IANA `time_zone`, `run` declares a schedule that calls it without arguments. With
+        `missed="skip"`, an occurrence is skipped if a later one is waiting.
+
+        With `enqueue_only`, the function only gives the signature, and the jobs are left to other workers.
         """
-        if attempts is not None and not (isinstance(attempts, int) and attempts >= 1):
-            raise ValueError("attempts must be a positive integer")
+        policy = Policy(attempts=attempts, retry_min=retry_min, retry_max=retry_max, timeout=timeout, expires=expires, missed=missed)
+        is_scheduled = cron is not None or time_zone is not None or every is not None
+        if enqueue_only and (policy.fields or is_scheduled):
+            raise ValueError("enqueue_only excludes a policy and a schedule: set them in the worker that runs the task")
 
         def define(function: Callable[P, R], /) -> Task[P, R]:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("a task must be a function that is not a generator; to name it, use task(name=...)")
-            task = Task(self._put, function, function.__name__ if name is None else name, attempts)
+            task = Task(self._put, function, function.__name__ if name is None else name)
             task._request.check()
             if task.name in self._tasks:
                 raise ValueError(f"there is already a task named {task.name!r}: give one of them another name")
-            if cron is not None or time_zone is not None or every is not None:
+            if is_scheduled:
                 value = _arguments.encode(task.name, task._signature, (), {})
                 schedule = Request(task=task.name, value=value, name=task.name, cron=cron, time_zone=time_zone, every=every)
                 schedule.check()
                 self._schedules[task.name] = schedule
             self._tasks[task.name] = task
+            if not enqueue_only:
+                self._policies[task.name] = policy
+                self._worker.follow_tasks()
             return task
 
         return define if function is None else define(function)
@@ -135,19 +160,22 @@ class Tasks:
         if worker.is_started:
             raise RuntimeError("the worker is already running")
         runner = AsyncRunner()
+        declarations = _schedules.Declarations(worker, self._sender, self._schedules)
 
         def update_schedules() -> None:
-            _schedules.declare(worker, self._sender, self._schedules)
-            _schedules.report_stale(worker, self._sender, self._tasks, self._schedules)
+            declarations.declare()
+            _schedules.report_stale(worker, self._sender, self._tasks, self._policies.keys() - self._schedules.keys())
 
         subscription = Subscription(
             sender=self._sender,
-            listener=Listener(self._tasks, self._around, runner),
+            listener=Listener(self._tasks, self._policies, self._around, runner),
+            tasks=self._policies,
             concurrency=concurrency,
             drain_timeout=drain_timeout,
             options=options,
             on_attached=update_schedules,
-            on_reattached=lambda: _schedules.restore(worker, self._sender, self._schedules),
+            refresh=declarations.restore,
+            refresh_seconds=declarations.restore_seconds,
         )
         try:
             worker.run([subscription])

@@ -12,8 +12,9 @@ from .._blocking import Queue, Subscriber, _open
 from .._errors import Error, is_refusal
 from .._health import State
 from .._message import Message
+from .._policy import Policy
 from .._registration import Options
-from .._runtime import backoffs
+from .._runtime import backoffs, block_on, call_soon
 from .._signals import stopping
 from .._threads import logger
 from ._sender import Sender
@@ -23,8 +24,6 @@ T = TypeVar("T")
 SUBSCRIBER = "tasks"
 _REPEAT_SECONDS = 30
 """How often a worker logs that it is still waiting, as a subscriber does."""
-_REATTACH_POLL_SECONDS = 0.25
-"""Well below the shortest interval of a schedule, which is 1 s."""
 
 
 class Stopped(Exception):
@@ -35,11 +34,15 @@ class Stopped(Exception):
 class Subscription:
     sender: Sender
     listener: Callable[[Message], None]
+    tasks: dict[str, Policy]
+    """Call `Worker.follow_tasks` after adding one."""
     concurrency: int | None
     drain_timeout: float
     options: Options | None
     on_attached: Callable[[], None] = lambda: None
-    on_reattached: Callable[[], None] = lambda: None
+    refresh: Callable[[], None] = lambda: None
+    """Called after each reconnection, and whenever `refresh_seconds` have passed."""
+    refresh_seconds: Callable[[], float | None] = lambda: None
 
     def open(self, jobs: Queue) -> Subscriber:
         subscriber = Subscriber(
@@ -51,7 +54,7 @@ class Subscription:
             drain_timeout=self.drain_timeout,
             options={"ordering": "key", **(self.options or {})},
         )
-        subscriber._registration.runs_tasks = True
+        subscriber._registration.tasks = self.tasks
         return _open(subscriber)
 
 
@@ -90,6 +93,11 @@ class Worker:
         if error is not None:
             raise error
 
+    def follow_tasks(self) -> None:
+        """Tells the brokers about the tasks that were added since the start."""
+        for subscriber in self._subscribers:
+            call_soon(subscriber._streams.follow_tasks)
+
     def check_running(self) -> None:
         if self._stopped.is_set():
             raise Stopped
@@ -103,6 +111,7 @@ class Worker:
             try:
                 return call()
             except Error as error:
+                self.check_running()
                 if is_refusal(error):
                     raise
                 if time.monotonic() >= quiet_until:
@@ -117,6 +126,7 @@ class Worker:
                 self._subscribers.append(subscriber)
                 # `run` may have stopped the other subscribers before this one was in the list.
                 self.check_running()
+                self.follow_tasks()
                 logger.info("the worker of queue %r is ready", sender.name)
                 subscription.on_attached()
                 threading.Thread(target=self._watch, args=(subscription, subscriber), name=f"hqueue-watch-{sender.name}", daemon=True).start()
@@ -127,13 +137,10 @@ class Worker:
             self.stop()
 
     def _watch(self, subscription: Subscription, subscriber: Subscriber) -> None:
-        """Each lost connection leaves a new `last_error`, which shows a reconnection between two polls, as the state would not."""
-        seen: Error | None = None
+        seen = 1
         try:
-            while not self._stopped.wait(_REATTACH_POLL_SECONDS):
-                latest = subscriber.last_error
-                if latest is not seen and subscriber.state is State.ACTIVE:
-                    seen = latest
-                    subscription.on_reattached()
+            while latest := block_on(subscriber._reattached(seen, subscription.refresh_seconds())):
+                seen = latest
+                subscription.refresh()
         except BaseException as error:  # noqa: BLE001 - `run` raises it, unless it has already been stopped
             self._ends.put(error)

@@ -9,8 +9,10 @@ from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
 from hqueue_sdk import Error
+from hqueue_sdk._policy import Policy
 from hqueue_sdk.django._framework import tasks
 from hqueue_sdk.django._listener import Listener
+from hqueue_sdk.django._lookup import loaded_topics, task_defined
 from hqueue_sdk.django.backend import HQueueBackend
 from hqueue_sdk.tasks._worker import Subscription, Worker
 
@@ -38,13 +40,23 @@ class Command(BaseCommand):  # type: ignore[misc]
             importlib.import_module(module)
         # Jobs run on other threads, so a connection that an import has opened would stay idle.
         db.connections.close_all()
+        worker = Worker()
+        policies = _policies(backend)
+
+        def add_task(topic: str, **_: Any) -> None:
+            if topic not in policies:
+                policies[topic] = Policy()
+                worker.follow_tasks()
+
+        task_defined.connect(add_task)
         try:
-            subscriptions = [self._subscription(backend, name, options) for name in queues]
-            Worker().run(subscriptions)
+            worker.run([self._subscription(backend, name, policies, options) for name in queues])
         except (Error, TypeError, ValueError) as error:
             raise CommandError(str(error)) from error
+        finally:
+            task_defined.disconnect(add_task)
 
-    def _subscription(self, backend: HQueueBackend, queue_name: str, options: dict[str, Any]) -> Subscription:
+    def _subscription(self, backend: HQueueBackend, queue_name: str, policies: dict[str, Policy], options: dict[str, Any]) -> Subscription:
         sender = backend._settings.sender(queue_name)
 
         def announce() -> None:
@@ -55,6 +67,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         return Subscription(
             sender=sender,
             listener=Listener(backend, queue_name),
+            tasks=policies,
             concurrency=options["concurrency"],
             drain_timeout=options["drain_timeout"],
             options=backend._settings.subscription,
@@ -69,6 +82,15 @@ def _backend(alias: str) -> HQueueBackend:
     if not isinstance(backend, HQueueBackend):
         raise CommandError(f"TASKS[{alias!r}] must have the BACKEND hqueue_sdk.django.backend.HQueueBackend")
     return backend
+
+
+def _policies(backend: HQueueBackend) -> dict[str, Policy]:
+    """Every queue gets the same list, because `using` can put a job into any of them."""
+    policies = dict.fromkeys(loaded_topics(), Policy())
+    if unknown := backend._settings.policies.keys() - policies.keys():
+        names = ", ".join(sorted(unknown))
+        raise CommandError(f"TASKS[{backend.alias!r}] has policies for unknown tasks: {names}. Correct the path, or add the module to 'imports'")
+    return {**policies, **backend._settings.policies}
 
 
 def _queues(backend: HQueueBackend, wanted: list[str] | None) -> list[str]:
