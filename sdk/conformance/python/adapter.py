@@ -5,6 +5,7 @@ import sys
 
 import calls
 import hqueue_sdk
+import tasks
 from events import code, handle, handle_batch, report, say
 from hqueue_sdk import Queue
 
@@ -67,6 +68,8 @@ if __name__ == "__main__":
     try:
         if sys.argv[1] == "calls":
             calls.main(*sys.argv[2:])
+        elif sys.argv[1] == "tasks":
+            tasks.main(*sys.argv[2:])
         else:
             main(*sys.argv[1:])
     except (hqueue_sdk.Error, ValueError) as failure:

@@ -33,7 +33,10 @@ def report(value: str, delivery: hqueue_sdk.Delivery) -> None:
 
 
 def handle(message: Message) -> None:
-    value = message.text()
+    follow(message.text(), message)
+
+
+def follow(value: str, message: Message) -> None:
     say("begin", value, message.partition, message.id, message.key, message.attempt)
     name, *steps = value.split("/")
     with lock:

@@ -1,14 +1,16 @@
 import contextlib
 import os
 import uuid
+from pathlib import Path
 
 import pytest
 
-pytest.register_assert_rewrite("application", "cluster", "support")
+pytest.register_assert_rewrite("application", "cluster", "service", "support")
 
 from application import Application, Launch
 from cluster import run_zookeeper
 from parts import needs, select
+from service import Serve, Service
 from support import ADAPTERS, Adapter, Broker, Join, Own
 
 
@@ -19,6 +21,7 @@ def pytest_addoption(parser):
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(*parts): the test needs these optional parts of the protocol")
     config.addinivalue_line("markers", "without(*parts): the test is for SDKs that omit these parts")
+    config.addinivalue_line("markers", "once: the test is about the broker, so one SDK is enough")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -31,7 +34,8 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 def pytest_generate_tests(metafunc):
     if "language" in metafunc.fixturenames:
-        metafunc.parametrize("language", metafunc.config.getoption("language") or list(ADAPTERS))
+        languages = metafunc.config.getoption("language") or list(ADAPTERS)
+        metafunc.parametrize("language", languages[:1] if metafunc.definition.get_closest_marker("once") else languages)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -60,6 +64,12 @@ def start(language, own):
 def launch(language: str, own: Own) -> Launch:
     """Like `start`, for the `calls` command."""
     return lambda url, *arguments, **environment: own(Application(language, arguments, {"HQUEUE_CONNECT": url, **environment}))
+
+
+@pytest.fixture
+def serve(language: str, own: Own, tmp_path: Path) -> Serve:
+    """Like `start`, for the `tasks` command. The gates are in `tmp_path`."""
+    return lambda url, *tasks, **environment: own(Service(language, tasks, {"HQUEUE_CONNECT": url, "GATES": tmp_path, **environment}))
 
 
 @pytest.fixture

@@ -5,7 +5,10 @@ import socket
 import threading
 
 CALL_HEADER = b"\x80\x01\x00\x01"
-WORKER_ID, UNKNOWN_FIELD = b"\x0b\x00\x0e\x00\x00\x00", b"\x0b\x7f\x0e\x00\x00\x00"
+WORKER_ID = b"\x0b\x00\x0e\x00\x00\x00"
+TASKS = b"\x0f\x00\x12\x0c"
+KNOWS_TASKS = b"\x02\x00\x08\x01"
+ATTACH_REPLY = b"\x80\x01\x00\x02\x00\x00\x00\x06attach"
 DETACH = b"\x02\x00\x02\x01\x00"
 """The end of a frame that has `detach` and no later field."""
 
@@ -29,13 +32,22 @@ def replace_strings(frame: bytes, replacements: dict[str, str]) -> bytes:
     return frame
 
 
+def hide_field(frame: bytes, start: bytes) -> bytes:
+    """Gives the field that starts with these bytes an id that no reader knows."""
+    return frame.replace(start, start[:1] + b"\x7f" + start[2:])
+
+
 class Proxy:
-    def __init__(self, target: str, hides_workers: bool = False) -> None:
+    def __init__(self, target: str, hides_workers: bool = False, hides_tasks: bool = False) -> None:
         self.hides_workers = hides_workers
         """Plays a broker that does not know the worker protocol."""
+        self.hides_tasks = hides_tasks
+        """Plays a broker that ignores a worker's list of tasks."""
         self.target = target
         """The address to which new connections lead."""
         self.drops_replies = False
+        self.lose_reply_to: bytes | None = None
+        """The next call that contains these bytes takes effect, but its connection closes before the reply."""
         self.in_requests: dict[str, str] = {}
         self.in_replies: dict[str, str] = {}
         """Strings to replace, such as the addresses that a broker names."""
@@ -46,6 +58,7 @@ class Proxy:
         self.reply_sizes: list[int] = []
         self._sockets: list[socket.socket] = []
         self._forgotten: set[socket.socket] = set()
+        self._losing: set[socket.socket] = set()
         self._server = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._server.getsockname()[1]}"
         self.url = f"hqueue://{self.address}"
@@ -75,12 +88,21 @@ class Proxy:
             while (size := int.from_bytes(reader.read(4), "big")) and len(frame := reader.read(size)) == size:
                 if source in self._forgotten or (is_reply and self.drops_replies):
                     return
+                if source in self._losing:
+                    break
                 if is_reply:
                     self.reply_sizes.append(size)
+                    if self.hides_tasks and ATTACH_REPLY in frame:
+                        frame = hide_field(frame, KNOWS_TASKS)
                 elif method := method_of(frame):
                     self.calls.append((target, method))
                     if self.hides_workers:
-                        frame = frame.replace(WORKER_ID, UNKNOWN_FIELD)
+                        frame = hide_field(frame, WORKER_ID)
+                    if self.hides_tasks and method == "attach":
+                        frame = hide_field(frame, TASKS)
+                    if self.lose_reply_to and self.lose_reply_to in frame:
+                        self.lose_reply_to = None
+                        self._losing.add(sink)
                 elif frame.endswith(DETACH):
                     self.detaches += 1
                 sink.sendall(with_length(replace_strings(frame, self.in_replies if is_reply else self.in_requests)))

@@ -145,9 +145,9 @@ class Broker(testing.Broker):
     def subscription(self):
         return self.rows("status", "q")[0]["subscriptions"][0]
 
-    def wait_until_consumed(self):
+    def wait_until_consumed(self, subscriber: str = "s") -> None:
         with self.connect() as client:
-            wait("no lag", lambda: client.queue("q").lag("s").messages == 0)
+            wait("no lag", lambda: client.queue("q").lag(subscriber).messages == 0)
 
     def close(self):
         print("the broker logged last:", *(self.directory / "log").read_text().splitlines()[-30:], sep="\n")

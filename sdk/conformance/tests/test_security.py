@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 from application import Launch
-from support import Broker, wait
+from service import HOUR, Serve
+from support import Broker, Own, wait
 
 
 def auth(*arguments):
@@ -131,3 +132,21 @@ def test_creating_a_queue_that_exists_needs_no_admin_grant(secured: SimpleNamesp
     app = launch(secured.url, HQUEUE_TLS_CA=secured.ca, HQUEUE_TOKEN=secured.token)
     app.call("create q 1")
     assert app.attempt("create new 1") == ["raise", "FORBIDDEN"]
+
+
+def test_tasks_need_only_the_grant_for_their_side(tmp_path: Path, own: Own, serve: Serve) -> None:
+    directory = tmp_path / "security"
+    ca = directory / "ca.pem"
+    (tmp_path / "admin").write_text(auth("init", directory, "--host", "127.0.0.1"))
+    produce = auth("add", directory, "web", "--grant", "produce:q")
+    consume = auth("add", directory, "worker", "--grant", "consume:q")
+    broker = own(Broker("standalone", "--security", str(directory)))
+    broker.run("create", "q", "--partitions", "1", "--ttl", "1d", "--tls-ca", str(ca), "--token-file", str(tmp_path / "admin"))
+    web = serve(broker.url, "report", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=produce)
+    web.enqueue("report a")
+    web.send(["work 1"])
+    web.wait_for("fatal", "FORBIDDEN")
+    worker = serve(broker.url, f"report,every={HOUR}", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=consume).work()
+    worker.wait_for("done", "a")
+    wait("the warning", lambda: worker.logged("produce:q"))
+    assert worker.finish().logged("ERROR") == []

@@ -1,0 +1,65 @@
+"""Drives an adapter's `tasks` command for the queue `q`, and reads what has become of its jobs."""
+
+from collections.abc import Callable
+from typing import Any
+
+from support import Adapter, Broker, wait
+
+HOUR = 3_600_000
+QUICK = ("retry-min=20ms", "retry-max=50ms")
+
+
+class Service(Adapter):
+    def __init__(self, language: str, tasks: tuple[str, ...], environment: dict[str, object]) -> None:
+        super().__init__(language, ("tasks", "q", *tasks), environment)
+        self._answered = 0
+
+    def outcome(self) -> list[str]:
+        """Waits for the next call's `return` and its results, or its `raise` and its code."""
+
+        def outcomes() -> list[list[str]]:
+            has_ended = not self.reader.is_alive()
+            found = [line for line in list(self.lines) if line[0] in ("return", "raise")][self._answered :]
+            assert found or not has_ended, f"the adapter ended during a call: {self.lines[-5:]}"
+            return found
+
+        first, *_ = wait("the end of a call", outcomes)
+        self._answered += 1
+        return first
+
+    def call(self, call: str) -> list[str]:
+        """Makes a call that must succeed, and returns its results."""
+        self.send([call])
+        event, *words = self.outcome()
+        assert event == "return", f"{call} failed with {words}"
+        return words
+
+    def enqueue(self, *jobs: str) -> None:
+        for job in jobs:
+            self.call(f"enqueue {job}")
+
+    def work(self, *options: str, concurrency: int = 4) -> "Service":
+        self.call(" ".join(["work", str(concurrency), *options]))
+        return self
+
+    def attempts(self, name: str) -> list[int]:
+        """The attempt of each run of the job whose script has this name."""
+        return [int(words[4]) for words in self.said("begin") if words[0].split("/")[0] == name]
+
+
+Serve = Callable[..., Service]
+
+
+def wait_for_workers(broker: Broker, count: int = 1) -> None:
+    wait("the workers", lambda: [len(each["endpoints"]) for each in broker.rows("status", "q")[0]["subscriptions"]] == [count])
+
+
+def dead_letters(broker: Broker) -> list[dict[str, Any]]:
+    """Waits until every job has finished or become a dead letter."""
+    broker.wait_until_consumed("tasks")
+    return broker.rows("dlq", "list", "q", "tasks")
+
+
+def pending(broker: Broker) -> dict[str, dict[str, Any]]:
+    """The delayed jobs and schedules, by name."""
+    return {row.get("name", ""): row for row in broker.rows("delayed", "list", "q")}

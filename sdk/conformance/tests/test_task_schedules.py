@@ -1,0 +1,43 @@
+"""A schedule in the code belongs to the code."""
+
+from proxy import Proxy
+from service import HOUR, Serve, pending
+from support import Broker, Own, wait
+
+
+def store(broker: Broker, task: str, hours: int = 1, key: str | None = None) -> None:
+    with broker.connect() as client:
+        client.queue("q").put(task, "{}", name=task, key=key or task, every=3600 * hours)
+
+
+def test_schedules_are_declared_and_stale_ones_are_reported(broker: Broker, serve: Serve) -> None:
+    broker.create_queue("q")
+    for task in ("steady", "altered", "retired", "demoted", "foreign"):
+        store(broker, task)
+    store(broker, "digest", key="acme")
+    before = pending(broker)
+    tasks = (f"steady,every={HOUR}", f"altered,every={2 * HOUR}", "tick,every=1000", "demoted", "digest", "foreign,enqueue-only")
+    worker = serve(broker.url, *tasks).work()
+    worker.wait_for("done", "tick")
+    wait("the report", lambda: worker.logged("schedule", "retired") and worker.logged("schedule", "demoted"))
+    wait("the new interval", lambda: pending(broker)["altered"]["every"] == "2h")
+    worker.finish()
+    after = pending(broker)
+    assert after.keys() >= before.keys()
+    assert after["steady"]["deliver_at"] == before["steady"]["deliver_at"]
+    assert {words[3] for words in worker.said("begin")} == {"tick"}
+    assert [word for word in ("steady", "altered", "digest", "foreign", "restored") if worker.logged(word)] == []
+
+
+def test_a_missing_schedule_returns_and_a_stored_one_is_kept(broker: Broker, serve: Serve, own: Own) -> None:
+    broker.create_queue("q")
+    proxy = own(Proxy(broker.address))
+    worker = serve(proxy.url, f"altered,every={HOUR}", f"nightly,every={HOUR}").work()
+    wait("the schedules", lambda: len(pending(broker)) == 2)
+    broker.run("truncate_queue", "q", "--yes")
+    store(broker, "altered", hours=2)
+    wait("the timer", lambda: worker.logged("restored", "nightly"))
+    assert worker.call("cancel nightly") == ["true"]
+    proxy.cut()
+    wait("the reconnection", lambda: "nightly" in pending(broker))
+    assert {name: row["every"] for name, row in pending(broker).items()} == {"altered": "2h", "nightly": "1h"}
