@@ -28,7 +28,7 @@ const LONG_KEY: u8 = 201;
 /// A slot may be free this long. That covers a few round trips on a slow link, and a worker that gives back what it cannot start.
 pub(super) const MAX_IDLE: Duration = Duration::from_millis(1500);
 /// The pushes that were on their way to a crashed worker are not ready for this long.
-const RECOVERY: Duration = Duration::from_secs(5);
+pub(super) const RECOVERY: Duration = Duration::from_secs(5);
 /// An upper bound for the messages in those pushes.
 const PUSHED_AHEAD: usize = 20;
 /// Longer than the scene's `max-run-time`.

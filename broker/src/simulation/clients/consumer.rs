@@ -8,7 +8,9 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::client::FrameStream;
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration, TRunningJob};
+use hqueue_protocol::generated::{
+    TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration, TRunningJob, TTask,
+};
 use hqueue_protocol::rpc::{Attach, AttachArgs};
 use thrift::protocol::{TBinaryInputProtocol, TBinaryOutputProtocol, TSerializable};
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -24,11 +26,13 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 pub type Handler = Arc<dyn Fn(Label) -> (Duration, Option<TPushFailure>) + Send + Sync>;
 
 /// A consumer of the subscriber `s`. It drops the pushes of a stream that breaks.
+pub type Consumer = ConsumerWith<Handler>;
+
 #[derive(Clone)]
-pub struct Consumer {
+pub struct ConsumerWith<H> {
     pub queue: &'static str,
     pub history: SharedHistory,
-    pub handler: Handler,
+    pub handler: H,
 }
 
 impl Consumer {
@@ -43,34 +47,11 @@ impl Consumer {
     async fn stay_attached(&self, broker: u8, dial: &DialOptions, id: &str) {
         let dialer = Dialer::new(address(broker).to_string(), dial.clone());
         loop {
-            if let Ok(Some(stream)) = timeout(PATIENCE, self.attach(&dialer, id, 4, None)).await {
+            if let Ok(Some(stream)) = timeout(PATIENCE, self.attach(&dialer, id, 4, None, None)).await {
                 self.serve(stream).await;
             }
             sleep(millis(100..700)).await;
         }
-    }
-
-    /// Only a worker has a list of running jobs.
-    pub(super) async fn attach(
-        &self,
-        dialer: &Dialer,
-        id: &str,
-        threads: u8,
-        running: Option<Vec<TRunningJob>>,
-    ) -> Option<FrameStream> {
-        let mut stream = FrameStream::new(dialer.connect_stream(PATIENCE).await.ok()?.0, dialer.name().to_owned());
-        if fastrand::bool() {
-            stream = stream.open_channels().await.ok()?.0;
-        }
-        // Unlike the default value, an empty struct has no field set.
-        let unset: TRegistration = decode(&[0]);
-        let (subscriber, worker_i_d) = (Some("s".into()), running.is_some().then(|| id.to_owned()));
-        let registration = TRegistration { subscriber, worker_i_d, running, connections: Some(threads.to_string()), ..unset };
-        stream
-            .call::<Attach>(&AttachArgs { queue_name: self.queue.into(), registration, consumer_id: id.to_owned() })
-            .await
-            .ok()?;
-        Some(stream)
     }
 
     async fn serve(&self, stream: FrameStream) -> Option<()> {
@@ -92,16 +73,6 @@ impl Consumer {
         None
     }
 
-    /// Spends the time on a message, and records that in the history.
-    pub(super) async fn run(&self, label: Label, time: Duration, failure: Option<TPushFailure>) -> Option<i32> {
-        self.history.lock().begun.entry(label).or_default().push(Instant::now());
-        sleep(time).await;
-        if failure.is_none() {
-            self.history.lock().consumed.entry(label).or_insert_with(Instant::now);
-        }
-        failure.map(|failure| failure.0)
-    }
-
     async fn handle(&self, push: TPush) -> TPushResult {
         let (mut consumed, mut failure) = (0, None);
         for label in push.messages.as_deref().unwrap_or_default().iter().map(Label::of).collect::<Vec<_>>() {
@@ -113,6 +84,43 @@ impl Consumer {
             consumed += 1;
         }
         TPushResult::new(push.push_i_d, consumed, failure, None, None, None, None)
+    }
+}
+
+impl<H> ConsumerWith<H> {
+    /// Only a worker has a list of running jobs.
+    pub(super) async fn attach(
+        &self,
+        dialer: &Dialer,
+        id: &str,
+        threads: u8,
+        running: Option<Vec<TRunningJob>>,
+        tasks: Option<Vec<TTask>>,
+    ) -> Option<FrameStream> {
+        let mut stream = FrameStream::new(dialer.connect_stream(PATIENCE).await.ok()?.0, dialer.name().to_owned());
+        if fastrand::bool() {
+            stream = stream.open_channels().await.ok()?.0;
+        }
+        // Unlike the default value, an empty struct has no field set.
+        let unset: TRegistration = decode(&[0]);
+        let (subscriber, worker_i_d) = (Some("s".into()), running.is_some().then(|| id.to_owned()));
+        let registration =
+            TRegistration { subscriber, worker_i_d, running, tasks, connections: Some(threads.to_string()), ..unset };
+        stream
+            .call::<Attach>(&AttachArgs { queue_name: self.queue.into(), registration, consumer_id: id.to_owned() })
+            .await
+            .ok()?;
+        Some(stream)
+    }
+
+    /// Spends the time on a message, and records that in the history.
+    pub(super) async fn run(&self, label: Label, time: Duration, failure: Option<TPushFailure>) -> Option<i32> {
+        self.history.lock().begun.entry(label).or_default().push(Instant::now());
+        sleep(time).await;
+        if failure.is_none() {
+            self.history.lock().consumed.entry(label).or_insert_with(Instant::now);
+        }
+        failure.map(|failure| failure.0)
     }
 }
 

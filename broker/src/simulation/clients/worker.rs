@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hqueue_protocol::client::FrameStream;
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRunningJob};
+use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRunningJob, TTask};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::consumer::{Consumer, PATIENCE, decode, encode};
+use super::consumer::{Consumer, ConsumerWith, PATIENCE, decode, encode};
 use crate::simulation::cluster::{BROKERS, Cluster, address};
 use crate::simulation::history::Label;
 use crate::simulation::world::host::{Host, millis};
@@ -24,6 +24,8 @@ const SLOW: Duration = Duration::from_millis(200);
 pub const DEFERRED: TPushFailure = TPushFailure(-1);
 pub const DEFERRAL: Duration = Duration::from_secs(3);
 
+/// Like a consumer's `Handler`, and also sees the job's push.
+pub type JobHandler = Box<dyn Fn(Label, &TPush) -> (Duration, Option<TPushFailure>) + Send + Sync>;
 type Outbox = mpsc::Sender<TConsumerFrame>;
 
 struct Job {
@@ -53,6 +55,7 @@ struct State {
     /// The pushes that were cancelled or moved on the current streams, by broker and id.
     withdrawn: BTreeSet<(u8, i64)>,
     busy_threads: u8,
+    is_leaving: bool,
 }
 
 impl State {
@@ -82,32 +85,54 @@ impl State {
 }
 
 pub struct Worker {
-    consumer: Consumer,
+    consumer: ConsumerWith<JobHandler>,
     threads: u8,
+    tasks: Option<Vec<TTask>>,
     state: Mutex<State>,
 }
 
 impl Worker {
-    /// Runs until the handle is dropped.
+    pub fn new(consumer: ConsumerWith<JobHandler>, threads: u8, tasks: Option<Vec<TTask>>) -> Arc<Self> {
+        Arc::new(Self { consumer, threads, tasks, state: Mutex::default() })
+    }
+
+    /// Spawns a worker without a list of tasks.
     pub fn start(consumer: &Consumer, threads: u8, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
-        let (dial, id) = (cluster.switch.dial(host), format!("worker-{}", fastrand::u32(..)));
-        let worker = Arc::new(Self { consumer: consumer.clone(), threads, state: Mutex::default() });
+        let Consumer { queue, history, handler } = consumer.clone();
+        let handler: JobHandler = Box::new(move |label, _| handler(label));
+        Self::new(ConsumerWith { queue, history, handler }, threads, None).spawn(cluster, host)
+    }
+
+    /// Runs until the handle is dropped.
+    pub fn spawn(self: &Arc<Self>, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
+        let dial = cluster.switch.dial(host);
+        let id = format!("worker-{}", fastrand::u32(..));
+        let worker = Arc::clone(self);
         AbortOnDropHandle::new(tokio::spawn(async move {
             join_all((0..BROKERS).map(|broker| worker.stay_attached(broker, &dial, &id))).await;
         }))
     }
 
+    /// Asks the brokers for no more jobs. The running ones continue.
+    pub fn detach(&self) {
+        let mut state = self.state.lock();
+        state.is_leaving = true;
+        state.broadcast(&TConsumerFrame::new(None, true, None, None));
+    }
+
     async fn stay_attached(self: &Arc<Self>, broker: u8, dial: &DialOptions, id: &str) {
         let (dialer, mut handlers) = (Dialer::new(address(broker).to_string(), dial.clone()), JoinSet::new());
-        loop {
+        while !self.state.lock().is_leaving {
             let running: Vec<_> = self.state.lock().jobs.values().filter(|job| job.origin.is_none()).map(Job::name).collect();
             let registered: Vec<i64> = running.iter().filter_map(|job| job.push_i_d).collect();
-            if let Ok(Some(stream)) = timeout(PATIENCE, self.consumer.attach(&dialer, id, self.threads, Some(running))).await {
+            let attach = self.consumer.attach(&dialer, id, self.threads, Some(running), self.tasks.clone());
+            if let Ok(Some(stream)) = timeout(PATIENCE, attach).await {
                 self.serve(broker, stream, &registered, &mut handlers).await;
                 self.state.lock().name_jobs(|_, job| job.origin.is_none_or(|(origin, _)| origin == broker));
             }
             sleep(millis(100..500)).await;
         }
+        handlers.join_all().await;
     }
 
     async fn serve(
@@ -183,7 +208,7 @@ impl Worker {
                 kept = Some(0);
                 break;
             }
-            let (time, outcome) = (self.consumer.handler)(Label::of(message));
+            let (time, outcome) = (self.consumer.handler)(Label::of(message), &push);
             if time >= SLOW {
                 answer(std::mem::take(&mut consumed), None, Some(1));
                 let name = TRunningJob::new(id, push.partition_i_d, Vec::from_iter(message.id.clone()), 0, push.attempt);

@@ -1,33 +1,41 @@
-//! A key never exceeds `--concurrency-per-key`, and no slot stays free while a job is ready.
+//! A key never exceeds `--concurrency-per-key`, and no slot stays free while a job is ready. `tasks` adds workers with different tasks.
 
+mod attempts;
 mod ledger;
+mod policies;
+mod run;
 mod scene;
 mod sources;
+mod tasks;
+mod violation;
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use self::ledger::Violation;
+use self::policies::Tasks;
 use self::scene::Scene;
-use self::sources::{Group, Limits, SOURCES};
+use self::sources::{Group, Limits, Ordering};
+use self::violation::Violation;
 use super::seeds::{seeds, simulate};
 use super::world::host::millis;
 
-/// No more jobs are put beyond this, so that they can be finished in minutes even under a limit of 1.
-const MAX_BACKLOG: usize = 80;
+/// The next trouble sometimes comes during the recovery from the last one.
+fn time_between_troubles() -> Duration {
+    millis(if fastrand::u8(..4) == 0 { 0..2000 } else { 6000..12_000 })
+}
+
+fn workers_without_lists() -> Vec<Tasks> {
+    vec![Tasks::Unlisted; fastrand::usize(2..4)]
+}
 
 #[test]
 fn keys_keep_their_limits_and_slots_stay_busy_across_crashes_and_new_options() {
     simulate(seeds(2), async || {
-        let (scene, mut brokers) = Scene::start(Limits::random()).await;
+        let (scene, mut brokers) = Scene::start(Limits::random(), workers_without_lists()).await;
         let script = async {
             for _ in 0..8 {
-                for _ in 0..6 {
-                    if scene.unfinished() < MAX_BACKLOG {
-                        scene.put(fastrand::usize(..SOURCES.len()), fastrand::usize(1..10)).await;
-                    }
-                }
+                scene.put_some().await;
                 sleep(millis(0..2000)).await;
                 match fastrand::u8(..8) {
                     0 | 1 => scene.stop_an_owner(&mut brokers, false).await,
@@ -36,8 +44,7 @@ fn keys_keep_their_limits_and_slots_stay_busy_across_crashes_and_new_options() {
                     4 => scene.redrive().await,
                     _ => scene.change(Limits::random()).await,
                 }
-                // The next trouble sometimes comes during the recovery from this one.
-                sleep(millis(if fastrand::u8(..4) == 0 { 0..2000 } else { 6000..12_000 })).await;
+                sleep(time_between_troubles()).await;
             }
             scene.drain().await;
         };
@@ -57,8 +64,8 @@ fn a_planted_limit_that_is_one_too_low_is_found() {
 
 /// Runs one key with a limit of 3, which passes the checks until the brokers alone are given the planted limit.
 async fn run_with_limit(planted: usize) -> Result<(), Violation> {
-    let limits = Limits { per_key: 3, is_keyless_parallel: false };
-    let (scene, _brokers) = Scene::start(limits).await;
+    let limits = Limits { per_key: 3, ..Limits::of_ordering(Ordering::Key) };
+    let (scene, _brokers) = Scene::start(limits, workers_without_lists()).await;
     let script = async || {
         scene.put(0, 40).await;
         sleep(Duration::from_secs(10)).await;

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_protocol::client::RpcClient;
-use hqueue_protocol::generated::TPushFailure;
 use hqueue_protocol::rpc::{self, Method};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ledger::{Ledger, Violation};
-use super::sources::{Limits, request};
-use crate::simulation::clients::consumer::Consumer;
-use crate::simulation::clients::worker::{DEFERRAL, DEFERRED, Worker};
+use super::ledger::{Ledger, WORKER_TIMEOUT};
+use super::policies::Tasks;
+use super::sources::{Limits, SOURCES, request};
+use super::violation::Violation;
+use crate::simulation::clients::consumer::ConsumerWith;
+use crate::simulation::clients::worker::{DEFERRAL, JobHandler, Worker};
 use crate::simulation::cluster::{BROKERS, Broker, Cluster, SESSION_TIMEOUT, address, name};
 use crate::simulation::history::{Label, SharedHistory};
 use crate::simulation::world::host::{Host, millis};
@@ -27,6 +28,18 @@ const RELEASE: Duration = Duration::from_millis(1500);
 const PROPAGATION: Duration = Duration::from_secs(1);
 /// A third of the time for which a slot may be free.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// No more jobs are put beyond this, so that they can be finished within `MAX_DRAIN` even under a limit of 1.
+const MAX_BACKLOG: usize = 80;
+const MAX_DRAIN: Duration = Duration::from_secs(400);
+/// The hosts before this one are left to the brokers.
+const FIRST_WORKER_HOST: u8 = 10;
+
+struct Process {
+    number: usize,
+    host: Arc<Host>,
+    worker: Arc<Worker>,
+    _task: AbortOnDropHandle<()>,
+}
 
 pub(super) struct Scene {
     cluster: Cluster,
@@ -34,22 +47,32 @@ pub(super) struct Scene {
     partitions: i16,
     ledger: Arc<Mutex<Ledger>>,
     puts: Cell<u32>,
-    _workers: Vec<AbortOnDropHandle<()>>,
+    history: SharedHistory,
+    workers: Mutex<Vec<Process>>,
 }
 
 impl Scene {
-    pub(super) async fn start(limits: Limits) -> (Self, Vec<Broker>) {
+    pub(super) async fn start(limits: Limits, workers: Vec<Tasks>) -> (Self, Vec<Broker>) {
         let (cluster, brokers) = Cluster::start().await;
-        let partitions = fastrand::i16(1..3);
+        let partitions = limits.ordering.choose_partitions();
         // A failed job waits no longer than a deferred one.
         let wait = format!("{}s", DEFERRAL.as_secs());
-        let options = [("ordering", "key"), ("retry-min", &wait), ("retry-max", &wait), ("max-attempts", "100")];
+        let worker_timeout = format!("{}s", WORKER_TIMEOUT.as_secs());
+        let options = [
+            ("ordering", limits.ordering.name()),
+            ("worker-timeout", &worker_timeout),
+            ("retry-min", &wait),
+            ("retry-max", &wait),
+            ("max-attempts", "100"),
+        ];
         cluster.create("q", partitions.into(), &options).await;
         let history = SharedHistory::default();
         let ledger = Arc::new(Mutex::new(Ledger::new(limits, Arc::clone(&history))));
-        let workers = (10..fastrand::u8(12..14)).map(|host| start_worker(&cluster, host, &ledger, &history)).collect();
         let client = Mutex::new(Arc::new(cluster.client()));
-        let scene = Self { cluster, client, partitions, ledger, puts: Cell::new(0), _workers: workers };
+        let scene = Self { cluster, client, partitions, ledger, puts: Cell::new(0), history, workers: Mutex::default() };
+        for tasks in workers {
+            scene.start_worker(tasks);
+        }
         scene.set_options(limits).await;
         sleep(ADOPTION).await;
         (scene, brokers)
@@ -71,16 +94,70 @@ impl Scene {
         self.ledger.lock().violation.clone().map_or(Ok(()), Err)
     }
 
-    pub(super) fn unfinished(&self) -> usize {
+    fn unfinished(&self) -> usize {
         self.ledger.lock().unfinished()
     }
 
+    pub(super) fn start_worker(&self, tasks: Tasks) {
+        let slots = fastrand::u8(2..7);
+        let number = self.ledger.lock().add_worker(slots, tasks.clone());
+        tracing::info!(worker = number, slots, ?tasks, "a worker starts");
+        let ledger = Arc::clone(&self.ledger);
+        let handler: JobHandler = Box::new(move |label, push| ledger.lock().begin(number, label, push.last_attempt));
+        let consumer = ConsumerWith { queue: "q", history: Arc::clone(&self.history), handler };
+        let worker = Worker::new(consumer, slots, tasks.registration());
+        let host = Host::new(FIRST_WORKER_HOST + u8::try_from(number).unwrap());
+        let task = worker.spawn(&self.cluster, &host);
+        self.workers.lock().push(Process { number, host, worker, _task: task });
+    }
+
+    /// A graceful stop begins with a drain, which is too short for some jobs.
+    pub(super) async fn stop_a_worker(&self, is_graceful: bool) {
+        let Some(index) = fastrand::choice(0..self.workers.lock().len()) else { return };
+        let process = self.workers.lock().swap_remove(index);
+        self.ledger.lock().close_slots(process.number);
+        if is_graceful {
+            tracing::info!(worker = process.number, "a worker drains");
+            process.worker.detach();
+            sleep(millis(500..2000)).await;
+        }
+        tracing::info!(worker = process.number, "a worker ends");
+        process.host.crashed.cancel();
+        self.ledger.lock().lose_worker(process.number);
+    }
+
+    pub(super) async fn pause(&self, topic: &'static str) {
+        tracing::info!(topic, "a task is paused");
+        self.ledger.lock().paused_tasks.entry(topic).or_insert(false);
+        let args = rpc::PauseTopicsArgs { queue_name: "q".into(), subscriber: "s".into(), topics: vec![topic.into()] };
+        self.call::<rpc::PauseTopics>(args).await;
+        sleep(PROPAGATION).await;
+        self.ledger.lock().paused_tasks.insert(topic, true);
+    }
+
+    pub(super) async fn unpause(&self, topic: &'static str) {
+        tracing::info!(topic, "a task is unpaused");
+        self.ledger.lock().paused_tasks.entry(topic).and_modify(|is_known| *is_known = false);
+        let args = rpc::UnpauseTopicsArgs { queue_name: "q".into(), subscriber: "s".into(), topics: vec![topic.into()] };
+        self.call::<rpc::UnpauseTopics>(args).await;
+        self.ledger.lock().paused_tasks.remove(topic);
+    }
+
+    pub(super) async fn put_some(&self) {
+        for _ in 0..6 {
+            if self.unfinished() < MAX_BACKLOG {
+                self.put(fastrand::usize(..SOURCES.len()), fastrand::usize(1..10)).await;
+            }
+        }
+    }
+
     pub(super) async fn put(&self, source: usize, count: usize) {
+        let ordering = self.ledger.lock().limits.ordering;
         for _ in 0..count {
             self.puts.set(self.puts.get() + 1);
             let label = Label { key: source.try_into().unwrap(), number: self.puts.get() };
             self.ledger.lock().add_job(label);
-            self.call::<rpc::Publish>(rpc::PublishArgs { queue_name: "q".into(), request: request(label) }).await;
+            self.call::<rpc::Publish>(rpc::PublishArgs { queue_name: "q".into(), request: request(label, ordering) }).await;
         }
     }
 
@@ -132,15 +209,23 @@ impl Scene {
         tracing::info!("the dead letters are redriven");
         let args = rpc::RedriveDeadLettersArgs { queue_name: "q".into(), subscriber: "s".into(), ids: Vec::new() };
         let client = self.cluster.client();
+        self.ledger.lock().attempts.begin_redrive();
         while client.call::<rpc::RedriveDeadLetters>(&args).await.is_ok_and(|step| step.more == Some(true)) {}
+        self.ledger.lock().attempts.end_redrive();
     }
 
-    /// A job that is lost stays ready, which ends the run with a violation.
+    /// Waits for all jobs, and checks how they have ended.
     pub(super) async fn drain(&self) {
-        while self.unfinished() > 0 {
+        let deadline = Instant::now() + MAX_DRAIN;
+        while self.unfinished() > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }
         self.cluster.drained("q").await;
+        // That queue is created for the first dead letter.
+        let locations = rpc::GetQueueLocationsArgs { queue_name: "q.dlq".into() };
+        let has_letters = self.cluster.client().call::<rpc::GetQueueLocations>(&locations).await.is_ok();
+        let letters = if has_letters { self.cluster.stored("q.dlq").await } else { Vec::new() };
+        self.ledger.lock().check_ends(&letters.iter().map(Label::of).collect::<Vec<_>>());
     }
 
     /// The balancer also moves partitions, at times of its own.
@@ -173,31 +258,4 @@ impl Scene {
             sleep(millis(50..150)).await;
         }
     }
-}
-
-fn start_worker(cluster: &Cluster, host: u8, ledger: &Arc<Mutex<Ledger>>, history: &SharedHistory) -> AbortOnDropHandle<()> {
-    let slots = fastrand::u8(2..7);
-    let worker = ledger.lock().add_worker(slots);
-    let ledger = Arc::clone(ledger);
-    let handler = move |label| {
-        let time = match fastrand::u8(..30) {
-            // This outlasts a failover.
-            0 => millis(8000..20_000),
-            1..14 => millis(200..2000),
-            _ => millis(1..10),
-        };
-        let mut ledger = ledger.lock();
-        let failure = match fastrand::u8(..20) {
-            // The ledger does not follow the waits of a job that is repeated.
-            _ if ledger.has_had_last_run(label) => None,
-            0 => Some(TPushFailure::FAILED),
-            1 => Some(DEFERRED),
-            2 => Some(TPushFailure::REJECTED),
-            _ => None,
-        };
-        ledger.begin(worker, label, time, failure);
-        (time, failure)
-    };
-    let consumer = Consumer { queue: "q", history: Arc::clone(history), handler: Arc::new(handler) };
-    Worker::start(&consumer, slots, cluster, &Host::new(host))
 }

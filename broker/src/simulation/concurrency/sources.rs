@@ -6,13 +6,17 @@ use hqueue_protocol::stored::NAME_HEADER;
 use crate::simulation::history::Label;
 
 pub(super) const UNLIMITED: usize = usize::MAX;
+pub(super) const TOPICS: [&str; 3] = ["mail", "report", "export"];
+/// Under `Ordering::Partition`, the sources alternate between this many partitions.
+const ORDERED_PARTITIONS: i16 = 2;
 
 /// The `key` of a label is an index into this list.
-pub(super) const SOURCES: [Source; 11] = [
+pub(super) const SOURCES: [Source; 13] = [
     Source { key: Key::Given("acme"), topic: "mail", name: None },
     Source { key: Key::Given("acme"), topic: "report", name: None },
     Source { key: Key::Given("acme"), topic: "report", name: Some("hourly") },
     Source { key: Key::Given("globex"), topic: "mail", name: None },
+    Source { key: Key::Given("globex"), topic: "export", name: None },
     Source { key: Key::Given("initech"), topic: "mail", name: None },
     Source { key: Key::Absent, topic: "mail", name: None },
     Source { key: Key::Absent, topic: "report", name: None },
@@ -20,6 +24,7 @@ pub(super) const SOURCES: [Source; 11] = [
     Source { key: Key::Invented, topic: "mail", name: None },
     Source { key: Key::Invented, topic: "report", name: None },
     Source { key: Key::Invented, topic: "report", name: Some("weekly") },
+    Source { key: Key::Invented, topic: "export", name: None },
 ];
 
 #[derive(Clone, Copy)]
@@ -42,24 +47,41 @@ pub(super) enum Group {
     Key(&'static str),
     Keyless,
     Name(&'static str),
+    Partition(i16),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ordering {
+    Partition,
+    Key,
+    None,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
+    pub(super) ordering: Ordering,
     pub(super) per_key: usize,
     pub(super) is_keyless_parallel: bool,
 }
 
 impl Limits {
     pub(super) fn random() -> Self {
-        Self { per_key: fastrand::choice([1, 2, 3, UNLIMITED]).unwrap(), is_keyless_parallel: fastrand::bool() }
+        Self {
+            ordering: Ordering::Key,
+            per_key: fastrand::choice([1, 2, 3, UNLIMITED]).unwrap(),
+            is_keyless_parallel: fastrand::bool(),
+        }
+    }
+
+    pub(super) const fn of_ordering(ordering: Ordering) -> Self {
+        Self { ordering, per_key: 1, is_keyless_parallel: false }
     }
 
     pub(super) const fn of(self, group: Group) -> usize {
         match group {
             Group::Key(_) => self.per_key,
             Group::Keyless if self.is_keyless_parallel => UNLIMITED,
-            Group::Keyless | Group::Name(_) => 1,
+            Group::Keyless | Group::Name(_) | Group::Partition(_) => 1,
         }
     }
 
@@ -75,24 +97,52 @@ impl Limits {
     }
 }
 
-pub(super) fn groups(label: Label) -> impl Iterator<Item = Group> {
-    let source = SOURCES[usize::from(label.key)];
-    let of_key = match source.key {
-        Key::Given(key) => Some(Group::Key(key)),
-        Key::Absent => Some(Group::Keyless),
-        Key::Invented => None,
-    };
-    of_key.into_iter().chain(source.name.map(Group::Name))
+impl Ordering {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Partition => "partition",
+            Self::Key => "key",
+            Self::None => "none",
+        }
+    }
+
+    pub(super) fn choose_partitions(self) -> i16 {
+        if self == Self::Partition { ORDERED_PARTITIONS } else { fastrand::i16(1..3) }
+    }
+
+    pub(super) fn groups(self, label: Label) -> impl Iterator<Item = Group> {
+        let source = SOURCES[usize::from(label.key)];
+        let of_key = match source.key {
+            Key::Given(key) => Some(Group::Key(key)),
+            Key::Absent => Some(Group::Keyless),
+            Key::Invented => None,
+        };
+        let groups = match self {
+            Self::Partition => [Some(Group::Partition(ordered_partition(label))), None],
+            Self::Key => [of_key, source.name.map(Group::Name)],
+            Self::None => [None, None],
+        };
+        groups.into_iter().flatten()
+    }
+}
+
+fn ordered_partition(label: Label) -> i16 {
+    i16::from(label.key) % ORDERED_PARTITIONS
+}
+
+pub(super) fn topic(label: Label) -> &'static str {
+    SOURCES[usize::from(label.key)].topic
 }
 
 /// A put that may be repeated.
-pub(super) fn request(label: Label) -> TPublishRequest {
+pub(super) fn request(label: Label, ordering: Ordering) -> TPublishRequest {
     let source = SOURCES[usize::from(label.key)];
     let mut message = label.message(0);
     message.topic = Some(source.topic.into());
     message.headers = source.name.map(|name| [(NAME_HEADER.to_owned(), name.into())].into());
     // A limit applies within a partition, so each group has to stay in one.
     let (key, partition) = match source.key {
+        _ if ordering == Ordering::Partition => (None, Some(ordered_partition(label))),
         Key::Given(key) => (Some(key.as_bytes().to_vec()), None),
         Key::Absent => (None, Some(0_i16)),
         Key::Invented => (Some(format!("hq-any-{}", label.number).into_bytes()), source.name.and(Some(0))),
