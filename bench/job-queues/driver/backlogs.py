@@ -1,4 +1,4 @@
-"""Measures quiet jobs behind a backlog, and how fast a backlog drains, and prints Markdown. Exits with 1 if a measurement is void."""
+"""Measures how a backlog affects other jobs, and how fast it drains, and prints Markdown. Exits with 1 if a measurement is void."""
 
 import argparse
 import json
@@ -10,24 +10,28 @@ from pathlib import Path
 
 import wording
 from backlog_cases import ONE_TASK, SYSTEMS, Fairness, drain_rate, fairness
+from held_jobs import HeldSizes, held_table
 from main import DEFAULT_ROUNDS, install
 from processes import Failure
 from tables import table
 
-CASES = [*(system.name for system in SYSTEMS), "drain"]
+CASES = [*(system.name for system in SYSTEMS), "drain", "held"]
 COLUMNS = ["Backlog", "Slots busy", "Quiet median", "Quiet p99", "Not started", "Peak memory"]
 # The p99 of 400 quiet jobs leaves out four, and the drain takes a few seconds.
 SIZES = {"jobs": [100_000, 1_000_000], "quiet_jobs": 400, "drain_jobs": 100_000, "rounds": DEFAULT_ROUNDS}
 SHORT_SIZES = {"jobs": [10_000], "quiet_jobs": 40, "drain_jobs": 2000, "rounds": 1}
+# A round takes a second or two. Linux counts CPU time in steps of 10 ms, which is a thousandth of the idle time.
+HELD_SIZES = HeldSizes(held_jobs=100_000, jobs_per_round=30_000, idle_seconds=10)
+SHORT_HELD_SIZES = HeldSizes(held_jobs=2000, jobs_per_round=500, idle_seconds=1)
 
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("bench/run backlogs", description=__doc__, epilog="The broker is $HQUEUE_BIN, or the release build.")
     parser.add_argument("cases", nargs="*", default=CASES, metavar="CASE", help=f"some of {', '.join(CASES)}; default: all")
-    parser.add_argument("--jobs", type=int, nargs="+", metavar="N", help="the backlogs, except that of drain; default: 100000 1000000")
+    parser.add_argument("--jobs", type=int, nargs="+", metavar="N", help="the backlogs of 20 ms jobs; default: 100000 1000000")
     parser.add_argument("--settle", type=float, default=0, metavar="SECONDS", help="wait before the first quiet job; default: 0")
     parser.add_argument("--other", type=Path, metavar="PATH", help="another build of hqueue, which drain is compared with")
-    parser.add_argument("--rounds", type=int, metavar="N", help=f"the rounds of drain; default: {DEFAULT_ROUNDS}")
+    parser.add_argument("--rounds", type=int, metavar="N", help=f"the rounds of drain and held; default: {DEFAULT_ROUNDS}")
     parser.add_argument("--short", action="store_true", help="a smoke test; its figures mean nothing")
     parser.set_defaults(**(SHORT_SIZES if parser.parse_args().short else SIZES))
     options = parser.parse_args()
@@ -87,7 +91,9 @@ def main() -> int:
     if rows:
         print(table(COLUMNS, rows), end="\n\n", flush=True)
     if "drain" in options.cases:
-        print(drain_table(options.drain_jobs, options.rounds, options.other))
+        print(drain_table(options.drain_jobs, options.rounds, options.other), end="\n\n", flush=True)
+    if "held" in options.cases:
+        print(held_table(SHORT_HELD_SIZES if options.short else HELD_SIZES, options.rounds))
     return exit_code
 
 

@@ -91,16 +91,17 @@ class ClientPair:
             repeated=repeated,
         )
 
-    def fill(self, jobs: int, work_ms: int) -> None:
-        """Enqueues a backlog with bulk calls."""
+    def fill(self, jobs: int, work_ms: int, **more: str) -> range:
+        """Enqueues a backlog with bulk calls, and returns the numbers of its jobs. `more` is added to the requests."""
         for done in range(0, jobs, FILL_JOBS):
-            self.enqueue(Load(min(FILL_JOBS, jobs - done), FILL_CALLERS, work_ms=work_ms), batch=FILL_BATCH)
+            self.enqueue(Load(min(FILL_JOBS, jobs - done), FILL_CALLERS, work_ms=work_ms), batch=FILL_BATCH, **more)
+        return range(self._next_number - jobs, self._next_number)
 
     def stop(self) -> None:
         self._producer.stop()
         self._worker.stop()
 
-    def enqueue(self, load: Load, **more: int) -> tuple[range, dict[str, Any]]:
+    def enqueue(self, load: Load, **more: int | str) -> tuple[range, dict[str, Any]]:
         """Returns the numbers of the jobs and the producer's reply. `more` is added to the request."""
         first = self._next_number
         self._next_number += load.jobs

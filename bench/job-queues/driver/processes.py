@@ -44,6 +44,14 @@ class Process:
         words = Path(f"/proc/{self.popen.pid}/status").read_text().split()
         return int(words[words.index("VmHWM:") + 1]) / 1024
 
+    def cpu_seconds(self) -> float:
+        """The user and system time so far, without the children."""
+        if self.has_ended():
+            raise self.failure("has ended")
+        fields_after_name = Path(f"/proc/{self.popen.pid}/stat").read_text().rpartition(")")[2].split()
+        user, system = fields_after_name[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
     def stop(self) -> None:
         if self.popen.returncode is None:
             self.send(self.stop_signal)

@@ -7,7 +7,7 @@ import { type Job, nowUs } from "./job.ts";
 
 /** Resolves when the server has acknowledged the job. */
 type Enqueue = (job: Job) => Promise<unknown>;
-type EnqueueMany = (jobs: Job[]) => Promise<unknown>;
+type EnqueueMany = (jobs: Job[], task?: string) => Promise<unknown>;
 
 interface Load {
   first: number;
@@ -17,6 +17,8 @@ interface Load {
   work_ms: number;
   /** Asks for bulk calls of this many jobs. */
   batch?: number;
+  /** The task of those calls, if it is not the usual one. */
+  task?: string;
 }
 
 export function versionOf(name: string): string {
@@ -38,7 +40,7 @@ async function fill(load: Load, batch: number, enqueueMany: EnqueueMany): Promis
 
   async function callInTurn(): Promise<void> {
     while (jobs.length > 0) {
-      await enqueueMany(jobs.splice(0, batch));
+      await enqueueMany(jobs.splice(0, batch), load.task);
     }
   }
 
