@@ -5,16 +5,17 @@ use std::ffi::OsString;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
-use hqueue::{DelayedPut, ErrorCode};
+use hqueue::{DelayedPut, ErrorCode, HQueue};
 use hqueue_json::definition::is_schedule;
 use hqueue_json::{escaped, rfc3339};
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListDelayed, ListDelayedArgs, ListSchedules, ListSchedulesArgs};
+use hqueue_storage::delayed::Handle;
 
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
-use crate::stderr::say;
+use crate::stderr::{note, say};
 use crate::{progress, values};
 
 const PAGE: u16 = 2000;
@@ -77,23 +78,25 @@ impl Delayed {
     async fn run_named(&self, name: &str) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
         let key = self.key.as_ref().map(|key| key.as_encoded_bytes());
+        let args = FindNamedArgs {
+            queue_name: self.queue.clone().into(),
+            name: name.to_owned(),
+            key: key.unwrap_or_default().into(),
+            with_message: false,
+        };
         if self.action == Action::List {
-            let args = FindNamedArgs {
-                queue_name: self.queue.clone().into(),
-                name: name.to_owned(),
-                key: key.unwrap_or_default().into(),
-                with_message: false,
-            };
             let mut found = hqueue.admin().call_named::<FindNamed>(&args).await?;
             found.truncate(self.limit.unwrap_or(1));
             return print_page(self.connection.format, found);
         }
+        let found = if key == Some(name.as_bytes()) { hqueue.admin().call_named::<FindNamed>(&args).await? } else { Vec::new() };
         if !hqueue.queue(&self.queue)?.cancel_named(name, key).await? {
             let owner = key.map_or_else(|| "without a key".to_owned(), |key| format!("with the key {}", escaped(key)));
             let name = escaped(name.as_bytes());
             return Err(Failure::failed(format!("queue {} has no pending put named {name} {owner}", self.queue)));
         }
         say("1 cancelled");
+        self.note_declared(found.iter());
         Ok(())
     }
 
@@ -124,14 +127,18 @@ impl Delayed {
     /// A put that is no longer pending does not keep the others from being cancelled.
     async fn cancel(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
+        let schedules = self.schedules_from_first_handle(&hqueue).await.unwrap_or_default();
         let bar = progress::messages(Some(self.handles.len() as u64), "cancelled");
-        let (mut cancelled, mut errors) = (0, Vec::new());
+        let mut cancelled = HashSet::new();
+        let mut errors = Vec::new();
         for handle in &self.handles {
             match hqueue.admin().cancel_delayed(&self.queue, handle).await {
-                Ok(()) => cancelled += 1,
+                Ok(()) => {
+                    cancelled.insert(handle);
+                }
                 Err(error) => errors.push(error),
             }
-            bar.set_position(cancelled);
+            bar.set_position(cancelled.len() as u64);
             if errors.last().is_some_and(|error| error.code() != Some(ErrorCode::NotFound)) {
                 break;
             }
@@ -139,15 +146,39 @@ impl Delayed {
         bar.finish_and_clear();
         let last = errors.pop();
         errors.iter().for_each(|error| say(format_args!("hqueue: {error}")));
-        if cancelled > 0 {
-            say(format_args!("{cancelled} cancelled"));
+        if !cancelled.is_empty() {
+            say(format_args!("{} cancelled", cancelled.len()));
         }
+        self.note_declared(schedules.iter().filter(|put| put.handle.as_ref().is_some_and(|handle| cancelled.contains(handle))));
         last.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// One page. It only serves a note, so the cancellation goes ahead if an old or offline broker cannot list it.
+    async fn schedules_from_first_handle(&self, hqueue: &HQueue) -> Option<Vec<TDelayedPut>> {
+        let first: Handle = self.handles.iter().min()?.parse().ok()?;
+        let after_handle = Handle::last_before(first.due_ms()).to_string();
+        let args = ListSchedulesArgs { queue_name: self.queue.clone().into(), after_handle, limit: PAGE.into() };
+        hqueue.admin().call::<ListSchedules>(&args).await.ok()
+    }
+
+    /// Says which of these puts will return. Workers declare a schedule with its task as the name, the key and the topic.
+    fn note_declared<'a>(&self, cancelled: impl Iterator<Item = &'a TDelayedPut>) {
+        for put in cancelled.filter(|put| is_schedule(put) && put.key == put.topic) {
+            let Some(task) = put.name.as_deref().map(str::as_bytes) else { continue };
+            if put.topic.as_deref() == Some(task) {
+                note(format_args!(
+                    "running workers will declare this schedule again if it is in their code; to stop its jobs, use \
+                     `hqueue pause {} SUBSCRIBER --topic {}`",
+                    self.queue,
+                    escaped(task)
+                ));
+            }
+        }
     }
 }
 
 fn handle(text: &str) -> Result<String, String> {
-    text.parse::<hqueue_storage::delayed::Handle>().map(|handle| handle.to_string()).map_err(|error| error.to_string())
+    text.parse::<Handle>().map(|handle| handle.to_string()).map_err(|error| error.to_string())
 }
 
 fn print_page(format: Format, page: Vec<TDelayedPut>) -> Result<(), Failure> {

@@ -46,9 +46,14 @@ function CancelSchedule({ queue, put }: Props): VNode {
   return (
     <FormDialog title="Cancel this schedule?" action="Delete" danger submit={submit}>
       <p>
-        This permanently deletes the schedule <Naming {...put} /> (<Recurrence {...put} />
+        This deletes the schedule <Naming {...put} /> (<Recurrence {...put} />
         ). Messages that it has already released are kept.
       </p>
+      {put.name && put.name === put.key && put.name === put.topic && (
+        <p>
+          Running workers will declare it again if it is in their code. To stop its jobs, use <code>hqueue pause --topic</code>.
+        </p>
+      )}
     </FormDialog>
   );
 }
