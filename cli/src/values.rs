@@ -112,8 +112,13 @@ pub(crate) fn topic() -> impl TypedValueParser<Value = OsString> {
 
 /// Converts the topics of a filter, warning about any that look like a list or a pattern.
 pub(crate) fn topic_filter(topics: &[OsString]) -> Vec<Bytes> {
+    literal_topics(topics, "repeat --topic to select several topics, use --topic-prefix, or omit it to select all")
+}
+
+/// The same with other advice in the warning.
+pub(crate) fn literal_topics(topics: &[OsString], advice: &str) -> Vec<Bytes> {
     let convert = |topic: &OsString| {
-        check_literal(topic, "repeat --topic to select several topics, use --topic-prefix, or omit it to select all");
+        check_literal(topic, advice);
         topic.clone().into_vec().into()
     };
     topics.iter().map(convert).collect()

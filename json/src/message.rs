@@ -72,11 +72,19 @@ pub struct DeadLetter<'a> {
     last_error: &'a str,
     /// When it was dead-lettered.
     since: String,
+    /// The stack trace of the last failure, if the consumer sent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<&'a str>,
 }
 
 impl<'a> DeadLetter<'a> {
     pub fn new(message: Message<'a>, attempts: u32, last_error: &'a str, since_ms: i64) -> Self {
-        Self { message, attempts, last_error, since: rfc3339(since_ms) }
+        Self { message, attempts, last_error, since: rfc3339(since_ms), trace: None }
+    }
+
+    #[must_use]
+    pub fn with_trace(self, trace: Option<&'a str>) -> Self {
+        Self { trace, ..self }
     }
 }
 

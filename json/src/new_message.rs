@@ -38,6 +38,10 @@ pub struct NewMessage<'a> {
     #[serde(rename = "since")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     _since: Option<IgnoredAny>,
+    /// Ignored, so that a listed dead letter can be stored again.
+    #[serde(rename = "trace")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    _trace: Option<IgnoredAny>,
     #[serde(borrow)]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, example = "created"))]
     topic: Option<Text<'a>>,

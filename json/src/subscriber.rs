@@ -40,6 +40,9 @@ pub struct Subscription {
     /// Headers that a message must have, escaped like the topics.
     #[serde(rename = "match", skip_serializing_if = "BTreeMap::is_empty")]
     matches: BTreeMap<String, String>,
+    /// Topics whose messages are not pushed, escaped like `topics`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    paused_topics: Vec<String>,
     lag_messages: i64,
     /// Present, as `false`, only if `lag_messages` is an estimate.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,7 +57,7 @@ pub struct Subscription {
     /// Unfinished messages that the TTL or the size limit has removed. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     total_expired: Option<i64>,
-    /// Unfinished messages that a seek, a new filter or a truncation has skipped. Absent if there were none.
+    /// Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     total_skipped: Option<i64>,
     dead_lettered: i64,
@@ -84,6 +87,7 @@ impl From<TSubscriptionStatus> for Subscription {
             topics: escape_all(status.exact_topics.or(status.topics)),
             topic_prefixes: filter.topic_prefixes.iter().map(|prefix| text(prefix)).collect(),
             matches: filter.headers.iter().map(|(name, value)| (text(name.as_bytes()), text(value))).collect(),
+            paused_topics: escape_all(status.paused_topics),
             lag_messages: status.lag_messages.unwrap_or_default(),
             lag_exact: status.lag_exact.filter(|exact| !exact),
             lag_seconds: status.lag_seconds.map_or(0.0, f64::from),

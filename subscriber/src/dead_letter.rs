@@ -8,8 +8,9 @@ use crate::message::Message;
 use crate::queue::Queue;
 use crate::scan::{PartitionScanner, Scan};
 
+const TRACE_HEADER: &str = "hq-stack-trace";
 /// The headers that the broker adds to a dead letter.
-const FAILURE_HEADERS: [&str; 5] = ["hq-partition", "hq-id", "hq-topic", "hq-attempts", "hq-error"];
+const FAILURE_HEADERS: [&str; 6] = ["hq-partition", "hq-id", "hq-topic", "hq-attempts", "hq-error", TRACE_HEADER];
 
 /// A message that a subscriber could not consume, with details of the failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,18 +84,28 @@ impl DeadLetters {
 
     /// Returns the next dead letters, up to the given number. Empty at the end.
     pub async fn next_batch(&mut self, most: usize) -> Result<Vec<DeadLetter>, Error> {
+        Ok(self.next_batch_with_traces(most).await?.into_iter().map(|(letter, _)| letter).collect())
+    }
+
+    /// Like [`next_batch`](Self::next_batch), with the stack trace of each letter's last failure if its consumer sent one.
+    pub async fn next_batch_with_traces(&mut self, most: usize) -> Result<Vec<(DeadLetter, Option<String>)>, Error> {
         let Some(scanner) = &mut self.scanner else { return Ok(Vec::new()) };
         loop {
             let messages = scanner.next_batch(most).await?;
             if messages.is_empty() {
                 return Ok(Vec::new());
             }
-            let letters: Vec<_> = messages.iter().filter_map(DeadLetter::from_message).collect();
+            let letters: Vec<_> = messages.iter().filter_map(with_trace).collect();
             if !letters.is_empty() {
                 return Ok(letters);
             }
         }
     }
+}
+
+fn with_trace(message: &Message) -> Option<(DeadLetter, Option<String>)> {
+    let trace = message.headers.iter().find(|(name, _)| name == TRACE_HEADER);
+    Some((DeadLetter::from_message(message)?, trace.map(|(_, text)| String::from_utf8_lossy(text).into_owned())))
 }
 
 /// The original partition and id, which identify a dead letter to redrive or drop.

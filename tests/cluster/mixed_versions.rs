@@ -121,7 +121,9 @@ fn the_second_release_blocks_only_what_is_newer() {
     }
     run(&cluster.brokers[0], "set_subscriber q s --destinations public").refused(1, &["destinations", "upgrade broker old"]);
     run(&cluster.brokers[0], "set_subscriber q s --notify ops").refused(1, &["notify", "upgrade broker old"]);
-    for line in ["set_subscriber q s --give-up-after 1h", "seek q s earliest --keep-waiting", "resume q s --key k"] {
+    for line in
+        ["set_subscriber q s --give-up-after 1h", "seek q s earliest --keep-waiting", "resume q s --key k", "pause q s --topic t"]
+    {
         run(&cluster.brokers[0], line).refused(1, &["upgrade broker old"]);
     }
     for (option, value) in [("concurrency-per-key", "2"), ("keyless", "parallel")] {

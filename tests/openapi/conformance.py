@@ -41,6 +41,8 @@ VALID_BODIES = {
     "update_subscriber": {"topics": ["t"]},
     "seek": {"position": "earliest"},
     "skip": {"partition": 0},
+    "pause_topics": {"topics": ["paused"]},
+    "unpause_topics": {"topics": ["paused"]},
     "resume_key": {"key": "k"},
     "skip_key": {"key": "k"},
     "commit": {"partition": 0, "next_id": "1:0"},

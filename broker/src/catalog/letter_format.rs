@@ -7,6 +7,7 @@
 //! | `hq-topic` | its topic there |
 //! | `hq-attempts` | how often it was tried |
 //! | `hq-error` | the last reason, at most 1,024 bytes |
+//! | `hq-stack-trace` | the stack trace of the last failure, if the consumer sent one |
 //! | `hq-removed` | only on a message that says that a letter is removed: the letter's id in the dead-letter queue |
 //! | `hq-fields` | never stored: the fields of the message that we do not know, while it is decoded |
 //!
@@ -27,6 +28,7 @@ const ID: &str = "hq-id";
 pub const TOPIC: &str = "hq-topic";
 const ATTEMPTS: &str = "hq-attempts";
 const ERROR: &str = "hq-error";
+const TRACE: &str = "hq-stack-trace";
 const REMOVED: &str = "hq-removed";
 /// Set on a tombstone after which no dead letter is left. It is only a hint: a reader that ignores it finds the same letters.
 const DRAINED: &str = "hq-drained";
@@ -35,6 +37,8 @@ const REMOVAL: &str = "hq-removal";
 const FIELDS: &str = "hq-fields";
 /// Bytes of the longest reason that is kept.
 const MAX_ERROR: usize = 1024;
+/// Keeps the headers within `HEADER_ROOM_BYTES`. A trace is only longer if invalid UTF-8 was replaced in it.
+const MAX_TRACE: usize = 5 * 1024;
 
 /// The name of a queue's dead-letter queue.
 #[must_use]
@@ -149,6 +153,16 @@ pub fn attempts_and_error(letter: &TMessage) -> (u32, String) {
     (attempts, String::from_utf8_lossy(header(ERROR)).into_owned())
 }
 
+/// The stack trace of a letter's last failure.
+#[must_use]
+pub fn trace(letter: &TMessage) -> Option<String> {
+    Some(String::from_utf8_lossy(letter.headers.as_ref()?.get(TRACE)?).into_owned())
+}
+
+fn truncated(text: &str, max_bytes: usize) -> Vec<u8> {
+    (0..=max_bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default().into()
+}
+
 /// A letter as a message of the dead-letter queue.
 pub fn letter(letter: &DeadLetter) -> Result<TMessage, String> {
     let stored = match letter.message.messages().next() {
@@ -157,18 +171,19 @@ pub fn letter(letter: &DeadLetter) -> Result<TMessage, String> {
         None => return Err("there is no message".to_owned()),
     };
     let mut message = decode(&stored)?;
-    let mut error = letter.error.clone();
-    let end = (0..=MAX_ERROR.min(error.len())).rev().find(|at| error.is_char_boundary(*at)).unwrap_or_default();
-    error.truncate(end);
     let headers = message.headers.get_or_insert_default();
     // A producer may have written anything: this would make a removal of the letter.
     headers.remove(REMOVED);
+    headers.remove(TRACE);
     let mut set = |name: &str, value: Vec<u8>| headers.insert(name.to_owned(), value);
     set(PARTITION, letter.partition.to_string().into_bytes());
     set(ID, stored.id.to_string().into_bytes());
     set(TOPIC, stored.topic.to_vec());
     set(ATTEMPTS, letter.attempts.to_string().into_bytes());
-    set(ERROR, error.into_bytes());
+    set(ERROR, truncated(&letter.error, MAX_ERROR));
+    if let Some(trace) = &letter.trace {
+        set(TRACE, truncated(trace, MAX_TRACE));
+    }
     message.topic = Some(letter.subscriber.clone().into_bytes());
     (message.id, message.partition_i_d) = (None, None);
     Ok(message)
@@ -187,7 +202,7 @@ pub fn removal(subscriber: &[u8], letter: MessageId, why: Removal) -> TMessage {
 pub fn original(letter: TMessage, key: &Key) -> TMessage {
     let mut headers = letter.headers.unwrap_or_default();
     let topic = headers.remove(TOPIC).or(letter.topic);
-    for name in [PARTITION, ID, ATTEMPTS, ERROR] {
+    for name in [PARTITION, ID, ATTEMPTS, ERROR, TRACE] {
         headers.remove(name);
     }
     TMessage {
@@ -209,7 +224,15 @@ mod tests {
 
     fn dead(message: StoredSlice) -> DeadLetter {
         let (queue, subscriber) = ("q".to_owned(), "s".to_owned());
-        DeadLetter { queue, subscriber, partition: 3, message, attempts: 17, error: "é".repeat(1000) }
+        DeadLetter {
+            queue,
+            subscriber,
+            partition: 3,
+            message,
+            attempts: 17,
+            error: "é".repeat(1000),
+            trace: Some("\u{fffd}".repeat(4096)),
+        }
     }
 
     fn stored(message: &TMessage, id: MessageId) -> StoredSlice {
@@ -256,6 +279,8 @@ mod tests {
         assert_eq!(super::key(&made), Some(key.clone()));
         let headers = made.headers.clone().unwrap();
         assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1024));
+        assert!(trace(&made).is_some());
+        assert!(stored(&made, id).bytes.len() < hqueue_protocol::limits::HEADER_ROOM_BYTES);
         let again = original(made, &key);
         assert_eq!((again.topic.as_deref(), again.value.as_deref()), (Some(&b"topic"[..]), Some(&b"value"[..])));
         assert_eq!(

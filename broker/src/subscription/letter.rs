@@ -18,6 +18,8 @@ pub struct DeadLetter {
     pub attempts: u32,
     /// Why it could not be consumed, for people.
     pub error: String,
+    /// The stack trace of its last failure.
+    pub trace: Option<String>,
 }
 
 /// Keeps dead letters.

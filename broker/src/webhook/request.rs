@@ -114,6 +114,10 @@ impl Encoder {
                 set(&mut headers, HeaderName::from_static("hq-key"), escape(value));
                 continue;
             }
+            // Once it is escaped, a dead letter's stack trace can exceed a server's limit on headers.
+            if name == "hq-stack-trace" {
+                continue;
+            }
             if let Some(forwarded) = FORWARDED.into_iter().find(|known| known.eq_ignore_ascii_case(name) && value.is_ascii()) {
                 set(&mut headers, HeaderName::from_static(forwarded), value);
             }

@@ -7,11 +7,11 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use hqueue_protocol::generated::{TAttempt, TAttemptQuery};
 use hqueue_protocol::rpc::{ListAttempts, ListAttemptsArgs};
-use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, printable, sanitized};
+use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Table, print_json};
+use crate::output::{Table, print_json, write_stack_trace};
 use crate::stderr::{say, warn};
 use crate::values;
 
@@ -90,7 +90,7 @@ fn write_trace(out: &mut impl Write, attempt: &TAttempt) -> io::Result<()> {
         attempt.partition.unwrap_or_default(),
         attempt.attempt.unwrap_or_default()
     )?;
-    trace.lines().try_for_each(|line| writeln!(out, "  {}", printable(&line.replace('\t', "    "))))
+    write_stack_trace(out, trace)
 }
 
 fn row(attempt: TAttempt) -> Vec<String> {

@@ -1,10 +1,13 @@
 //! `hqueue pause`
 
+use std::ffi::OsString;
+
 use clap::Args;
 
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::topic_list;
 use crate::values;
 
 /// Pause delivery to a subscriber. Calls in flight finish, and `unpause` ends the pause.
@@ -14,14 +17,27 @@ pub(crate) struct Pause {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
+    /// Pause only this topic or task. Repeat it for several.
+    ///
+    /// Its messages wait, and so do those that are ordered after them, until `unpause --topic`.
+    #[arg(long = "topic", value_name = "TOPIC", value_parser = values::topic())]
+    topics: Vec<OsString>,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Pause {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        self.connection.open().await?.admin().pause_subscriber(&self.queue, &self.subscriber).await?;
-        done(format_args!("paused subscriber {} of queue {}", self.subscriber, self.queue));
+        let Self { queue, subscriber, .. } = &self;
+        let admin = self.connection.open().await?.admin();
+        if self.topics.is_empty() {
+            admin.pause_subscriber(queue, subscriber).await?;
+            done(format_args!("paused subscriber {subscriber} of queue {queue}"));
+        } else {
+            let topics = values::literal_topics(&self.topics, "repeat --topic to pause several topics");
+            admin.pause_topics(queue, subscriber, &topics).await?;
+            done(format_args!("paused {} for subscriber {subscriber} of queue {queue}", topic_list(&topics)));
+        }
         Ok(())
     }
 }

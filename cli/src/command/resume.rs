@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::Args;
 
+use super::unpause::note_paused_topics;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -46,6 +47,7 @@ impl Resume {
             1 => say(format_args!("ended {bound}1 wait")),
             waits => say(format_args!("ended {bound}{waits} waits")),
         }
+        note_paused_topics(&admin, queue, subscriber).await;
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use hqueue::{DeadLetter, Message, Placed};
+use hqueue_protocol::text::printable;
 use serde::Serialize;
 
 use super::escaped;
@@ -41,16 +42,27 @@ fn to_json(Message { partition, id, topic, value, headers }: &Message) -> hqueue
 }
 
 /// `PARTITION`, `ID`, `ATTEMPTS`, `LAST ERROR`, `TOPIC` and `VALUE` with tabs between them, or an object.
-pub(crate) fn write_dead_letter(out: &mut impl Write, format: Format, letter: &DeadLetter) -> io::Result<()> {
+pub(crate) fn write_dead_letter(
+    out: &mut impl Write,
+    format: Format,
+    letter: &DeadLetter,
+    trace: Option<&str>,
+) -> io::Result<()> {
     let DeadLetter { message, attempts, last_error, since_ms } = letter;
     if format == Format::Text {
         let Message { partition, id, topic, value, .. } = message;
         let error = super::error_text(last_error);
-        return writeln!(out, "{partition}\t{id}\t{attempts}\t{error}\t{}\t{}", escaped(topic), escaped(value));
+        writeln!(out, "{partition}\t{id}\t{attempts}\t{error}\t{}\t{}", escaped(topic), escaped(value))?;
+        return write_stack_trace(out, trace.unwrap_or_default());
     }
-    let line = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms);
+    let line = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms).with_trace(trace);
     serde_json::to_writer(&mut *out, &line)?;
     out.write_all(b"\n")
+}
+
+/// Indents each line, and makes it safe for a terminal.
+pub(crate) fn write_stack_trace(out: &mut impl Write, trace: &str) -> io::Result<()> {
+    trace.lines().try_for_each(|line| writeln!(out, "  {}", printable(&line.replace('\t', "    "))))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ mod verification;
 pub(crate) use hqueue_json::escaped;
 
 pub(crate) use self::explanation::print_explanation;
-pub(crate) use self::message::{write_dead_letter, write_message, write_placed};
+pub(crate) use self::message::{write_dead_letter, write_message, write_placed, write_stack_trace};
 pub(crate) use self::ranges::partitions;
 pub(crate) use self::status::{
     Subscribers, cluster_problems, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
@@ -33,6 +33,10 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     serde_json::to_writer(&mut out, value)?;
     out.write_all(b"\n")?;
     Ok(out.flush()?)
+}
+
+pub(crate) fn topic_list(topics: &[impl AsRef<[u8]>]) -> String {
+    topics.iter().map(|topic| escaped(topic.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
 /// Describes the damaged messages that a read has skipped, if there were any.

@@ -195,6 +195,9 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
             writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), super::error_text(error))?;
         }
     }
+    for report in subscriptions.iter().filter(|report| !report.paused_topics.is_empty()) {
+        writeln!(out, "paused topics of {}: {}", report.status.name, super::topic_list(&report.paused_topics))?;
+    }
     write_keys(out, subscriptions)?;
     trouble::write(out, problems)
 }

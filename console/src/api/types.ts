@@ -576,6 +576,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/pause-topics": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Suspend the delivery of some topics */
+        post: operations["pause_topics"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/resend": {
         parameters: {
             query?: never;
@@ -690,6 +707,23 @@ export interface paths {
         put?: never;
         /** End a pause, keeping due times and attempts */
         post: operations["unpause"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/unpause-topics": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End the pause of some topics */
+        post: operations["unpause_topics"];
         delete?: never;
         options?: never;
         head?: never;
@@ -944,6 +978,8 @@ export interface components {
             last_error: string;
             /** @description When it was dead-lettered. */
             since: string;
+            /** @description The stack trace of the last failure, if the consumer sent one. */
+            trace?: string | null;
         };
         /** @description A dead letter has to match every field that is given. */
         DeadLetterFilter: {
@@ -1269,6 +1305,8 @@ export interface components {
             /** @example created */
             topic?: string | null;
             topic_base64?: string | null;
+            /** @description Ignored, so that a listed dead letter can be stored again. */
+            trace?: string | null;
             /** @description A string is stored as its text, and any other JSON value as it is written. */
             value?: unknown;
             value_base64?: string | null;
@@ -1824,6 +1862,8 @@ export interface components {
                 [key: string]: string;
             };
             name: string;
+            /** @description Topics whose messages are not pushed, escaped like `topics`. */
+            paused_topics?: string[];
             /** @description `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused`, `held` or `broken` */
             state: string;
             topic_prefixes?: string[];
@@ -1836,10 +1876,14 @@ export interface components {
             total_expired?: number | null;
             /**
              * Format: int64
-             * @description Unfinished messages that a seek, a new filter or a truncation has skipped. Absent if there were none.
+             * @description Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped. Absent if there were none.
              */
             total_skipped?: number | null;
             warnings?: string[];
+        };
+        TopicList: {
+            /** @description At least one. */
+            topics: string[];
         };
         Usage: {
             brokers: components["schemas"]["BrokerUsage"][];
@@ -1937,6 +1981,7 @@ export type SubscriberDetails = components['schemas']['SubscriberDetails'];
 export type SubscriberList = components['schemas']['SubscriberList'];
 export type SubscriberTotals = components['schemas']['SubscriberTotals'];
 export type Subscription = components['schemas']['Subscription'];
+export type TopicList = components['schemas']['TopicList'];
 export type Usage = components['schemas']['Usage'];
 export type $defs = Record<string, never>;
 export interface operations {
@@ -3453,6 +3498,39 @@ export interface operations {
             };
         };
     };
+    pause_topics: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TopicList"];
+            };
+        };
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     resend: {
         parameters: {
             query?: never;
@@ -3715,6 +3793,39 @@ export interface operations {
             cookie?: never;
         };
         requestBody?: never;
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    unpause_topics: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TopicList"];
+            };
+        };
         responses: {
             204: {
                 headers: {

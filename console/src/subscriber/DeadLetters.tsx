@@ -17,6 +17,7 @@ import { useSelection } from "../ui/selection";
 import { Empty, Loaded, Notice, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
+import { Trace } from "../ui/Trace";
 import { DropLetters, Redrive } from "./Redrive";
 
 const LETTERS_POLL_MS = 5000;
@@ -94,6 +95,7 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
           <code>{letter.last_error}</code>
         </p>
       </Notice>
+      {letter.trace && <Trace text={letter.trace} open />}
       <MessageDetails queue={queue} message={letter} />
     </>
   );

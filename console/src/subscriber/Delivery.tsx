@@ -33,6 +33,7 @@ export function Delivery({ queue, subscriber, live }: { queue: string; subscribe
               ["Endpoints", <Chips items={subscriber.endpoints} empty="None" />],
               ["Topics", <Chips items={subscriber.topics} empty={subscriber.topic_prefixes ? NONE : "All"} />],
               ["Topic prefixes", <Chips items={subscriber.topic_prefixes ?? []} empty={NONE} />],
+              ["Paused topics", <Chips items={subscriber.paused_topics ?? []} empty={NONE} />],
               ["Required headers", <Chips items={headerLines(subscriber.match)} empty={NONE} />],
               ["Ordering", subscriber.options.ordering],
               ["Connections", subscriber.options.connections],

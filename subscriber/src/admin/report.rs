@@ -78,8 +78,10 @@ pub struct SubscriptionReport {
     pub connections: Option<i32>,
     /// Unfinished messages that the TTL or the size limit has removed. From 0.1.4 on, brokers keep this count across restarts.
     pub total_expired: i64,
-    /// Unfinished messages that a seek, a new filter or a truncation has skipped.
+    /// Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped.
     pub total_skipped: i64,
+    /// See [`Admin::pause_topics`](super::Admin::pause_topics).
+    pub paused_topics: Vec<Bytes>,
 }
 
 /// A partition in which a message waits to be resumed or skipped.
@@ -175,6 +177,7 @@ impl SubscriptionReport {
             connections: status.connections,
             total_expired: status.total_expired.or(status.expired_messages).unwrap_or_default(),
             total_skipped: status.total_skipped.unwrap_or_default(),
+            paused_topics: status.paused_topics.take().unwrap_or_default().into_iter().map(Bytes::from).collect(),
             status: SubscriptionStatus::read(status)?,
         })
     }

@@ -47,6 +47,21 @@ impl Admin {
         self.call_if_supported::<rpc::UnpauseSubscriber>(&args).await?.ok_or_else(|| too_old("end a pause except with resume"))
     }
 
+    /// Stops pushing the messages of these topics. They wait, and so do the messages that are ordered after them. Requires brokers
+    /// of version 0.1.4 or later.
+    pub async fn pause_topics(&self, queue: &str, subscriber: &str, topics: &[impl AsRef<[u8]> + Sync]) -> Result<(), Error> {
+        let topics = topics.iter().map(|topic| topic.as_ref().to_vec()).collect();
+        let args = rpc::PauseTopicsArgs { queue_name: queue.into(), subscriber: subscriber.into(), topics };
+        self.call_if_supported::<rpc::PauseTopics>(&args).await?.ok_or_else(|| too_old("pause a single topic"))
+    }
+
+    /// Ends the pause of these topics, which no other method does. Topics that are not paused are ignored.
+    pub async fn unpause_topics(&self, queue: &str, subscriber: &str, topics: &[impl AsRef<[u8]> + Sync]) -> Result<(), Error> {
+        let topics = topics.iter().map(|topic| topic.as_ref().to_vec()).collect();
+        let args = rpc::UnpauseTopicsArgs { queue_name: queue.into(), subscriber: subscriber.into(), topics };
+        self.call_if_supported::<rpc::UnpauseTopics>(&args).await?.ok_or_else(|| too_old("unpause a single topic"))
+    }
+
     /// Like [`resume_subscriber`](Self::resume_subscriber), and counts the waits that it ends.
     pub async fn end_waits(&self, queue: &str, subscriber: &str) -> Result<EndedWaits, Error> {
         let args = rpc::EndWaitsArgs { queue_name: queue.into(), subscriber: subscriber.into() };

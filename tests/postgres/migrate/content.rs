@@ -47,9 +47,11 @@ fn waits_survive_in_a_backup_of_a_truncated_queue() {
     old.put("q", 0, &["truncated"; 50]);
     old.run(&["truncate_queue", "q", "--yes"]).text();
     let waits = Waits::begin(&old);
+    old.run(&["pause", "q", "s", "--topic", "paused"]).text();
     old.run(&["backup", backup.to_str().unwrap()]).text();
     old.kill();
     let new = moved(&backup);
+    assert_eq!(new.subscription("q", "s").0.paused_topics, Some(vec![b"paused".to_vec()]));
     waits.check_survived(&new);
     waits.finish(&new);
 }

@@ -74,11 +74,17 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
     let Browsed { messages, cursor, more, warnings, .. } = filter.page(&client, &path, paging).await?;
     let letters = messages.into_iter().filter_map(|letter| {
         let (key, since) = (letter_format::key(&letter)?, letter.id.as_ref()?.timestamp?);
-        Some((letter_format::attempts_and_error(&letter), since, letter_format::original(letter, &key)))
+        Some((
+            letter_format::attempts_and_error(&letter),
+            letter_format::trace(&letter),
+            since,
+            letter_format::original(letter, &key),
+        ))
     });
     let letters: Vec<_> = letters.collect();
-    let dead_letters =
-        letters.iter().map(|((attempts, error), since, message)| DeadLetter::new(message.into(), *attempts, error, *since));
+    let dead_letters = letters.iter().map(|((attempts, error), trace, since, message)| {
+        DeadLetter::new(message.into(), *attempts, error, *since).with_trace(trace.as_deref())
+    });
     Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more, warnings }).into_response())
 }
 

@@ -32,6 +32,7 @@ mod messages;
 mod naming;
 #[cfg(test)]
 mod openapi;
+mod paused_topics;
 mod publish;
 mod publish_many;
 mod publish_raw;
@@ -67,6 +68,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         messages::routes(),
         delayed::routes(),
         subscribers::routes(),
+        paused_topics::routes(),
         pull::routes(),
         dead_letters::routes(),
         attempts::routes(),

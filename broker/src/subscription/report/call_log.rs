@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
 use super::call::Call;
-use super::failures::{Failures, SubscriberKey};
+use super::failures::{Failures, HeldTrace, SubscriberKey};
 use super::fair_log::FairLog;
 use crate::partition::TopicFilter;
 use crate::time::Moment;
@@ -189,6 +189,18 @@ impl Calls {
     #[must_use]
     pub fn last_errors(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), String> {
         self.log.failures.last_errors(&self.subscriber, messages)
+    }
+
+    /// The stack trace of a message's last failure, if it is still known.
+    #[must_use]
+    pub fn last_trace(&self, partition: i16, id: MessageId) -> Option<String> {
+        self.log.failures.last_trace(&self.subscriber, partition, id)
+    }
+
+    /// Keeps that trace from being evicted, if there is room.
+    #[must_use]
+    pub fn hold_trace(&self, partition: i16, id: MessageId) -> Option<HeldTrace> {
+        self.log.failures.hold(self.last_trace(partition, id)?)
     }
 
     /// The newest `limit` matching failures, followed by as many successes.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -9,13 +11,15 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::attempt::{Attempt, AttemptFilter};
+use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
 use super::fair_log::FairLog;
 
 /// The allocator's overhead for a failure, and its place in the log.
 const OVERHEAD_BYTES: usize = 96;
 /// A stack trace is as large as ten failures, so traces get only one part in this many of the memory.
 const TRACE_SHARE: usize = 4;
+/// The same for the traces of dead letters that are not stored yet. It is enough for a burst of several hundred.
+const HELD_SHARE: usize = 2;
 
 /// The uid of a queue, and the name of a subscriber.
 pub type SubscriberKey = (Uuid, Arc<str>);
@@ -54,12 +58,32 @@ impl Kept {
     }
 }
 
+/// A stack trace that later failures do not evict. It takes their memory until it is dropped.
+#[derive(Debug)]
+pub struct HeldTrace {
+    text: String,
+    held_bytes: Arc<AtomicUsize>,
+}
+
+impl HeldTrace {
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+}
+
+impl Drop for HeldTrace {
+    fn drop(&mut self) {
+        self.held_bytes.fetch_sub(OVERHEAD_BYTES + self.text.len(), Relaxed);
+    }
+}
+
 /// The default keeps nothing.
 #[derive(Debug, Default)]
 pub struct Failures {
     pub(super) max_bytes: usize,
     pub(super) changed: Notify,
     state: Mutex<State>,
+    held_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, Default)]
@@ -106,7 +130,7 @@ impl Failures {
 
     pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, attempt: Attempt) {
         let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt };
-        self.state.lock().push(failure, self.max_bytes);
+        self.state.lock().push(failure, self.max_bytes - self.held_bytes.load(Relaxed));
         self.changed.notify_one();
     }
 
@@ -133,6 +157,23 @@ impl Failures {
             }
         }
         errors
+    }
+
+    /// The trace of the latest failed call that this message has led.
+    pub(super) fn last_trace(&self, key: &SubscriberKey, partition: i16, id: MessageId) -> Option<String> {
+        let state = self.state.lock();
+        let last = state.log.newest_first(key).find(|failure| {
+            let attempt = &failure.call.attempt;
+            attempt.partition == partition && MessageId::from(attempt.first) == id && attempt.outcome != AttemptOutcome::Busy
+        })?;
+        last.trace.lock().clone()
+    }
+
+    /// Returns `None` if too many are held already.
+    pub(super) fn hold(&self, text: String) -> Option<HeldTrace> {
+        let add = |held| Some(held + OVERHEAD_BYTES + text.len()).filter(|total| *total <= self.max_bytes / HELD_SHARE);
+        self.held_bytes.fetch_update(Relaxed, Relaxed, add).ok()?;
+        Some(HeldTrace { text, held_bytes: Arc::clone(&self.held_bytes) })
     }
 
     pub(super) fn forget(&self, key: &SubscriberKey) {
@@ -166,5 +207,19 @@ impl Failures {
         let saved = if must_replace { None } else { state.saved };
         state.saved = Some(state.log.pushed());
         (state.log.since(saved.unwrap_or(0)).cloned().collect(), saved.is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn held_traces_are_bounded_and_return_their_memory() {
+        let failures = Failures::new(100_000);
+        for _ in 0..2 {
+            let held: Vec<_> = (0..100).filter_map(|_| failures.hold("x".repeat(4000))).collect();
+            assert_eq!(held.len(), 12);
+        }
     }
 }

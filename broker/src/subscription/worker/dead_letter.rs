@@ -28,7 +28,7 @@ const SLOW_WRITE: Duration = Duration::from_millis(200);
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// A batch of this size still shares its sync with those of other partitions. A larger letter is written alone.
 const BATCH_BYTES: usize = 240 << 10;
-/// The memory of a letter apart from its message and its error, which is mostly its headers.
+/// The memory of a letter apart from its message, error and stack trace, which is mostly its headers.
 const LETTER_BYTES: usize = 1 << 10;
 /// The letters of one key are often close together, but they may each need a read.
 const READ_BYTES: usize = 64 << 10;
@@ -46,7 +46,10 @@ struct LetterBatch {
 
 /// Starts the task if the state calls for it.
 pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState) {
-    if !state.letters.is_storing && has_letters(worker.context(), state) {
+    if !has_letters(worker.context(), state) {
+        // A seek can leave traces whose letters are never stored.
+        state.letters.traces.clear();
+    } else if !state.letters.is_storing {
         state.letters.is_storing = true;
         worker.context().scope.spawn(run(Arc::clone(worker)));
     }
@@ -91,7 +94,7 @@ async fn store(worker: &Arc<impl Host>) -> Result<(), String> {
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
     let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
-    let exists = write(context, worker.partition(), &letters, turn).await?;
+    let exists = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(exists)));
     worker.waits().has_results.notify_waiters();
     Ok(())
@@ -102,6 +105,7 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
     let mut stored = Vec::new();
     for (letter, is_stored) in batch {
         let id = letter.id;
+        state.letters.traces.remove(&id);
         // After a seek, or once another worker has taken over, it is no longer ours to finish.
         if state.is_closed || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
             continue;
@@ -133,13 +137,14 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
 }
 
 /// Stores the first of these letters, and returns for each of them whether its message still existed.
-async fn write(context: &WorkerContext, partition: i16, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<bool>, String> {
+async fn write(worker: &Arc<impl Host>, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<bool>, String> {
+    let context = worker.context();
     let pool = &context.budget.letters;
     let tenant = Tenant::anonymous(None, context.reporter.queue.as_bytes());
     let mut grant = None;
     let (batch, mut memory) = loop {
         let memory = context.budget.reserve(if letters.len() > 1 { BATCH_BYTES + READ_BYTES } else { 0 }).await;
-        let batch = read(context, partition, letters).await.map_err(|error| error.to_string())?;
+        let batch = read(worker, letters).await.map_err(|error| error.to_string())?;
         if batch.letters.is_empty() {
             return Ok(batch.exists);
         }
@@ -165,7 +170,9 @@ async fn write(context: &WorkerContext, partition: i16, letters: &[Letter], turn
 }
 
 /// Reads the messages of as many letters as fit in a batch. The letters are sorted by id.
-async fn read(context: &WorkerContext, partition: i16, letters: &[Letter]) -> Result<LetterBatch, StoreError> {
+async fn read(worker: &Arc<impl Host>, letters: &[Letter]) -> Result<LetterBatch, StoreError> {
+    let context = worker.context();
+    let partition = worker.partition();
     let mut batch = LetterBatch::default();
     let Some((first, last)) = letters.first().zip(letters.last()) else { return Ok(batch) };
     let mut scanner =
@@ -191,7 +198,8 @@ async fn read(context: &WorkerContext, partition: i16, letters: &[Letter]) -> Re
             batch.exists.push(false);
             continue;
         };
-        let bytes = message.bytes.len() + letter.error.len() + LETTER_BYTES;
+        let trace = trace_of(worker, letter);
+        let bytes = message.bytes.len() + letter.error.len() + trace.as_ref().map_or(0, String::len) + LETTER_BYTES;
         if batch.bytes + bytes <= BATCH_BYTES {
             // A copy does not keep the rest of its block in memory.
             message.bytes = Bytes::copy_from_slice(&message.bytes);
@@ -207,10 +215,20 @@ async fn read(context: &WorkerContext, partition: i16, letters: &[Letter]) -> Re
             message,
             attempts: letter.attempts,
             error: letter.error.to_string(),
+            trace,
         });
         if batch.bytes >= BATCH_BYTES {
             break;
         }
     }
     Ok(batch)
+}
+
+/// No trace is held for a message that is skipped or given up some time after it failed, but the recent failures may still have it.
+fn trace_of(worker: &Arc<impl Host>, letter: &Letter) -> Option<String> {
+    let held = worker.lock().letters.traces.get(&letter.id).map(|trace| trace.text().to_owned());
+    if held.is_some() || letter.attempts == 0 {
+        return held;
+    }
+    worker.context().reporter.calls.last_trace(worker.partition(), letter.id)
 }

@@ -1,7 +1,11 @@
 //! The part of a worker's state that concerns dead letters.
 
+use std::collections::BTreeMap;
+
 use hqueue_protocol::id::MessageId;
 use tokio::sync::oneshot;
+
+use crate::subscription::report::HeldTrace;
 
 /// A message that an operator wants dead-lettered, and where to report whether that was stored.
 type Skip = (MessageId, oneshot::Sender<Result<(), String>>);
@@ -15,4 +19,6 @@ pub(super) struct Letters {
     pub(super) is_removing: bool,
     /// The last write failed or is overdue.
     pub(super) are_delayed: bool,
+    /// The stack traces of the letters that are not stored yet.
+    pub(super) traces: BTreeMap<MessageId, HeldTrace>,
 }

@@ -156,6 +156,9 @@ impl Source for SubscriptionWorker {
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
             let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
             let is_blocked = after == Some(MessageState::Blocked);
+            if after == Some(MessageState::DeadLettering) {
+                state.letters.traces.extend(reporter.calls.hold_trace(partition, first).map(|trace| (first, trace)));
+            }
             if state.letters.are_delayed && state.delivery.needs(Need::Letters) {
                 state.delay_letters();
             }

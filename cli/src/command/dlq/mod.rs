@@ -54,6 +54,11 @@ pub(crate) struct Dlq {
     partition: Option<i16>,
     #[command(flatten)]
     filter: LetterFilter,
+    /// With list, print the stack trace of the last failure below each dead letter.
+    ///
+    /// JSON always includes it.
+    #[arg(long, hide_short_help = true)]
+    trace: bool,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -77,6 +82,7 @@ impl Dlq {
                 Err(Failure::Usage("list shows all dead letters and takes no ids".to_owned()))
             }
             Action::List => self.list().await,
+            _ if self.trace => Err(Failure::Usage("--trace applies only to list".to_owned())),
             Action::Redrive => self.redrive().await,
             Action::Drop => self.drop().await,
         }
@@ -84,20 +90,30 @@ impl Dlq {
 
     async fn list(self) -> Result<(), Failure> {
         let mut out = BufWriter::new(io::stdout());
-        self.read(&self.connection.open().await?, |letter| write_dead_letter(&mut out, self.connection.format, letter)).await?;
+        let shows_traces = self.trace || self.connection.is_json();
+        self.read(&self.connection.open().await?, |letter, trace| {
+            write_dead_letter(&mut out, self.connection.format, letter, trace.filter(|_| shows_traces))
+        })
+        .await?;
         Ok(out.flush()?)
     }
 
-    /// Visits the dead letters that match the filter, oldest first.
-    async fn read(&self, hqueue: &HQueue, mut visit: impl FnMut(&DeadLetter) -> io::Result<()>) -> Result<(), Failure> {
+    /// Visits the dead letters that match the filter, oldest first, each with its stack trace.
+    async fn read(
+        &self,
+        hqueue: &HQueue,
+        mut visit: impl FnMut(&DeadLetter, Option<&str>) -> io::Result<()>,
+    ) -> Result<(), Failure> {
         let matches = self.filter.matcher()?;
         let (mut letters, mut has_any) = (hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?, false);
         loop {
-            let batch = letters.next_batch(BATCH).await?;
+            let batch = letters.next_batch_with_traces(BATCH).await?;
             if batch.is_empty() {
                 break;
             }
-            batch.iter().filter(|letter| matches(letter)).try_for_each(&mut visit)?;
+            for (letter, trace) in batch.iter().filter(|(letter, _)| matches(letter)) {
+                visit(letter, trace.as_deref())?;
+            }
             has_any = true;
         }
         damage(letters.damaged()).into_iter().for_each(warn);
@@ -172,7 +188,7 @@ impl Dlq {
             |count: &str| self.confirm.ask(&format!("{verb} {count} dead letters of subscriber {subscriber} of queue {queue}"));
         if self.filter.is_given() {
             let (hqueue, mut found) = (self.connection.open().await?, Vec::new());
-            self.read(&hqueue, |letter| {
+            self.read(&hqueue, |letter, _| {
                 found.push(letter.into());
                 Ok(())
             })
@@ -220,7 +236,7 @@ impl Dlq {
                 LocateDeadLettersArgs { queue_name: self.queue.clone().into(), subscriber: self.subscriber.clone().into(), ids };
             let Ok(located) = hqueue.admin().call::<LocateDeadLetters>(&args).await else {
                 // Older brokers lack that method. Any other error recurs here.
-                self.read(hqueue, |DeadLetter { message, .. }| {
+                self.read(hqueue, |DeadLetter { message, .. }, _| {
                     found.extend(wanted.binary_search(&message.id).map(|_| (message.id, message.partition)));
                     Ok(())
                 })
