@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use hqueue_protocol::generated::TTask;
 
 use crate::consume_error::{BatchError, ConsumeError};
 use crate::delivery::Delivery;
@@ -158,6 +159,8 @@ pub struct Listeners {
     pub(crate) takes_batches: bool,
     /// Whether a listener runs on a thread of its own, which dropping its future would not stop.
     pub(crate) has_threads: bool,
+    /// The tasks whose jobs they run. `None` outside the task layer.
+    pub(crate) tasks: Option<Vec<TTask>>,
 }
 
 impl fmt::Debug for Listeners {
@@ -172,9 +175,14 @@ impl Listeners {
         Self::default().and(listener)
     }
 
+    /// One listener that gets only the jobs of these tasks. A new subscriber gets the broker's defaults for tasks.
+    pub(crate) fn for_tasks(tasks: Vec<TTask>, listener: impl MessageListener) -> Self {
+        Self { tasks: Some(tasks), ..Self::one(listener) }
+    }
+
     /// One listener that takes whole batches.
     pub fn batch(listener: impl BatchListener) -> Self {
-        Self { all: vec![Arc::new(listener)], takes_batches: true, has_threads: false }
+        Self { all: vec![Arc::new(listener)], takes_batches: true, ..Self::default() }
     }
 
     /// One listener that may block. Each call gets a thread, so slow calls run in parallel and do not stall the runtime.

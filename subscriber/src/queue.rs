@@ -250,7 +250,7 @@ impl Queue {
     }
 
     /// The number of messages that a subscriber has yet to consume. [`Admin::list_subscribers`](crate::Admin::list_subscribers) has
-    /// the details, including whether the number is exact.
+    /// the details, including whether the number is exact. It leaves out partitions that are not being served yet, so it can briefly be 0.
     pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
         let status = self.hqueue.admin().subscription_report(self.name(), subscriber).await?.status;
         Ok(u64::try_from(status.lag_messages).unwrap_or_default())

@@ -1,6 +1,7 @@
 //! The Rust SDK's adapter for the suite in `sdk/conformance`, whose README specifies it.
 
 mod calls;
+mod tasks;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -28,6 +29,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: &[&str]) -> Result<(), Error> {
+    if let ["tasks", queue, declarations @ ..] = arguments {
+        return Box::pin(tasks::run(queue, declarations)).await;
+    }
     let url = variable("HQUEUE_CONNECT").unwrap_or_default();
     let hqueue =
         HQueue::connect_secured(&url, ConnectOptions::default(), Credentials::reloading(credentials).map_err(invalid)?).await?;
@@ -132,7 +136,7 @@ async fn listen(queue: &Queue, name: &str, concurrency: &str, listeners: Listene
 }
 
 /// Counts how often each value was handled.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Script(Arc<Mutex<HashMap<String, usize>>>);
 
 impl MessageListener for Script {

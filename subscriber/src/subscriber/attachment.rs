@@ -210,6 +210,9 @@ impl Supervisor {
         tracing::info!(broker = address, consumer = self.attachment.args.consumer_id, is_recovery, "attached");
         self.queue_id.replace_with(|known| attached.queue_i_d.or(known.take()));
         monitor.warn(&attached.warnings.unwrap_or_default());
+        if attached.knows_tasks != Some(true) {
+            monitor.warn_of_ignored_policies(self.attachment.args.registration.tasks.as_deref().unwrap_or_default());
+        }
         self.on_change();
         self.ready.take().into_iter().for_each(|ready| drop(ready.send(Ok(()))));
         let heartbeat = Duration::from_millis(attached.heartbeat_ms.unwrap_or_default().max(100).unsigned_abs().into());

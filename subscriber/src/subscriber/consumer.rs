@@ -92,7 +92,9 @@ impl Consumer {
         abandoned: &CancellationToken,
         turn: Turn,
     ) -> Result<(), BatchError> {
-        let Some(first) = messages.first() else { return Ok(()) };
+        if messages.is_empty() {
+            return Ok(());
+        }
         let _permit = self.sequencer.admit(self.order.unwrap_or(order), messages, abandoned).await.ok_or(ConsumeError::Busy)?;
         let result = self.consume_remaining(messages, abandoned, turn).await;
         let done = result.as_ref().err().and_then(|error| messages.get(..error.consumed)).unwrap_or(messages);
@@ -102,11 +104,29 @@ impl Consumer {
         } else {
             self.unacknowledged.remove(done);
         }
-        if let Some(BatchError { consumed, error }) = result.as_ref().err().filter(|failure| !failure.error.is_busy()) {
-            let (id, reason) = (messages.get(*consumed).map(|m| m.id.to_string()).unwrap_or_default(), error.to_string());
-            tracing::warn!(target: LOG_TARGET, subscriber = self.name, partition = first.partition, id, reason, "a message was not consumed");
+        if let Err(BatchError { consumed, error }) = &result
+            && !error.is_busy()
+            && let Some(message) = messages.get(*consumed)
+        {
+            self.log_failure(message, error);
         }
         result
+    }
+
+    fn log_failure(&self, message: &Message, error: &ConsumeError) {
+        let partition = message.partition;
+        let id = message.id.to_string();
+        let reason = error.to_string();
+        if self.listeners.tasks.is_some()
+            && let Some(delivery) = Delivery::current().filter(|delivery| !delivery.is_abandoned())
+            && (delivery.is_last_attempt == Some(true) || matches!(error, ConsumeError::Rejected(_)))
+        {
+            let task = &*String::from_utf8_lossy(&message.topic);
+            let trace = delivery.progress.trace.get();
+            tracing::error!(target: LOG_TARGET, queue = delivery.queue(), task, partition, id, reason, trace, "a job has failed for good");
+        } else {
+            tracing::warn!(target: LOG_TARGET, subscriber = self.name, partition, id, reason, "a message was not consumed");
+        }
     }
 
     /// Runs the listeners on the messages that no abandoned call has consumed.

@@ -1,13 +1,16 @@
 //! A subscriber's state, and the reporting of its failures.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 
+use hqueue_protocol::generated::TTask;
 use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::frames::JobName;
 use super::hung::Hung;
+use super::old_broker::ignored_policies;
 use crate::background::{BackgroundError, ErrorCallback, LOG_INTERVAL};
 use crate::error::{Error, ErrorCode};
 
@@ -46,7 +49,7 @@ struct Status {
     run: u64,
     /// Until then, `start` returns the errors.
     has_connected: bool,
-    activations: u64,
+    activations: watch::Sender<()>,
     hung: Option<Arc<Hung>>,
 }
 
@@ -77,9 +80,9 @@ impl SubscriberHealth {
         if status.is_blocked() { Some(blocked_error()) } else { status.last_error.clone() }
     }
 
-    /// How often the subscriber has become active since its start. Unlike the state, this shows a reconnection between two polls.
-    pub(crate) fn activations(&self) -> u64 {
-        self.0.lock().activations
+    /// Changes whenever this run of the subscriber becomes active again.
+    pub(crate) fn activations(&self) -> watch::Receiver<()> {
+        self.0.lock().activations.subscribe()
     }
 }
 
@@ -96,6 +99,7 @@ pub(super) struct Monitor {
     refusals: LogGate,
     /// The warnings that have been logged.
     warnings: Mutex<BTreeSet<String>>,
+    ignored_policies: Once,
 }
 
 impl Monitor {
@@ -103,7 +107,18 @@ impl Monitor {
         let run = health.0.lock().run + 1;
         *health.0.lock() = Status { state: SubscriberState::Connecting, run, ..Status::default() };
         let [repeats, lines, refusals] = [LOG_INTERVAL; 3].map(LogGate::new);
-        Self { queue, subscriber, health, run, callback, repeats, lines, refusals, warnings: Mutex::default() }
+        Self {
+            queue,
+            subscriber,
+            health,
+            run,
+            callback,
+            repeats,
+            lines,
+            refusals,
+            warnings: Mutex::default(),
+            ignored_policies: Once::new(),
+        }
     }
 
     /// Changes the state unless the run is ending. Returns whether to report an error.
@@ -121,10 +136,17 @@ impl Monitor {
         self.update(|status| status.hung = Some(Arc::new(hung)));
     }
 
-    pub(super) fn gave_up(&self, job: &JobName) {
+    /// `failed_task` is the job's task, if it has no attempt left.
+    pub(super) fn gave_up(&self, job: &JobName, failed_task: Option<&str>) {
         let Self { queue, subscriber, .. } = self;
         let id = job.ids.first().map(ToString::to_string);
-        tracing::warn!(queue, subscriber, partition = job.partition, id, running_ms = job.running_ms(), "a job was given up");
+        let partition = job.partition;
+        let running_ms = job.running_ms();
+        if let Some(task) = failed_task {
+            tracing::error!(queue, subscriber, task, partition, id, running_ms, "a job was given up on its last attempt");
+        } else {
+            tracing::warn!(queue, subscriber, partition, id, running_ms, "a job was given up");
+        }
     }
 
     /// A job that was given up has not stopped.
@@ -142,7 +164,9 @@ impl Monitor {
     pub(super) fn connected(&self, is_complete: bool) {
         let state = if is_complete { SubscriberState::Active } else { SubscriberState::Connecting };
         self.update(|status| {
-            status.activations += u64::from(is_complete && status.state != SubscriberState::Active);
+            if is_complete && status.state != SubscriberState::Active {
+                status.activations.send_replace(());
+            }
             status.state = state;
             status.has_connected = true;
         });
@@ -160,6 +184,17 @@ impl Monitor {
                 tracing::warn!(queue, subscriber, warning, "the broker warns about this subscription");
             }
         }
+    }
+
+    /// A broker does not know tasks. The worker then limits the attempts itself, but cannot apply the rest of a policy.
+    pub(super) fn warn_of_ignored_policies(&self, tasks: &[TTask]) {
+        self.ignored_policies.call_once(|| {
+            let ignored: BTreeSet<_> = tasks.iter().flat_map(ignored_policies).collect();
+            if !ignored.is_empty() {
+                let policies = Vec::from_iter(ignored).join(", ");
+                tracing::warn!(queue = self.queue, policies, "a broker before 0.1.4 ignores these policies of tasks");
+            }
+        });
     }
 
     /// Records a failed attempt, and logs `consequence` at a limited rate. A refusal stands until a broker gives another answer.

@@ -48,7 +48,6 @@ pub struct HQueueSubscriber {
     filter: Filter,
     listeners: Listeners,
     is_attached: bool,
-    runs_tasks: bool,
     listen: ListenOptions,
     connections: Option<u16>,
     options: BTreeMap<String, String>,
@@ -74,7 +73,6 @@ impl HQueueSubscriber {
             filter: Filter::default(),
             listeners,
             is_attached: false,
-            runs_tasks: false,
             listen: ListenOptions::default(),
             connections: None,
             options: BTreeMap::new(),
@@ -91,12 +89,6 @@ impl HQueueSubscriber {
     #[must_use]
     pub fn attach(mut self) -> Self {
         self.is_attached = true;
-        self
-    }
-
-    /// Asks the broker to give a new subscriber the defaults for tasks.
-    pub(crate) fn for_tasks(mut self) -> Self {
-        self.runs_tasks = true;
         self
     }
 
@@ -220,7 +212,8 @@ impl HQueueSubscriber {
             connections_is_default: self.connection_count().map(|_| self.connections.is_none()),
             options: (!self.options.is_empty()).then(|| self.options.clone()),
             filter: self.filter.to_wire(),
-            runs_tasks: self.runs_tasks.then_some(true),
+            runs_tasks: self.listeners.tasks.is_some().then_some(true),
+            tasks: self.listeners.tasks.clone(),
             ..self.subscription.registration(String::new())
         }
     }

@@ -1,9 +1,10 @@
-//! Stores the ordering on a broker before 0.1.2, which ignores the options of a registration.
+//! The parts of a registration that older brokers ignore: its options before 0.1.2, and its tasks before 0.1.4.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hqueue_protocol::generated::TTask;
 use hqueue_protocol::rpc::{DescribeQueue, DescribeQueueArgs};
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +17,23 @@ use crate::error::{Error, ErrorCode};
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// They usually notice it within a few milliseconds.
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(50);
+/// The default `max-attempts` of those brokers, which a worker can lower but not raise.
+const DEFAULT_MAX_ATTEMPTS: i32 = 16;
 
-/// Does nothing on a newer broker. The other options are only reported, because storing them at every start would undo an operator's changes.
+/// The names of the settings of a task that only a broker can apply.
+pub(super) fn ignored_policies(task: &TTask) -> impl Iterator<Item = &'static str> {
+    let names = [
+        (task.attempts > Some(DEFAULT_MAX_ATTEMPTS)).then_some("max_attempts"),
+        task.retry_min_ms.and(Some("retry_min")),
+        task.retry_max_ms.and(Some("retry_max")),
+        task.timeout_ms.and(Some("timeout")),
+        task.expires_ms.and(Some("expires")),
+        task.skips_missed.and(Some("missed")),
+    ];
+    names.into_iter().flatten()
+}
+
+/// Does nothing since 0.1.2. The other options are only reported, because storing them at every start would undo an operator's changes.
 pub(super) fn store_ordering<'a>(
     admin: &'a Admin,
     monitor: &'a Monitor,

@@ -23,6 +23,8 @@ pub(super) struct Orphan {
     /// The size of its push, which its task keeps alive.
     pub(super) bytes: Weak<usize>,
     pub(super) result: Option<Answer>,
+    /// The task of its running message, if this is the last attempt.
+    pub(super) last_attempt_of: Option<String>,
 }
 
 impl Orphan {

@@ -94,7 +94,18 @@ impl Job {
             finished: None,
         };
         let progress = Arc::clone(&self.delivery.progress);
-        Orphan { name, abandoned: self.delivery.abandoned.clone(), progress, bytes: self.bytes.clone(), result: None }
+        let running = progress.close().checked_sub(1).and_then(|index| self.messages.get(index));
+        let last_attempt_of = running
+            .filter(|_| self.delivery.is_last_attempt == Some(true))
+            .map(|message| String::from_utf8_lossy(&message.topic).into_owned());
+        Orphan {
+            name,
+            abandoned: self.delivery.abandoned.clone(),
+            progress,
+            bytes: self.bytes.clone(),
+            result: None,
+            last_attempt_of,
+        }
     }
 }
 
@@ -164,7 +175,7 @@ impl Pushes {
         orphans.note_push(partition);
         for job in orphans.repeated_by(messages) {
             job.abandoned.cancel();
-            self.worker.iter().for_each(|worker| worker.give_up(job, &self.consumer));
+            self.worker.iter().for_each(|worker| worker.note_repeated(job, &self.consumer));
         }
     }
 
@@ -193,14 +204,14 @@ impl Pushes {
                 // Any other listener may finish, or one that is slower than the call timeout would never succeed.
                 if let Some(worker) = &self.worker {
                     if job.delivery.progress.close() > 0 {
-                        worker.give_up(&job.orphan(), &self.consumer);
+                        worker.note_cancelled(&job.orphan(), &self.consumer);
                     }
                     job.delivery.progress.cancelled.notify_one();
                     state.released.insert(*id, (job, None));
                 }
             } else if let Some(job) = self.consumer.orphans.lock().cancel(&self.outbox, *id) {
                 self.consumer.overdue.add(job.bytes.clone());
-                self.worker.iter().for_each(|worker| worker.give_up(job, &self.consumer));
+                self.worker.iter().for_each(|worker| worker.note_cancelled(job, &self.consumer));
             }
         }
         moved.iter().for_each(|id| self.release(&mut state, *id));

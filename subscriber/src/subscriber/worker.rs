@@ -53,9 +53,20 @@ impl Worker {
         (state.renewal.is_suspended() && state.renewal.note_received(Instant::now())).then_some(state.slots)
     }
 
-    /// Reports a job that was abandoned while it ran. This runs on the stream's thread, because the job may be blocking the application's.
-    pub(super) fn give_up(&self, job: &Orphan, consumer: &Arc<Consumer>) {
-        self.monitor.gave_up(&job.name);
+    /// The broker has cancelled a running job, which is how it ends one that has timed out.
+    pub(super) fn note_cancelled(&self, job: &Orphan, consumer: &Arc<Consumer>) {
+        self.monitor.gave_up(&job.name, job.last_attempt_of.as_deref());
+        self.watch(job, consumer);
+    }
+
+    /// A broker has pushed a running job again.
+    pub(super) fn note_repeated(&self, job: &Orphan, consumer: &Arc<Consumer>) {
+        self.monitor.gave_up(&job.name, None);
+        self.watch(job, consumer);
+    }
+
+    /// Reports an abandoned job that does not return. This runs on the stream's thread, because the job may be blocking the application's.
+    fn watch(&self, job: &Orphan, consumer: &Arc<Consumer>) {
         let monitor = Arc::clone(&self.monitor);
         let bytes = job.bytes.clone();
         let abandoned = job.abandoned.clone();

@@ -1,4 +1,4 @@
-//! A task's argument as the value of a message: a JSON object, which is empty for `()`.
+//! A task's argument as the value of a message: a JSON object, which is empty for `()`. An empty value stands for the empty object.
 
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -20,6 +20,7 @@ pub(super) fn is_object(value: &[u8]) -> bool {
 }
 
 pub(super) fn decode<A: DeserializeOwned>(value: &[u8]) -> Result<A, serde_json::Error> {
+    let value = if value.is_empty() { b"{}" } else { value };
     let is_empty = || value.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}");
     match serde_json::from_slice(value) {
         Err(error) if is_empty() => serde_json::from_str("null").or(Err(error)),

@@ -72,7 +72,7 @@ impl Tasks {
         self.enqueue_with(task, argument, &JobOptions::new()).await
     }
 
-    /// Like [`enqueue`](Self::enqueue), with a key, a time, a name or a schedule.
+    /// Like [`enqueue`](Self::enqueue), with a key, a time, a name, a schedule or headers.
     ///
     /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until it is due, since
     /// it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.

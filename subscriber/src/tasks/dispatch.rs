@@ -5,17 +5,14 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
+use hqueue_protocol::generated::TTask;
 use serde::de::DeserializeOwned;
 
-use super::{Job, Task, argument};
+use super::policy::Policy;
+use super::{Job, Task, argument, fallback};
 use crate::listener::catch_panic;
 use crate::{ConsumeError, Error, Message, MessageListener, trace};
-
-/// A job of an unknown task waits for as long as it is old. A new job thus soon reaches a newer worker, and an old backlog does not spin.
-const MIN_DEFERRAL: Duration = Duration::from_secs(1);
-const MAX_DEFERRAL: Duration = Duration::from_secs(30);
 
 /// The result of a handler. A boxed [`ConsumeError`] defers or rejects the job, and any other error is a failure.
 pub type TaskResult = Result<(), Box<dyn StdError + Send + Sync>>;
@@ -26,7 +23,7 @@ pub type TaskFuture = Pin<Box<dyn Future<Output = TaskResult> + Send>>;
 type Hook = Box<dyn Fn(Job, TaskFuture) -> TaskFuture + Send + Sync>;
 
 struct Handler {
-    max_attempts: Option<u32>,
+    policy: Policy,
     run: Box<dyn Fn(Job) -> TaskFuture + Send + Sync>,
 }
 
@@ -56,12 +53,16 @@ impl Dispatcher {
                 running.await
             }))
         };
-        self.handlers.insert(task.name(), Handler { max_attempts: task.max_attempts, run: Box::new(run) });
+        self.handlers.insert(task.name(), Handler { policy: task.policy, run: Box::new(run) });
         Ok(())
     }
 
     pub(super) fn names(&self) -> Vec<&'static str> {
         self.handlers.keys().copied().collect()
+    }
+
+    pub(super) fn to_wire(&self) -> Vec<TTask> {
+        self.handlers.iter().map(|(name, handler)| handler.policy.to_wire(name)).collect()
     }
 
     async fn run(&self, handler: &Handler, job: Job) -> TaskResult {
@@ -78,45 +79,23 @@ impl MessageListener for Dispatcher {
 
     async fn consume(&self, message: &Message) -> Result<(), ConsumeError> {
         let Some((task, handler)) = str::from_utf8(&message.topic).ok().and_then(|name| self.handlers.get_key_value(name)) else {
-            let reason = format!("unknown task {}", String::from_utf8_lossy(&message.topic));
-            return Err(ConsumeError::retry_after(reason, deferral(message.id.timestamp, SystemTime::now())));
+            return Err(fallback::defer_unknown(message));
         };
-        if !argument::is_object(&message.value) {
+        if !message.value.is_empty() && !argument::is_object(&message.value) {
             return Err(ConsumeError::rejected("the value is not a JSON object"));
         }
         let job = Job::new(task, message);
-        // An attempt that timed out or crashed its worker had no failure to turn into a rejection.
-        if let Some(attempts) = handler.max_attempts.filter(|attempts| job.attempt() > *attempts) {
-            return Err(ConsumeError::Rejected(format!("task {task} has used up its attempts ({attempts})")));
-        }
-        let is_last_attempt = handler.max_attempts.is_some_and(|attempts| job.attempt() >= attempts);
-        let Err(error) = job.clone().scope(catch_panic(self.run(handler, job))).await else { return Ok(()) };
-        trace::record(&error);
-        Err(match ConsumeError::from_listener(&error) {
-            ConsumeError::Failed(reason) if is_last_attempt => ConsumeError::Rejected(reason),
-            other => other,
-        })
+        let run = async {
+            let Err(error) = job.clone().scope(catch_panic(self.run(handler, job.clone()))).await else { return Ok(()) };
+            trace::record(&error);
+            Err(ConsumeError::from_listener(&error))
+        };
+        fallback::limit_attempts(&job, handler.policy.max_attempts, run).await
     }
 }
 
 impl fmt::Debug for Dispatcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.handlers.keys()).finish()
-    }
-}
-
-fn deferral(stored_ms: i64, now: SystemTime) -> Duration {
-    let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    now.saturating_sub(Duration::from_millis(stored_ms.unsigned_abs())).clamp(MIN_DEFERRAL, MAX_DEFERRAL)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_unknown_task_is_deferred_by_its_age_within_bounds() {
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
-        assert_eq!([200_000, 100_000, 93_000, 0].map(|stored_ms| deferral(stored_ms, now).as_secs()), [1, 1, 7, 30]);
     }
 }

@@ -2,9 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
+
 use crate::IfPending;
 
-/// The key, time, name or schedule of a job. By default it runs now, independently of all others.
+/// The key, time, name, schedule and headers of a job. By default it runs now, independently of all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobOptions {
@@ -16,6 +18,7 @@ pub struct JobOptions {
     pub cron: Option<String>,
     pub time_zone: Option<String>,
     pub every: Option<Duration>,
+    pub headers: Vec<(String, Bytes)>,
 }
 
 impl JobOptions {
@@ -44,6 +47,7 @@ impl JobOptions {
     }
 
     /// Names a delayed job or a schedule. At most one per key and name is pending, and [`Tasks::cancel`](super::Tasks::cancel) cancels it.
+    /// Without a time, it is due at once.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
@@ -73,8 +77,21 @@ impl JobOptions {
         Self { every: Some(interval), ..self }
     }
 
+    /// Sets a header of the job's message, such as `traceparent`.
+    #[must_use]
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        let name = name.into();
+        self.headers.retain(|(other, _)| *other != name);
+        self.headers.push((name, value.into()));
+        self
+    }
+
     pub(super) const fn is_schedule(&self) -> bool {
         self.cron.is_some() || self.every.is_some()
+    }
+
+    pub(super) const fn has_time(&self) -> bool {
+        self.delay.is_some() || self.deliver_at.is_some() || self.is_schedule()
     }
 
     /// The key and the name, which together identify a named job.

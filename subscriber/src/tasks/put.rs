@@ -28,7 +28,8 @@ impl JobPut {
     /// Checks everything that needs no broker.
     pub(super) fn new<A: Serialize>(task: &Task<A>, argument: &A, options: JobOptions) -> Result<Self, Error> {
         task.check()?;
-        let message = NewMessage::new(task.name(), argument::encode(task.name(), argument)?);
+        let mut message = NewMessage::new(task.name(), argument::encode(task.name(), argument)?);
+        message.headers.clone_from(&options.headers);
         let key = match options.identity() {
             Some((key, _)) => key.to_owned(),
             None => options.key.clone().filter(|key| !key.is_empty()).unwrap_or_else(invent_key),
@@ -74,6 +75,9 @@ fn publish_options(options: &JobOptions) -> PublishOptions {
     if options.if_pending != IfPending::default() {
         publish = publish.if_pending(options.if_pending);
     }
+    if options.name.is_some() && !options.has_time() {
+        publish = publish.delay(Duration::ZERO);
+    }
     publish = options.delay.into_iter().fold(publish, PublishOptions::delay);
     publish = options.deliver_at.into_iter().fold(publish, PublishOptions::deliver_at);
     publish = options.cron.iter().fold(publish, PublishOptions::cron);
@@ -101,6 +105,7 @@ mod tests {
         let named = || JobOptions::new().name("n");
         assert_eq!(repeatable_for(named().delay(TRANSIT * 5)), TRANSIT * 4);
         assert_eq!(repeatable_for(named().deliver_at(SystemTime::UNIX_EPOCH)), Duration::ZERO);
+        assert_eq!(repeatable_for(named()), Duration::ZERO);
         assert_eq!(repeatable_for(named().cron("@daily")), Duration::MAX);
         assert_eq!(repeatable_for(JobOptions::new().delay(TRANSIT)), IDEMPOTENT_FOR);
     }

@@ -62,7 +62,7 @@ impl Recording {
         let arguments = serde_json::from_slice(&message.value).map_err(|error| Error::Invalid(error.to_string()))?;
         let mut calls = self.0.lock();
         let was_pending = options.identity().is_some_and(|(key, name)| !calls.pending.insert((key.to_owned(), name.to_owned())));
-        let is_delayed = options.delay.is_some() || options.deliver_at.is_some() || options.is_schedule();
+        let is_delayed = options.has_time() || options.name.is_some();
         let published = Published {
             ids: if is_delayed { Vec::new() } else { vec![MessageId::MIN] },
             handle: is_delayed.then(|| format!("recorded-{}", calls.jobs.len())),

@@ -3,19 +3,29 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use tokio::sync::watch;
+use tokio::time::sleep;
+
 use super::put::JobPut;
 use super::retry::Wait;
-use crate::{Admin, DelayedPut, Error, ErrorCode, Queue, SubscriberHealth};
+use crate::{Admin, DelayedPut, Error, ErrorCode, Queue};
 
 /// Keeps each reply small, however many schedules the queue has.
 const PAGE: u16 = 1000;
 /// A warning names this many schedules, and counts the rest.
 const MAX_NAMED: usize = 10;
-/// Well below the shortest interval of a schedule, which is 1 s.
-const RECONNECTION_POLL: Duration = Duration::from_millis(250);
+/// A schedule of every minute loses at most one occurrence to a truncation.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Whether the worker may declare schedules, as far as it knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Grant {
+    Allowed,
+    Denied,
+}
 
 /// Fails only for a mistake in the code. A worker that cannot declare its schedules can still run jobs.
-pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<(), Error> {
+pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<Grant, Error> {
     for schedule in schedules {
         match Wait::new(queue.name()).run(|| schedule.send(queue)).await {
             Ok(_) => {}
@@ -29,49 +39,53 @@ pub(super) async fn declare(queue: &Queue, schedules: &[JobPut]) -> Result<(), E
                     reason = error.to_string(),
                     "the worker runs without declaring its schedules"
                 );
-                break;
+                return Ok(if error.code() == Some(ErrorCode::Forbidden) { Grant::Denied } else { Grant::Allowed });
             }
         }
     }
-    Ok(())
+    Ok(Grant::Allowed)
 }
 
-/// Declares missing schedules whenever the worker has become active more than `seen` times, because the queue may have been created again.
+/// Declares missing schedules at intervals, and after each reconnection, because the queue may have been created again.
 /// Stored ones are kept, so that two versions of the code do not overwrite each other.
 pub(super) async fn restore(
     queue: &Queue,
     schedules: Vec<JobPut>,
-    health: &SubscriberHealth,
-    mut seen: u64,
+    mut grant: Grant,
+    mut activations: watch::Receiver<()>,
 ) -> Result<Infallible, Error> {
     let schedules: Vec<JobPut> = schedules.into_iter().map(JobPut::keeping_pending).collect();
     loop {
-        tokio::time::sleep(RECONNECTION_POLL).await;
-        let activations = health.activations();
-        if activations != seen {
-            seen = activations;
-            declare_again(queue, &schedules).await;
+        tokio::select! {
+            Ok(()) = activations.changed() => {}
+            () = sleep(RESTORE_INTERVAL), if grant == Grant::Allowed && !schedules.is_empty() => {}
+            else => return std::future::pending().await,
         }
+        grant = declare_again(queue, &schedules, grant).await;
     }
 }
 
-async fn declare_again(queue: &Queue, schedules: &[JobPut]) {
+async fn declare_again(queue: &Queue, schedules: &[JobPut], grant: Grant) -> Grant {
     for schedule in schedules {
-        let Err(error) = Wait::new(queue.name()).run(|| schedule.send(queue)).await else { continue };
-        // A missing grant was reported at the start.
-        if error.code() != Some(ErrorCode::Forbidden) {
-            tracing::warn!(
-                queue = queue.name(),
-                task = schedule.task,
-                reason = error.to_string(),
-                "cannot declare a schedule again"
-            );
+        let task = schedule.task;
+        match Wait::new(queue.name()).run(|| schedule.send(queue)).await {
+            Ok(published) if published.duplicate => {}
+            Ok(_) => tracing::warn!(queue = queue.name(), task, "restored a schedule that was missing"),
+            Err(error) => {
+                if grant == Grant::Allowed {
+                    tracing::warn!(queue = queue.name(), task, reason = error.to_string(), "cannot declare a schedule again");
+                }
+                if error.code() == Some(ErrorCode::Forbidden) {
+                    return Grant::Denied;
+                }
+            }
         }
     }
+    Grant::Allowed
 }
 
 /// Deletes nothing, because two versions of the code run side by side during a deployment.
-pub(super) async fn report_stale(admin: &Admin, queue: &str, tasks: &[&str], declared: &[JobPut]) {
+pub(super) async fn report_stale(admin: &Admin, queue: &str, handled: &[&str], enqueue_only: &[&str], declared: &[JobPut]) {
     let mut names = Vec::new();
     let mut count = 0_u64;
     let mut after = None;
@@ -82,7 +96,7 @@ pub(super) async fn report_stale(admin: &Admin, queue: &str, tasks: &[&str], dec
         };
         let Some(last) = page.last() else { break };
         after = Some(last.handle.clone());
-        for stale in page.into_iter().filter(|stored| is_stale(stored, tasks, declared)) {
+        for stale in page.into_iter().filter(|stored| is_stale(stored, handled, enqueue_only, declared)) {
             count += 1;
             if names.len() < MAX_NAMED {
                 names.push(format!("{} (task {})", stale.name.unwrap_or_default(), String::from_utf8_lossy(&stale.topic)));
@@ -100,8 +114,9 @@ pub(super) async fn report_stale(admin: &Admin, queue: &str, tasks: &[&str], dec
 }
 
 /// A schedule in code has its task's name as its name and key. Any other one of a known task was made at run time.
-fn is_stale(stored: &DelayedPut, tasks: &[&str], declared: &[JobPut]) -> bool {
+fn is_stale(stored: &DelayedPut, handled: &[&str], enqueue_only: &[&str], declared: &[JobPut]) -> bool {
     let task = &*String::from_utf8_lossy(&stored.topic);
     let is_from_code = stored.name.as_deref() == Some(task) && stored.key.as_ref() == Some(&stored.topic);
-    !declared.iter().any(|schedule| schedule.task == task) && (is_from_code || !tasks.contains(&task))
+    let is_unexpected = if handled.contains(&task) { is_from_code } else { !enqueue_only.contains(&task) };
+    is_unexpected && !declared.iter().any(|schedule| schedule.task == task)
 }

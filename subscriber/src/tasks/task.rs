@@ -2,17 +2,22 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 
+use super::policy::{Missed, Policy};
 use crate::Error;
 
-/// A task's name and the type of its argument. It has no handler, so a program that only enqueues does not depend on the worker's code.
+/// A task's name, argument type and policy. It has no handler, so a program that only enqueues does not depend on the worker's code.
 ///
 /// The argument must serialize as a JSON object, as a struct with named fields does. Use `()` for a task without one.
+///
+/// The broker applies the policy of the worker that gets a job. Each time in it is from 1 ms to 365 days, or else handling or enqueueing the
+/// task fails. On a broker before 0.1.4, only [`max_attempts`](Self::max_attempts) has an effect, and it can only lower the limit.
 pub struct Task<A> {
     name: &'static str,
-    pub(super) max_attempts: Option<u32>,
+    pub(super) policy: Policy,
     argument: PhantomData<fn(A) -> A>,
 }
 
@@ -20,13 +25,49 @@ impl<A> Task<A> {
     /// The name has 1 to 255 bytes, and is the topic of the task's jobs.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, max_attempts: None, argument: PhantomData }
+        Self { name, policy: Policy::DEFAULT, argument: PhantomData }
     }
 
-    /// Rejects a job that fails, times out or crashes on this attempt, counted from 1. It cannot raise the subscriber's `max-attempts`.
+    /// A job becomes a dead letter when it has failed or timed out this often. Replaces the subscriber's `max-attempts`.
     #[must_use]
-    pub const fn max_attempts(self, attempts: u32) -> Self {
-        Self { max_attempts: Some(attempts), ..self }
+    pub const fn max_attempts(mut self, attempts: u32) -> Self {
+        self.policy.max_attempts = Some(attempts);
+        self
+    }
+
+    /// The wait before the first retry. Replaces the subscriber's `retry-min`.
+    #[must_use]
+    pub const fn retry_min(mut self, wait: Duration) -> Self {
+        self.policy.retry_min = Some(wait);
+        self
+    }
+
+    /// The longest wait before a retry. Replaces the subscriber's `retry-max`.
+    #[must_use]
+    pub const fn retry_max(mut self, wait: Duration) -> Self {
+        self.policy.retry_max = Some(wait);
+        self
+    }
+
+    /// A job that runs for longer is given up, which costs an attempt. Replaces the subscriber's `max-run-time`.
+    #[must_use]
+    pub const fn timeout(mut self, limit: Duration) -> Self {
+        self.policy.timeout = Some(limit);
+        self
+    }
+
+    /// A job that has been due for longer than this when it would start is skipped.
+    #[must_use]
+    pub const fn expires(mut self, age: Duration) -> Self {
+        self.policy.expires = Some(age);
+        self
+    }
+
+    /// Chooses whether a schedule that has fallen behind runs every occurrence, which is the default.
+    #[must_use]
+    pub const fn missed(mut self, missed: Missed) -> Self {
+        self.policy.missed = missed;
+        self
     }
 
     #[must_use]
@@ -39,10 +80,7 @@ impl<A> Task<A> {
         if !(1..=MAX_TOPIC_BYTES).contains(&name.len()) {
             return Err(Error::Invalid(format!("the task's name has {} bytes; expected 1 to {MAX_TOPIC_BYTES}", name.len())));
         }
-        if self.max_attempts == Some(0) {
-            return Err(Error::Invalid(format!("task {name} has 0 attempts; expected at least 1")));
-        }
-        Ok(())
+        self.policy.check(name).map_err(Error::Invalid)
     }
 }
 
@@ -57,6 +95,6 @@ impl<A> Copy for Task<A> {}
 
 impl<A> fmt::Debug for Task<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Task").field("name", &self.name).field("max_attempts", &self.max_attempts).finish()
+        f.debug_struct("Task").field("name", &self.name).field("policy", &self.policy).finish()
     }
 }

@@ -20,19 +20,27 @@ use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscri
 /// The workers of every SDK share this subscriber.
 const SUBSCRIBER: &str = "tasks";
 
-/// Runs the jobs of a queue, as its subscriber `tasks`. A job whose task has no handler here is left for another worker.
+/// Runs the jobs of a queue, as its subscriber `tasks`. It gets only the jobs whose task has a handler here.
 #[derive(Debug)]
 pub struct Worker {
     tasks: Tasks,
     dispatcher: Dispatcher,
     schedules: Vec<JobPut>,
+    enqueue_only: Vec<&'static str>,
     concurrency: Option<u16>,
     options: BTreeMap<String, String>,
 }
 
 impl Worker {
     pub(super) fn new(tasks: Tasks) -> Self {
-        Self { tasks, dispatcher: Dispatcher::default(), schedules: Vec::new(), concurrency: None, options: BTreeMap::new() }
+        Self {
+            tasks,
+            dispatcher: Dispatcher::default(),
+            schedules: Vec::new(),
+            enqueue_only: Vec::new(),
+            concurrency: None,
+            options: BTreeMap::new(),
+        }
     }
 
     /// Runs the jobs of `task` with an async function, or a closure that returns a future. Fails if the name already has a handler.
@@ -47,8 +55,17 @@ impl Worker {
         Ok(self)
     }
 
+    /// Names a task that other workers run, so that its stored schedules are not reported as obsolete.
+    #[must_use]
+    pub fn enqueue_only<A>(mut self, task: &Task<A>) -> Self {
+        self.enqueue_only.push(task.name());
+        self
+    }
+
     /// Has [`run`](Self::run) declare the schedule of a task. `options` need a cron expression or an interval, and have neither a name nor
     /// a key, since both are the task's name. Use [`Tasks::enqueue_with`] for further schedules.
+    ///
+    /// If the schedule is cancelled or truncated, a running worker declares it again within about 20 s.
     pub fn schedule<A: Serialize>(mut self, task: &Task<A>, argument: &A, options: &JobOptions) -> Result<Self, Error> {
         let name = task.name();
         if !options.is_schedule() || options.name.is_some() || options.key.is_some() {
@@ -91,7 +108,7 @@ impl Worker {
     ///
     /// It waits for a broker that is unreachable, and fails on a permanent error such as an invalid option or a denied grant.
     pub async fn run(self, shutdown: impl Future) -> Result<(), Error> {
-        let Self { tasks, dispatcher, schedules, concurrency, options } = self;
+        let Self { tasks, dispatcher, schedules, enqueue_only, concurrency, options } = self;
         let limit = concurrency.map(check_concurrency).transpose()?;
         let connection = tasks.connection()?;
         let mut shutdown = pin!(shutdown);
@@ -105,10 +122,10 @@ impl Worker {
             client = client.limit_listeners(limit);
         }
         let queue = client.queue(&connection.spec.name)?;
-        let known = dispatcher.names();
+        let handled = dispatcher.names();
+        let listeners = Listeners::for_tasks(dispatcher.to_wire(), dispatcher);
         let subscription = Subscription::new(SUBSCRIBER).from(Position::Earliest);
-        let mut subscriber =
-            queue.create_subscriber(subscription, Listeners::one(dispatcher)).attach().for_tasks().ordering(DeliveryOrder::Key);
+        let mut subscriber = queue.create_subscriber(subscription, listeners).attach().ordering(DeliveryOrder::Key);
         subscriber = concurrency.into_iter().fold(subscriber, HQueueSubscriber::connections);
         subscriber = options.into_iter().fold(subscriber, |subscriber, (name, value)| subscriber.option(name, value));
         let stopping = CancellationToken::new();
@@ -118,9 +135,9 @@ impl Worker {
             let health = subscriber.health();
             let keep_schedules = async {
                 let activations = health.activations();
-                schedules::declare(&queue, &schedules).await?;
-                schedules::report_stale(&client.admin(), queue.name(), &known, &schedules).await;
-                schedules::restore(&queue, schedules, &health, activations).await
+                let grant = schedules::declare(&queue, &schedules).await?;
+                schedules::report_stale(&client.admin(), queue.name(), &handled, &enqueue_only, &schedules).await;
+                schedules::restore(&queue, schedules, grant, activations).await
             };
             stopping.run_until_cancelled(keep_schedules).await.transpose()
         });

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use hqueue::Error;
-use hqueue::tasks::{JobOptions, Task, TaskResult, Tasks};
+use hqueue::tasks::{JobOptions, Missed, Task, TaskResult, Tasks};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -10,8 +10,8 @@ pub struct Mail {
     to: String,
 }
 
-pub const SEND_MAIL: Task<Mail> = Task::new("send_mail").max_attempts(5);
-pub const REPORT: Task<()> = Task::new("report");
+pub const SEND_MAIL: Task<Mail> = Task::new("send_mail").max_attempts(5).timeout(Duration::from_secs(120));
+pub const REPORT: Task<()> = Task::new("report").missed(Missed::Skip);
 
 // The web tier needs only the declarations above.
 pub async fn sign_up(tasks: &Tasks, customer: &str) -> Result<(), Error> {

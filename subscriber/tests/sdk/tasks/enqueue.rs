@@ -17,7 +17,7 @@ async fn a_job_is_a_json_object_with_a_key_in_a_queue_that_is_created() {
     assert_eq!(tasks.cancel("trial", None).await, Ok(false));
     let first = tasks.enqueue(&GREET, &greeting("a")).await.unwrap();
     tasks.enqueue(&REPORT, &()).await.unwrap();
-    tasks.enqueue_with(&REPORT, &(), &JobOptions::new().key("acme")).await.unwrap();
+    tasks.enqueue_with(&REPORT, &(), &JobOptions::new().key("acme").header("hq-key", "copied")).await.unwrap();
 
     let [greet, report, keyed] = &stored(&tasks).await[..] else { panic!("expected three jobs") };
     assert_eq!([&greet.topic, &greet.value, &report.value], ["greet", r#"{"name":"a"}"#, "{}"]);
@@ -73,7 +73,7 @@ async fn a_lost_reply_stores_nothing_twice() {
     assert_eq!(tasks.cancel("late", None).await, Ok(true));
 
     proxy.lose_reply("publishNamed");
-    let due = tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("due").delay(Duration::ZERO)).await;
+    let due = tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("due")).await;
     assert!(matches!(due, Err(Error::Unknown(_))), "{due:?}");
     broker.stop().await;
 }

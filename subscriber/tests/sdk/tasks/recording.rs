@@ -1,5 +1,7 @@
 //! Recording and validation, which need no broker.
 
+use std::time::Duration;
+
 use hqueue::Error;
 use hqueue::tasks::{JobOptions, Task, Tasks};
 use serde_json::json;
@@ -26,7 +28,7 @@ async fn mistakes_are_invalid() {
         tasks.enqueue(&Task::new("number"), &7).await.map(drop),
         tasks.enqueue(&Task::new(""), &()).await.map(drop),
         tasks.enqueue(&REPORT.max_attempts(0), &()).await.map(drop),
-        tasks.enqueue_with(&REPORT, &(), &JobOptions::new().name("no time")).await.map(drop),
+        tasks.enqueue(&REPORT.expires(Duration::ZERO), &()).await.map(drop),
         tasks.enqueue_with(&REPORT, &(), &hourly).await.map(drop),
         tasks.cancel("", None).await.map(drop),
         worker().handle(&REPORT, |()| async { Ok(()) }).map(drop),
