@@ -43,11 +43,11 @@ build_once() {
 compile_program() {
   maven "$1" -Dmaven.test.skip package "$dependency_plugin:copy-dependencies" -DincludeGroupIds=org.slf4j
   cp "$build/$1"/hqueue-sdk-*.jar "$build/$1/dependency"
-  javac -d "$build/$1/program" -cp "$build/$1/dependency/*" "$2"
+  javac -d "$build/$1/program" -cp "$build/$1/dependency/*" "${@:2}"
 }
 
-# build_program NAME SOURCE: compiles a program against the packaged jar.
-build_program() { build_once "$1" compile_program "$2"; }
+# build_program NAME SOURCE...: compiles a program against the packaged jar.
+build_program() { build_once "$1" compile_program "${@:2}"; }
 
 compile_connector() {
   pom=$2 maven "$1" -DskipTests package "$dependency_plugin:build-classpath" -Dmdep.outputFile="$(realpath -m "$build/$1/jars")"

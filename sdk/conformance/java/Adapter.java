@@ -41,12 +41,16 @@ import java.util.stream.Collectors;
 
 /** Drives the Java SDK for the conformance suite, as ../README.md specifies. */
 public class Adapter {
-  private static final BufferedReader INPUT = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+  static final BufferedReader INPUT = new BufferedReader(new InputStreamReader(System.in, UTF_8));
   private static final PrintStream OUTPUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false, UTF_8);
   /** How often each value has been handled. */
   private static final Map<String, Integer> HANDLED = new ConcurrentHashMap<>();
 
-  public static void main(String[] args) throws IOException {
+  public static void main(String[] args) throws IOException, InterruptedException {
+    if (args[0].equals("tasks")) {
+      TasksCommand.run(args);
+      return;
+    }
     if (args[0].equals("calls")) {
       new Calls(args).interpret();
       // A subscriber would keep the JVM running.
@@ -240,7 +244,10 @@ public class Adapter {
   }
 
   private static void handle(Message message) throws Exception {
-    String value = message.getText();
+    follow(message.getText(), message);
+  }
+
+  static void follow(String value, Message message) throws Exception {
     print("begin", value, message.getPartition(), message.getId(), text(message.getKey()), message.getAttempt());
     String[] script = value.split("/");
     int turn = HANDLED.merge(value, 1, Integer::sum);
@@ -250,7 +257,7 @@ public class Adapter {
       case "fail": throw new IOException("failed " + script[0]);
       case "busy":
         throw parts.length == 1 ? new BusyException("busy") : new BusyException("busy " + script[0], Duration.ofMillis(Long.parseLong(parts[1])));
-      case "until": awaitGate(message, parts[1]); break;
+      case "until": awaitGate(value, message, parts[1]); break;
       case "hang": hang(parts[1]); break;
       case "reject": throw new RejectException("rejected " + script[0]);
       default: Thread.sleep(Long.parseLong(parts[1]));
@@ -258,10 +265,10 @@ public class Adapter {
     print("done", value);
   }
 
-  private static void awaitGate(Message message, String gate) {
+  private static void awaitGate(String value, Message message, String gate) {
     while (!new File(System.getenv("GATES"), gate).exists()) {
       if (message.isAbandoned() || message.isStopping()) {
-        print(message.isAbandoned() ? "abandoned" : "stopping", message.getText());
+        print(message.isAbandoned() ? "abandoned" : "stopping", value);
         throw new BusyException("interrupted");
       }
       LockSupport.parkNanos(20_000_000);
@@ -288,7 +295,7 @@ public class Adapter {
     }
   }
 
-  private static String code(HQueueException error) {
+  static String code(HQueueException error) {
     return error.getCode().compareTo(Code.FORBIDDEN) <= 0 ? error.getCode().name() : "CLIENT";
   }
 
@@ -296,7 +303,7 @@ public class Adapter {
     return bytes == null ? "-" : new String(bytes, UTF_8);
   }
 
-  private static void print(Object... words) {
+  static void print(Object... words) {
     OUTPUT.print(Arrays.stream(words).map(String::valueOf).collect(Collectors.joining(" ", "", "\n")));
     OUTPUT.flush();
   }

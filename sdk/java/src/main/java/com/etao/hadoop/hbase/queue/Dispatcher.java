@@ -78,11 +78,12 @@ final class Dispatcher {
   void submit(Push push) {
     synchronized (pool) {
       push.isBatch = handler.takesBatches;
+      push.runsTasks = subscription.tasks != null;
       Push placeholder = placeholders.get(push.stream);
       if (push.messages.isEmpty() || draining || !ledger.admit(push)) {
         ledger.answer(push);
         // A push that repeats a running job has abandoned it.
-        noteGivenUp();
+        noteGivenUp(false);
         return;
       } else if (placeholder != null && placeholder.isStarted) {
         finish(placeholder);
@@ -292,7 +293,7 @@ final class Dispatcher {
       finishWaiting(Push::mustStop);
       // Any other listener may finish, or one that is slower than the call timeout would never succeed.
       if (stream.isWorker && !cancelled.isEmpty()) {
-        noteGivenUp();
+        noteGivenUp(true);
         running.forEach((thread, push) -> {
           if (cancelled.contains(push.id) && (push.isOrphan() || push.stream == stream)) {
             thread.interrupt();
@@ -302,8 +303,8 @@ final class Dispatcher {
     }
   }
 
-  private void noteGivenUp() {
-    running.values().stream().filter(push -> push.stream.isWorker && push.job.isAbandoned).forEach(givenUp::add);
+  private void noteGivenUp(boolean isCancelled) {
+    running.values().stream().filter(push -> push.stream.isWorker && push.job.isAbandoned).forEach(push -> givenUp.add(push, isCancelled));
   }
 
   void lose(Replies stream) {

@@ -27,12 +27,19 @@ final class GivenUpJobs {
     this.onBlocked = onBlocked;
   }
 
-  void add(Push push) {
-    if (running.add(push)) {
-      long runningMs = Threads.nowMs() - push.sinceMs;
-      LOG.warn("{}: a job was given up after {} ms: partition {}, id {}", label, runningMs, push.partition, push.current().getId());
-      Threads.after(HUNG_MS, () -> check(push));
+  /** The broker cancels a job that has timed out. Any other job was given up because it has been pushed again. */
+  void add(Push push, boolean isCancelled) {
+    if (!running.add(push)) {
+      return;
     }
+    long runningMs = Threads.nowMs() - push.sinceMs;
+    MessageID id = push.current().getId();
+    if (isCancelled && push.isLastAttempt()) {
+      LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {}", label, runningMs, push.currentTask(), push.partition, id);
+    } else {
+      LOG.warn("{}: a job was given up after {} ms: partition {}, id {}", label, runningMs, push.partition, id);
+    }
+    Threads.after(HUNG_MS, () -> check(push));
   }
 
   void remove(Push push) {

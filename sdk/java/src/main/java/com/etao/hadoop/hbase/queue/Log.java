@@ -73,6 +73,16 @@ final class Log {
     log(Level.ERROR, format, arguments);
   }
 
+  /** For a listener's thread, which may wait for the appenders. They see its context, and a full mailbox cannot keep the line from them. */
+  void errorOnThisThread(String format, Object... arguments) {
+    Line line = new Line(Level.ERROR, MessageFormatter.arrayFormat(format, arguments));
+    if (logger instanceof NOPLogger || Exit.hasBegun()) {
+      line.print();
+    } else {
+      line.append();
+    }
+  }
+
   private void log(Level level, String format, Object[] arguments) {
     Line line = new Line(level, MessageFormatter.arrayFormat(format, arguments));
     // Logging frameworks close their appenders in shutdown hooks of their own.

@@ -111,6 +111,15 @@ public final class Message {
     return job != null && job.isStopping;
   }
 
+  /**
+   * Whether the broker that pushed this job applies its task's policy. It is public only because the task layer is another package.
+   *
+   * @hidden
+   */
+  public boolean isUnderTaskPolicy() {
+    return job != null && job.isLastAttempt != null;
+  }
+
   void setJob(JobState job) {
     this.job = job;
   }

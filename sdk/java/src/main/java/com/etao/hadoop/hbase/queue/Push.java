@@ -1,5 +1,7 @@
 package com.etao.hadoop.hbase.queue;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.nio.ByteBuffer;
 import java.util.Collections;
 import java.util.HashSet;
@@ -13,6 +15,7 @@ import org.slf4j.LoggerFactory;
 /** Messages of one partition that a broker has pushed, and the answer to them. */
 final class Push {
   private static final Logger LOG = LoggerFactory.getLogger(Push.class);
+  private static final Log FINAL_FAILURES = new Log(Push.class);
   /** The values of TPushFailure. */
   private static final int FAILED = 1;
   private static final int BUSY = 2;
@@ -31,6 +34,7 @@ final class Push {
   int reported;
   /** Its listener takes all messages at once. */
   boolean isBatch;
+  boolean runsTasks;
   boolean isStarted;
   boolean isSlow;
   boolean isGivenBack;
@@ -62,6 +66,7 @@ final class Push {
         case FieldIds.PUSH_ATTEMPT: attempt = in.i32(); break;
         case FieldIds.PUSH_ORDERING: push.ordering = in.string(); break;
         case FieldIds.PUSH_MESSAGES: push.messages = in.list(Message::read); break;
+        case FieldIds.PUSH_LAST_ATTEMPT: push.job.isLastAttempt = in.bool(); break;
         default: in.skip();
       }
     }
@@ -81,6 +86,14 @@ final class Push {
   /** The message that its listener is running, or the first of a batch. */
   Message current() {
     return messages.get(Math.min(consumed, end - 1));
+  }
+
+  String currentTask() {
+    return new String(current().getTopic(), UTF_8);
+  }
+
+  boolean isLastAttempt() {
+    return Boolean.TRUE.equals(job.isLastAttempt);
   }
 
   boolean isConsumed() {
@@ -185,10 +198,19 @@ final class Push {
       reason = text.substring(0, Math.min(text.length(), MAX_REASON_CHARS));
       trace = failure == BUSY ? null : StackTrace.of(error);
       if (failure != BUSY && !(job.isAbandoned && error instanceof InterruptedException)) {
-        LOG.warn("the listener failed on partition {}, id {}", partition, messages.get(consumed).getId(), error);
+        logFailure(error);
       }
     } catch (RuntimeException | Error unprintable) {
       reason = error.getClass().getName();
+    }
+  }
+
+  private void logFailure(Throwable error) {
+    MessageID failed = messages.get(consumed).getId();
+    if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt())) {
+      FINAL_FAILURES.errorOnThisThread("a job of task {} has failed for good on partition {}, id {}: {}", currentTask(), partition, failed, reason, error);
+    } else {
+      LOG.warn("the listener failed on partition {}, id {}", partition, failed, error);
     }
   }
 

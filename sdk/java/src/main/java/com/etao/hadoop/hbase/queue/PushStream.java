@@ -17,6 +17,7 @@ final class PushStream implements AutoCloseable {
   /** Null if the broker is too old to say. */
   String queueId;
   List<String> warnings = Collections.emptyList();
+  boolean knowsTasks;
   /** The concurrency that the broker asked for when the stream began, or 0. */
   private int connections;
   private int heartbeatMs = 1000;
@@ -45,6 +46,7 @@ final class PushStream implements AutoCloseable {
         case FieldIds.ATTACHED_WARNINGS: warnings = in.list(Decoder::string); break;
         case FieldIds.ATTACHED_CONNECTIONS: connections = in.i32(); break;
         case FieldIds.ATTACHED_WORKER: replies.isWorker = in.bool(); break;
+        case FieldIds.ATTACHED_KNOWS_TASKS: knowsTasks = in.bool(); break;
         default: in.skip();
       }
     }

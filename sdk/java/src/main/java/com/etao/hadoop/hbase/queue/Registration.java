@@ -2,9 +2,12 @@ package com.etao.hadoop.hbase.queue;
 
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Collectors;
 
 /** Opens the streams of one consumer, and remembers which cluster and which queue of that name they belong to. Thread-safe. */
 final class Registration {
+  private static final Log LOG = new Log(HQueueSubscriber.class);
   /** It stands for the process id, which Java 8 can tell only after a lookup of the host's name. */
   private static final String PROCESS = Integer.toHexString(UUID.randomUUID().hashCode());
 
@@ -14,6 +17,7 @@ final class Registration {
   private final String workerId = UUID.randomUUID().toString();
   private final Orphans orphans;
   private final Subscription subscription;
+  private final AtomicBoolean hasMetOldBroker = new AtomicBoolean();
   /** Of the configured broker that answered last, and of the last stream. */
   private volatile Identity expected = Identity.UNKNOWN;
   private volatile Identity attached = Identity.UNKNOWN;
@@ -81,6 +85,16 @@ final class Registration {
         stream::readAttached);
     queueId = stream.queueId;
     attached = identity;
+    if (subscription.tasks != null && !stream.knowsTasks && !hasMetOldBroker.getAndSet(true)) {
+      warnOfIgnoredPolicies();
+    }
     return stream;
+  }
+
+  private void warnOfIgnoredPolicies() {
+    String ignored = subscription.tasks.values().stream().flatMap(TaskPolicy::ignoredByOldBrokers).distinct().collect(Collectors.joining(", "));
+    if (!ignored.isEmpty()) {
+      LOG.warn("a broker before 0.1.4 ignores these policies of the tasks of {}: {}", queue.name, ignored);
+    }
   }
 }

@@ -25,10 +25,11 @@ public final class Subscription {
   boolean concurrencyIsDefault = true;
   Executor executor;
   int drainTimeoutMs = 30_000;
+  /** Null outside the task layer. */
+  Map<String, TaskPolicy> tasks;
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
   private final Map<String, byte[]> options = new TreeMap<>();
   private String start;
-  private boolean runsTasks;
 
   /** Subscribes to the topics that the operator has set, or to all. Processes that use the same name share the messages. */
   public Subscription(String name) {
@@ -108,12 +109,13 @@ public final class Subscription {
   }
 
   /**
-   * Gives a new subscriber the broker's defaults for tasks. It is public only because the task layer is another package.
+   * Takes only the jobs of these tasks, and gives a new subscriber the broker's defaults for tasks. It is public only because
+   * the task layer is another package.
    *
    * @hidden
    */
-  public Subscription forTasks() {
-    runsTasks = true;
+  public Subscription forTasks(Map<String, TaskPolicy> policies) {
+    tasks = new TreeMap<>(policies);
     return this;
   }
 
@@ -123,7 +125,7 @@ public final class Subscription {
     copy.drainTimeoutMs = drainTimeoutMs;
     copy.topics.addAll(topics);
     copy.filter = filter;
-    copy.runsTasks = runsTasks;
+    copy.tasks = tasks;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
     copy.options.putAll(options);
@@ -152,9 +154,12 @@ public final class Subscription {
         .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(Math.min(concurrency, maxConcurrency)))
         .bool(FieldIds.REGISTRATION_CONNECTIONS_IS_DEFAULT, concurrencyIsDefault)
         .string(FieldIds.REGISTRATION_QUEUE_ID, queueId)
-        .bool(FieldIds.REGISTRATION_RUNS_TASKS, runsTasks)
+        .bool(FieldIds.REGISTRATION_RUNS_TASKS, tasks != null)
         .mapByName(FieldIds.REGISTRATION_OPTIONS, options);
     filter.write(out, FieldIds.REGISTRATION_FILTER);
+    if (tasks != null) {
+      out.structs(FieldIds.REGISTRATION_TASKS, tasks.entrySet(), task -> task.getValue().toWire(task.getKey()));
+    }
   }
 
   /** Adds the subscriber to the queue, unless it exists. */

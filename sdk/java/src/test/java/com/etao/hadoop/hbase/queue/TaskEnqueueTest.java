@@ -116,7 +116,7 @@ class TaskEnqueueTest {
 
   @Test
   void aNamedJobThatMayHaveRunIsNotRepeated() throws Exception {
-    JobOptions now = new JobOptions().setName("index").setDelay(Duration.ZERO);
+    JobOptions now = new JobOptions().setName("index");
     FutureTask<Job> job = losingTheReply(() -> mail.enqueue(Mail.to("a"), now), () -> !stored().isEmpty());
     assertTrue(failure(Code.CONNECTION_LOST, job::get).mayHaveTakenEffect());
     assertEquals(1, stored().size());

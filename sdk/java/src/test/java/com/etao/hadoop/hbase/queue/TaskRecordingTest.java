@@ -52,7 +52,7 @@ class TaskRecordingTest {
         () -> tasks.define("never", Void.class, 0),
         () -> tasks.define("text", String.class).enqueue("not an object"),
         () -> tasks.cancel(""),
-        () -> mail.enqueue(Mail.to("a"), new JobOptions().setName("untimed")),
+        () -> new TaskPolicy().withExpires(Duration.ZERO),
         () -> mail.enqueue(Mail.to("a"), new JobOptions().setEvery(hour)),
         () -> mail.enqueue(Mail.to("a"), new JobOptions().setDelay(hour).setDeliverAt(Instant.now())),
         () -> mail.enqueue(Mail.to("a"), new JobOptions().setDelay(Duration.ofDays(367))),

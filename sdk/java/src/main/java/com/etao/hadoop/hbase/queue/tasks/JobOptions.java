@@ -34,7 +34,7 @@ public final class JobOptions {
     return this;
   }
 
-  /** At most one job per key and name is pending, and {@link Tasks#cancel} cancels it. It needs a delay, a time or a schedule. */
+  /** At most one job per key and name is pending, and {@link Tasks#cancel} cancels it. Without a time, it is due at once. */
   public JobOptions setName(String name) {
     this.name = Limits.checkName(name);
     return this;
@@ -92,13 +92,16 @@ public final class JobOptions {
     return cron != null || every != null;
   }
 
+  boolean hasTime() {
+    return delay != null || deliverAt != null || isSchedule();
+  }
+
   /** Refuses options that do not fit together. */
   void check() {
     require(delay == null || deliverAt == null, "a delay and a time cannot be combined");
     require(cron == null || every == null, "a cron expression and an interval cannot be combined");
     require(timeZone == null || cron != null, "a time zone needs a cron expression");
     require(name != null || (ifPending == null && !isSchedule()), "setIfPending, setCron and setEvery need a name");
-    require(name == null || delay != null || deliverAt != null || isSchedule(), "a name needs a delay, a time or a schedule");
   }
 
   JobOptions copy() {
@@ -124,7 +127,7 @@ public final class JobOptions {
     ifSet(cron, put::setCron);
     ifSet(timeZone, put::setTimeZone);
     ifSet(every, put::setEvery);
-    return put;
+    return name != null && !hasTime() ? put.setDelay(Duration.ZERO) : put;
   }
 
   private static <V> void ifSet(V value, Consumer<V> setter) {

@@ -60,6 +60,8 @@ final class JobQueue {
       return DEDUP_WINDOW.minus(CALL_TIME);
     } else if (job.options.isSchedule()) {
       return Limits.MAX_DELAY;
+    } else if (!job.options.hasTime()) {
+      return Duration.ZERO;
     }
     Duration untilDue = job.getDelay() != null ? job.getDelay() : Duration.between(Instant.now(), job.getDeliverAt()).minus(retryFor);
     return untilDue.minus(CALL_TIME);

@@ -35,6 +35,7 @@ final class Schedules {
   private boolean hasMoreObsolete;
   private Schedule lastListed;
   private int listed;
+  private boolean isDenied;
 
   Schedules(Tasks tasks, Handlers handlers) {
     this.tasks = tasks;
@@ -54,6 +55,11 @@ final class Schedules {
     return jobs.isEmpty();
   }
 
+  /** Whether the last attempt to declare them lacked the grant. */
+  boolean isDenied() {
+    return isDenied;
+  }
+
   void declare() throws HQueueException {
     try {
       while (!undeclared.isEmpty()) {
@@ -62,19 +68,32 @@ final class Schedules {
         undeclared.removeFirst();
       }
     } catch (HQueueException error) {
-      if (error.getCode() != Code.FORBIDDEN) {
-        throw error;
-      }
+      noteDenialOrThrow(error);
       undeclared.clear();
-      WorkerLog.warn("the worker cannot declare the schedules of " + scheduled + " without the grant produce:" + tasks.queue.name
-          + ", and leaves the stored ones as they are");
     }
   }
 
   /** Declares the missing ones. It keeps the stored ones, so that two versions of the code do not overwrite each other. */
   void restore() throws HQueueException {
-    for (Job job : jobs) {
-      tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP));
+    try {
+      for (Job job : jobs) {
+        if (!tasks.queue.open().put(job.getMessage(), job.options.toPutOptions().setIfPending(IfPending.KEEP)).isDuplicate()) {
+          WorkerLog.warn("the worker of " + tasks.queue.name + " has restored the missing schedule of task " + job.getTask());
+        }
+      }
+      isDenied = false;
+    } catch (HQueueException error) {
+      noteDenialOrThrow(error);
+    }
+  }
+
+  private void noteDenialOrThrow(HQueueException error) throws HQueueException {
+    if (error.getCode() != Code.FORBIDDEN) {
+      throw error;
+    } else if (!isDenied) {
+      isDenied = true;
+      WorkerLog.warn("the worker cannot declare the schedules of " + scheduled + " without the grant produce:" + tasks.queue.name
+          + ", and leaves the stored ones as they are");
     }
   }
 

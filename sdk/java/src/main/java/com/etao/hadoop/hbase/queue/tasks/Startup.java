@@ -9,13 +9,15 @@ import java.util.concurrent.TimeUnit;
 
 /**
  * Starts a worker's subscriber and declares its schedules on a separate thread, waiting for the broker if necessary. It declares them again
- * after each reconnection, because the queue may have been created again. Thread-safe.
+ * at intervals, and after each reconnection, because the queue may have been created again. Thread-safe.
  */
 final class Startup {
   /** A subscriber repeats its own warnings at this interval. */
   private static final long REPORT_NANOS = TimeUnit.SECONDS.toNanos(30);
   /** Well below the shortest interval of a schedule, which is 1 s. */
   private static final long RECONNECTION_POLL_MS = 250;
+  /** A schedule of every minute loses at most one occurrence to a truncation. */
+  private static final long RESTORE_NANOS = TimeUnit.SECONDS.toNanos(20);
 
   private interface Step {
     void run() throws HQueueException;
@@ -69,7 +71,7 @@ final class Startup {
       tried.countDown();
       persist("has yet to declare its schedules", schedules::declare);
       persist("has yet to check the stored schedules", this::reportObsolete);
-      watchReconnections();
+      keepSchedules();
     } catch (HQueueException | InterruptedException | RuntimeException | Error error) {
       // A stop makes the calls in progress fail.
       if (!isStopping()) {
@@ -109,13 +111,16 @@ final class Startup {
   }
 
   /** Each lost connection leaves a new last error, which shows a reconnection between two polls, as the state would not. */
-  private void watchReconnections() throws InterruptedException {
+  private void keepSchedules() throws InterruptedException {
     HQueueException seen = null;
+    long restoredAtNanos = System.nanoTime();
     while (!schedules.isEmpty() && !isStopping()) {
       HQueueException latest = subscriber.getLastError();
-      if (latest != seen && subscriber.getState() == State.ACTIVE) {
+      boolean isDue = !schedules.isDenied() && System.nanoTime() - restoredAtNanos >= RESTORE_NANOS;
+      if ((isDue || latest != seen) && subscriber.getState() == State.ACTIVE) {
         seen = latest;
         restoreSchedules();
+        restoredAtNanos = System.nanoTime();
       }
       stopping.await(RECONNECTION_POLL_MS, TimeUnit.MILLISECONDS);
     }
@@ -125,10 +130,7 @@ final class Startup {
     try {
       persist("has yet to declare its schedules again", schedules::restore);
     } catch (HQueueException error) {
-      // A missing grant was reported at the start.
-      if (error.getCode() != Code.FORBIDDEN) {
-        WorkerLog.warn("the worker of " + queue.name + " cannot declare its schedules again: " + error.getMessage());
-      }
+      WorkerLog.warn("the worker of " + queue.name + " cannot declare its schedules again: " + error.getMessage());
     }
   }
 

@@ -3,23 +3,24 @@ package com.etao.hadoop.hbase.queue.tasks;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.util.Objects;
 import java.util.regex.Pattern;
 
-/** The name and argument type of a task, from {@link Tasks#define}. Enqueuing it needs no handler. Thread-safe. */
+/** The name, argument type and policy of a task, from {@link Tasks#define}. Enqueuing it needs no handler. Thread-safe. */
 public final class Task<T> {
   private static final Pattern EMPTY_OBJECT = Pattern.compile("\\s*\\{\\s*}\\s*");
 
   final Tasks tasks;
-  final int maxAttempts;
+  final TaskPolicy policy;
   private final String name;
   private final Class<T> type;
 
-  Task(Tasks tasks, String name, Class<T> type, int maxAttempts) {
+  Task(Tasks tasks, String name, Class<T> type, TaskPolicy policy) {
     this.tasks = tasks;
     this.name = name;
     this.type = type;
-    this.maxAttempts = maxAttempts;
+    this.policy = policy;
   }
 
   public String getName() {
@@ -58,7 +59,8 @@ public final class Task<T> {
     return json;
   }
 
-  T read(byte[] json) throws Exception {
+  T read(byte[] value) throws Exception {
+    byte[] json = value.length == 0 ? "{}".getBytes(UTF_8) : value;
     if (type != Void.class) {
       return type.cast(tasks.codec.read(json, type));
     } else if (!EMPTY_OBJECT.matcher(new String(json, UTF_8)).matches()) {

@@ -1,6 +1,7 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.io.Closeable;
 import java.util.Objects;
 import java.util.Set;
@@ -33,15 +34,20 @@ public final class Tasks implements Closeable {
    * @throws IllegalArgumentException if another task has this name
    */
   public <T> Task<T> define(String name, Class<T> type) {
-    return define(name, type, Integer.MAX_VALUE);
+    return define(name, type, new TaskPolicy());
   }
 
-  /** Defines a task that is rejected when this attempt fails, if that is sooner than the subscriber's {@code max-attempts}. */
+  /** Defines a task whose policy has only {@link TaskPolicy#withMaxAttempts a number of attempts}. */
   public <T> Task<T> define(String name, Class<T> type, int maxAttempts) {
+    return define(name, type, new TaskPolicy().withMaxAttempts(maxAttempts));
+  }
+
+  /** Defines a task with its own retries and limits. */
+  public <T> Task<T> define(String name, Class<T> type, TaskPolicy policy) {
     Objects.requireNonNull(type, "type");
-    Limits.require(maxAttempts >= 1, "a task needs at least 1 attempt, not " + maxAttempts);
+    Objects.requireNonNull(policy, "policy");
     Limits.require(names.add(Limits.checkName(name)), "task " + name + " is already defined");
-    return new Task<>(this, name, type, maxAttempts);
+    return new Task<>(this, name, type, policy);
   }
 
   /** Like {@link #cancel(String, String)}, for a job that was enqueued without a key. */

@@ -11,11 +11,11 @@ import java.util.Objects;
 
 /**
  * Runs jobs, as the subscriber {@code tasks}. Get one from {@link Tasks#worker}, give it handlers, and then call {@link #run} or
- * {@link #start}. It leaves a job for which it has no handler to another worker. Thread-safe.
+ * {@link #start}. It gets only the jobs whose task has a handler here. Thread-safe.
  */
 public final class Worker implements AutoCloseable {
   private final Tasks tasks;
-  private final Subscription subscription = new Subscription("tasks").forTasks().setStart("earliest").setOption("ordering", "key");
+  private final Subscription subscription = new Subscription("tasks").setStart("earliest").setOption("ordering", "key");
   private final Handlers handlers = new Handlers();
   private final Schedules schedules;
   /** Null until it is started. */
@@ -40,7 +40,7 @@ public final class Worker implements AutoCloseable {
 
   /**
    * Adds a schedule, which is declared when the worker starts. It has the task's name, so a task has at most one. For more, such as one per
-   * customer, {@link Task#enqueue enqueue} them with a name.
+   * customer, {@link Task#enqueue enqueue} them with a name. If it is cancelled or truncated, the worker declares it again within about 20 s.
    */
   public <T> Worker schedule(Task<T> task, T argument, JobOptions options) {
     return configure(() -> schedules.add(own(task), argument, options));
@@ -145,6 +145,7 @@ public final class Worker implements AutoCloseable {
       return null;
     }
     checkNotStarted();
+    subscription.forTasks(handlers.policies);
     HQueueSubscriber subscriber = tasks.queue.open().createSubscriber(subscription, Collections.singletonList(handlers));
     startup = new Startup(tasks.queue, subscriber, schedules);
     tasks.workers.add(this);

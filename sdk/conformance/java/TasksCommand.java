@@ -1,0 +1,157 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import com.etao.hadoop.hbase.queue.TaskPolicy;
+import com.etao.hadoop.hbase.queue.tasks.JobOptions;
+import com.etao.hadoop.hbase.queue.tasks.JsonCodec;
+import com.etao.hadoop.hbase.queue.tasks.Task;
+import com.etao.hadoop.hbase.queue.tasks.Tasks;
+import com.etao.hadoop.hbase.queue.tasks.Worker;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.Locale;
+import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The command {@code tasks}. A task's argument is its script, which is empty if the job has none. */
+final class TasksCommand {
+  /** The suite's scripts need no escapes, so the adapter needs no JSON library. */
+  private static final Pattern ARGUMENT = Pattern.compile("\\{\\s*(?:\"script\":\\s*\"([^\"]*)\")?\\s*}");
+
+  private final Tasks tasks;
+  private final Worker worker;
+  private final Map<String, Task<String>> byName = new HashMap<>();
+  private final Thread working = new Thread(this::work);
+
+  private TasksCommand(String queue) {
+    tasks = Tasks.builder(queue, JsonCodec.of(TasksCommand::write, TasksCommand::read)).build();
+    worker = tasks.worker();
+  }
+
+  static void run(String[] args) throws IOException, InterruptedException {
+    System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "warn");
+    TasksCommand command = new TasksCommand(args[1]);
+    try {
+      Arrays.stream(args).skip(2).forEach(command::declare);
+    } catch (IllegalArgumentException error) {
+      exit(error);
+    }
+    command.interpret();
+  }
+
+  private void declare(String declaration) {
+    String[] words = declaration.split(",");
+    TaskPolicy policy = new TaskPolicy();
+    Duration every = null;
+    boolean hasHandler = true;
+    for (String[] option : options(words, 1)) {
+      switch (option[0]) {
+        case "attempts": policy = policy.withMaxAttempts(Integer.parseInt(option[1])); break;
+        case "retry-min": policy = policy.withRetryMin(millis(option[1])); break;
+        case "retry-max": policy = policy.withRetryMax(millis(option[1])); break;
+        case "timeout": policy = policy.withTimeout(millis(option[1])); break;
+        case "expires": policy = policy.withExpires(millis(option[1])); break;
+        case "missed": policy = policy.withMissed(TaskPolicy.Missed.valueOf(option[1].toUpperCase(Locale.ROOT))); break;
+        case "every": every = millis(option[1]); break;
+        case "enqueue-only": hasHandler = false; break;
+        default: throw new IllegalArgumentException("unknown option " + option[0]);
+      }
+    }
+    Task<String> task = tasks.define(words[0], String.class, policy);
+    byName.put(task.getName(), task);
+    if (hasHandler) {
+      worker.handle(task, (script, message) -> Adapter.follow(script.isEmpty() ? task.getName() : script, message));
+    }
+    if (every != null) {
+      worker.schedule(task, "", new JobOptions().setEvery(every));
+    }
+  }
+
+  private void interpret() throws IOException, InterruptedException {
+    for (String line; (line = Adapter.INPUT.readLine()) != null;) {
+      try {
+        Adapter.print(("return " + call(line.split(" "))).trim());
+      } catch (HQueueException | IllegalArgumentException error) {
+        Adapter.print("raise", code(error));
+      }
+    }
+    worker.close();
+    working.join();
+    tasks.close();
+    Adapter.print("closed");
+  }
+
+  private Object call(String[] words) throws HQueueException {
+    switch (words[0]) {
+      case "enqueue": byName.get(words[1]).enqueue(words[2], jobOptions(words)); break;
+      case "cancel": return tasks.cancel(words[1], words.length > 2 ? words[2] : null);
+      case "work":
+        worker.setConcurrency(Integer.parseInt(words[1]));
+        for (String[] option : options(words, 2)) {
+          worker.setOption(option[0], option[1]);
+        }
+        working.start();
+        break;
+      default: throw new IllegalArgumentException("unknown call " + words[0]);
+    }
+    return "";
+  }
+
+  private void work() {
+    try {
+      worker.run();
+    } catch (HQueueException | InterruptedException error) {
+      exit(error);
+    }
+  }
+
+  private static JobOptions jobOptions(String[] words) {
+    JobOptions job = new JobOptions();
+    for (String[] option : options(words, 3)) {
+      switch (option[0]) {
+        case "key": job.setKey(option[1]); break;
+        case "name": job.setName(option[1]); break;
+        case "delay": job.setDelay(millis(option[1])); break;
+        case "every": job.setEvery(millis(option[1])); break;
+        case "if-pending": job.setIfPending(IfPending.KEEP); break;
+        case "header": job.setHeader(option[1], option[2]); break;
+        default: throw new IllegalArgumentException("unknown option " + option[0]);
+      }
+    }
+    return job;
+  }
+
+  private static String[][] options(String[] words, int from) {
+    return Arrays.stream(words).skip(from).map(word -> word.split("=", 3)).toArray(String[][]::new);
+  }
+
+  private static Duration millis(String number) {
+    return Duration.ofMillis(Long.parseLong(number));
+  }
+
+  private static byte[] write(Object script) {
+    return (script.equals("") ? "{}" : "{\"script\":\"" + script + "\"}").getBytes(UTF_8);
+  }
+
+  private static String read(byte[] json, Class<?> type) throws IOException {
+    Matcher argument = ARGUMENT.matcher(new String(json, UTF_8));
+    if (!argument.matches()) {
+      throw new IOException("the only argument is the string script");
+    }
+    return argument.group(1) == null ? "" : argument.group(1);
+  }
+
+  private static String code(Exception error) {
+    return error instanceof HQueueException ? Adapter.code((HQueueException) error) : "CLIENT";
+  }
+
+  private static void exit(Exception error) {
+    System.err.println(error);
+    Adapter.print("fatal", code(error));
+    System.exit(1);
+  }
+}
