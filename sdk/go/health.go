@@ -2,6 +2,7 @@ package hqueue
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -131,14 +132,28 @@ func (w *Worker) noteBlocked() {
 
 // logGivenUp needs the mutex.
 func (w *Worker) logGivenUp(job *worker.Job) {
-	id, since := job.Running()
+	message, since := job.Running()
 	ranFor := time.Since(since).Round(time.Millisecond)
+	// A job that a drain leaves unfinished is delivered again.
+	if job.IsLastAttempt() && w.life.Err() == nil {
+		go w.logFinal(newMessage(message, job.Partition, job.Attempt()), fmt.Errorf("the job was given up after %s", ranFor), "")
+		return
+	}
 	go func() {
-		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", ID(id).String(), "ran_for", ranFor)
+		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", ID(message.ID).String(), "ran_for", ranFor)
 	}()
 }
 
-func (w *Worker) logFailure(message *Message, verdict wire.Verdict) {
+func (w *Worker) logFailure(job *worker.Job, message *Message, verdict wire.Verdict, err error) {
+	switch {
+	case verdict.Failure == wire.Rejected && w.tasks != nil, verdict.Failure == wire.Failed && job.IsLastAttempt():
+		w.logFinal(message, err, verdict.Trace)
+	case verdict.Failure == wire.Failed:
+		w.logRetried(message, verdict)
+	}
+}
+
+func (w *Worker) logRetried(message *Message, verdict wire.Verdict) {
 	logger := w.logger().With("topic", message.Topic, "partition", message.Partition, "id", message.ID.String(), "attempt", message.Attempt)
 	if verdict.Trace != "" {
 		logger = logger.With("trace", verdict.Trace)

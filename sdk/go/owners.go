@@ -68,9 +68,10 @@ func (w *Worker) attach(ctx context.Context, address string, limit time.Duration
 	if err != nil {
 		return err
 	}
+	tasks := w.taskList()
 	w.mutex.Lock()
 	registered := w.machine.Register(time.Now())
-	arguments := w.registration.arguments(w.queue.name, w.owners.queueID, registered.Running)
+	arguments := w.registration.arguments(w.queue.name, w.owners.queueID, registered.Running, tasks)
 	w.mutex.Unlock()
 	attached, err := invoke(ctx, s, w.registration.method, arguments, wire.DecodeAttached)
 	if err == nil && !attached.IsWorker {
@@ -93,10 +94,13 @@ func (w *Worker) attach(ctx context.Context, address string, limit time.Duration
 	}
 	w.owners.queueID = attached.QueueID
 	clear(w.health.refusing)
-	w.openStream(s, registered, attached)
+	w.openStream(s, registered, attached, len(tasks))
 	w.followOwners()
 	w.unlock()
 	w.logWarnings(attached.Warnings)
+	if w.tasks != nil {
+		w.tasks.OnAttach(attached.KnowsTasks)
+	}
 	return nil
 }
 

@@ -32,12 +32,17 @@ type stream struct {
 	ended     chan struct{}
 	// broker is the address that the broker advertises, which may differ from the one that was dialed.
 	broker string
-	// owners needs the worker's mutex.
+	// taskCount is the number of tasks that its attach has named.
+	taskCount int
+
+	// These fields need the worker's mutex.
 	owners []string
+	// isOutdated means that the worker is closing the stream, to attach again with a task that was added since.
+	isOutdated bool
 }
 
 // openStream needs the mutex.
-func (w *Worker) openStream(socket *socket, registered worker.Registration, attached wire.Attached) {
+func (w *Worker) openStream(socket *socket, registered worker.Registration, attached wire.Attached, taskCount int) {
 	heartbeat := min(max(time.Duration(attached.HeartbeatMs)*time.Millisecond, minHeartbeat), maxHeartbeat)
 	socket.maxSilence = silentIntervals * heartbeat
 	s := &stream{
@@ -47,6 +52,7 @@ func (w *Worker) openStream(socket *socket, registered worker.Registration, atta
 		hasOutput: make(chan struct{}, 1),
 		ended:     make(chan struct{}),
 		broker:    attached.Address,
+		taskCount: taskCount,
 		owners:    attached.Owners,
 	}
 	w.streams[s.state] = s
@@ -75,7 +81,7 @@ func (w *Worker) read(s *stream) {
 	w.owners.last = s.owners
 	w.owners.lastFailed = s.socket.address
 	w.followOwners()
-	isExpected := w.isDraining
+	isExpected := w.isDraining || s.isOutdated
 	if !isExpected {
 		w.health.disconnects++
 	}
@@ -123,8 +129,10 @@ func (w *Worker) write(s *stream) {
 	defer ticker.Stop()
 	var buffer []byte
 	for {
+		hasNewTask := len(w.taskList()) > s.taskCount
 		w.mutex.Lock()
-		isLast := w.life.Err() != nil
+		s.isOutdated = hasNewTask && !w.isDraining
+		isLast := w.life.Err() != nil || s.isOutdated
 		frame := w.machine.TakeFrame(s.state, time.Now())
 		w.mutex.Unlock()
 		buffer = frame.Append(buffer[:0])

@@ -75,6 +75,7 @@ type registration struct {
 	method     string
 	fields     wire.Fields
 	consumerID string
+	runsTasks  bool
 }
 
 func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool) registration {
@@ -88,7 +89,7 @@ func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool
 		Flag(wire.RegistrationRunsTasks, runsTasks).
 		String(wire.RegistrationWorkerID, rand.Text())
 	fields, method := options.Filter.appendTo(fields, wire.RegistrationTopics, wire.RegistrationFilter, "attach")
-	return registration{method: method, fields: fields, consumerID: newConsumerID()}
+	return registration{method: method, fields: fields, consumerID: newConsumerID(), runsTasks: runsTasks}
 }
 
 var notInConsumerID = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
@@ -99,8 +100,11 @@ func newConsumerID() string {
 	return fmt.Sprintf("%.64s-%d-%.8s", notInConsumerID.ReplaceAllString(cmp.Or(host, "go"), "_"), os.Getpid(), rand.Text())
 }
 
-func (r registration) arguments(queue, queueID string, running []wire.RunningJob) wire.Fields {
+func (r registration) arguments(queue, queueID string, running []wire.RunningJob, tasks []wire.Task) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).RunningJobs(wire.RegistrationRunning, running)
+	if r.runsTasks {
+		fields = fields.Tasks(wire.RegistrationTasks, tasks)
+	}
 	return wire.Fields{}.String(wire.AttachArgsQueueName, queue).
 		Struct(wire.AttachArgsRegistration, fields).
 		String(wire.AttachArgsConsumerID, r.consumerID)

@@ -3,6 +3,7 @@ package hqueue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -17,6 +18,8 @@ type Worker struct {
 	subscriber   string
 	handler      Handler
 	registration registration
+	// tasks is nil unless package tasks has started the worker.
+	tasks *worker.Tasks
 	// followsOperator means that the brokers set the concurrency.
 	followsOperator bool
 	// running ends when the drain starts, and life when it is over. Handlers' contexts derive from life.
@@ -42,11 +45,13 @@ type Worker struct {
 }
 
 func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler, options SubscribeOptions) *Worker {
+	tasks, runsTasks := ctx.Value(worker.TasksKey{Queue: q}).(*worker.Tasks)
 	w := &Worker{
 		queue:           q,
 		subscriber:      subscriber,
 		handler:         handler,
-		registration:    newRegistration(subscriber, options, ctx.Value(worker.TasksKey{}) == q),
+		registration:    newRegistration(subscriber, options, runsTasks),
+		tasks:           tasks,
 		followsOperator: options.Concurrency == 0,
 		changed:         make(chan struct{}, 1),
 		done:            make(chan struct{}),
@@ -92,6 +97,9 @@ func (w *Worker) unlock() {
 			w.logGivenUp(action.Job)
 		case worker.ReportBlocked:
 			w.noteBlocked()
+		case worker.ReportStillHung:
+			message, _ := action.Job.Running()
+			go w.logFinal(newMessage(message, action.Job.Partition, action.Job.Attempt()), worker.ErrStillHung, "")
 		}
 	}
 	if !w.isTickDue && w.machine.NeedsTick() {
@@ -140,14 +148,21 @@ func (w *Worker) advance(job *worker.Job, verdict *wire.Verdict) *Message {
 }
 
 func (w *Worker) handle(ctx context.Context, job *worker.Job, message *Message) (verdict wire.Verdict) {
+	limit := w.attemptLimit(job, message)
+	err := limit.check(message)
+	isAtLimit := limit != 0 && message.Attempt == int(limit)
 	hasReturned := false
 	defer func() {
 		value := recover()
 		if !hasReturned {
 			verdict = verdictOfPanic(value)
+			err = errors.New(verdict.Reason)
 		}
-		if verdict.Failure == wire.Failed && ctx.Err() == nil {
-			w.logFailure(message, verdict)
+		if verdict.Failure == wire.Failed && isAtLimit {
+			verdict.Failure = wire.Rejected
+		}
+		if verdict.Failure != 0 && ctx.Err() == nil {
+			w.logFailure(job, message, verdict, err)
 		}
 		if !hasReturned && value == nil {
 			// The handler has called runtime.Goexit, which cannot be stopped.
@@ -155,7 +170,10 @@ func (w *Worker) handle(ctx context.Context, job *worker.Job, message *Message) 
 			go w.runJob(ctx, job, &last)
 		}
 	}()
-	verdict = verdictOf(w.handler(ctx, message))
+	if err == nil {
+		err = w.handler(ctx, message)
+	}
+	verdict = verdictOf(err)
 	hasReturned = true
 	return verdict
 }

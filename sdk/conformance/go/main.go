@@ -19,7 +19,11 @@ import (
 const maxLineBytes = 16 << 20
 
 func main() {
-	if err := run(context.Background(), os.Args[1], os.Args[2:]); err != nil {
+	exitOnError(run(context.Background(), os.Args[1], os.Args[2:]))
+}
+
+func exitOnError(err error) {
+	if err != nil {
 		log.Print(err)
 		say("fatal", hqueue.CodeOf(err))
 		os.Exit(1)
@@ -27,8 +31,11 @@ func main() {
 }
 
 func run(ctx context.Context, command string, arguments []string) error {
-	if command == "calls" {
+	switch command {
+	case "calls":
 		return serveCalls(ctx)
+	case "tasks":
+		return serveTasks(ctx, arguments[0], arguments[1:])
 	}
 	client, err := hqueue.Connect(ctx, hqueue.Config{})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/wire"
 )
 
 const (
@@ -28,7 +29,7 @@ type Config struct {
 	RetryFor time.Duration
 	// Around wraps every task, for tracing and clean-up. It must call run, and should return its error.
 	Around func(ctx context.Context, message *hqueue.Message, run func(context.Context) error) error
-	// Logger gets the worker's warnings, and those of a client that the registry creates. The default is [slog.Default].
+	// Logger gets the worker's warnings and errors, and those of a client that the registry creates. The default is [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -45,7 +46,9 @@ type Registry struct {
 	// calls counts the enqueues and cancels in progress. Close replaces it, so that later ones cannot hold it up.
 	calls *sync.WaitGroup
 	// handlers has an entry for each defined task, which is nil until the task has a handler.
-	handlers  map[string]*handler
+	handlers map[string]*handler
+	// policies has an entry for each handler. It is only appended to, so a copy of the slice can be read without the mutex.
+	policies  []wire.Task
 	recording *Recording
 	// running is set during all of Run, and worker once that has attached.
 	running *running

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
@@ -56,10 +58,12 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 		DrainTimeout: options.DrainTimeout,
 	}
 	maps.Copy(subscription.Options, options.Options)
+	attached := make(chan struct{}, 1)
+	link := r.newLink(attached)
 	var worker *hqueue.Worker
 	err = r.untilAnswered(ctx, func() (err error) {
 		worker, err = withQueue(ctx, r, client, func(queue *hqueue.Queue) (*hqueue.Worker, error) {
-			return queue.StartWorker(context.WithValue(ctx, internal.TasksKey{}, queue), subscriber, r.handle, subscription)
+			return queue.StartWorker(context.WithValue(ctx, internal.TasksKey{Queue: queue}, link), subscriber, r.handle, subscription)
 		})
 		return err
 	})
@@ -76,11 +80,26 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 		_ = worker.Wait()
 		stop()
 	}()
-	if err = r.maintainSchedules(ctx, client.Queue(r.queue), worker); err != nil {
+	if err = r.maintainSchedules(ctx, client.Queue(r.queue), attached); err != nil {
 		stop()
 	}
 	current.drainError = worker.Wait()
 	return errors.Join(err, current.drainError)
+}
+
+// newLink returns what the worker needs of the registry. It signals each attach on the channel, without waiting.
+func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
+	var hasWarned atomic.Bool
+	onAttach := func(knowsTasks bool) {
+		if !knowsTasks && slices.ContainsFunc(r.currentPolicies(), needsNewBroker) && !hasWarned.Swap(true) {
+			r.logger().Warn("hqueue: the broker is older than 0.1.4, so it ignores RetryMin, RetryMax, Timeout, Expires, SkipMissed and Attempts above max-attempts")
+		}
+		select {
+		case attached <- struct{}{}:
+		default:
+		}
+	}
+	return &internal.Tasks{List: r.currentPolicies, Attempts: r.attemptsOf, OnAttach: onAttach, Logger: r.config.Logger}
 }
 
 // drain ends Run, if that is in progress.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
-	"hqueue.invalid/sdk/go/internal/backoff"
 )
 
 const (
@@ -17,55 +16,89 @@ const (
 	maxChecked = 100_000
 	// maxNamed keeps the report to one readable line.
 	maxNamed = 20
-	// checkEvery is well below the shortest interval of a schedule. A check calls no broker.
-	checkEvery = 250 * time.Millisecond
+	// restoreEvery bounds how long a schedule is missing after a truncation or a cancel. A check costs one call for each schedule.
+	restoreEvery = 20 * time.Second
 )
 
-// maintainSchedules declares the schedules, and again after each lost connection, since the queue may have been created anew.
-func (r *Registry) maintainSchedules(ctx context.Context, queue *hqueue.Queue, worker *hqueue.Worker) error {
-	r.mutex.Lock()
-	handlers := maps.Clone(r.handlers)
-	r.mutex.Unlock()
-	err := r.declare(ctx, queue, handlers, false)
-	isForbidden := hqueue.CodeOf(err) == hqueue.CodeForbidden
-	if isForbidden {
-		r.logger().Warn("hqueue: the worker runs without declaring its schedules, because that needs the grant produce:" + r.queue)
-	} else if err != nil {
+// A scheduler keeps the schedules in the code stored, during one call of Run.
+type scheduler struct {
+	registry *Registry
+	queue    *hqueue.Queue
+	// declared holds the tasks whose schedules it has stored at least once.
+	declared    map[string]bool
+	isForbidden bool
+}
+
+// maintainSchedules declares the schedules, and restores missing ones at intervals and after each attach, since the queue may be new.
+func (r *Registry) maintainSchedules(ctx context.Context, queue *hqueue.Queue, attached <-chan struct{}) error {
+	s := scheduler{registry: r, queue: queue, declared: map[string]bool{}}
+	if !s.wait(ctx, attached) {
+		return nil
+	}
+	if err := s.declareAll(ctx); err != nil {
 		return err
 	}
-	r.reportStale(ctx, queue, handlers)
-
-	disconnects := 0
-	for !isForbidden && backoff.Sleep(ctx, checkEvery) {
-		health := worker.Health()
-		if health.State != hqueue.StateActive || health.Disconnects == disconnects {
-			continue
-		}
-		disconnects = health.Disconnects
-		// A stored schedule is kept, because it may be that of a newer version of the code.
-		if err := r.declare(ctx, queue, handlers, true); err != nil {
+	r.reportStale(ctx, queue, r.currentHandlers())
+	for !s.isForbidden && s.wait(ctx, attached) {
+		if err := s.declareAll(ctx); err != nil {
 			r.logger().Warn("hqueue: cannot declare the schedules again", "error", err)
 		}
 	}
 	return nil
 }
 
-func (r *Registry) declare(ctx context.Context, queue *hqueue.Queue, handlers map[string]*handler, keepsPending bool) error {
+func (r *Registry) currentHandlers() map[string]*handler {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	return maps.Clone(r.handlers)
+}
+
+// wait returns true when it is time to declare the schedules, and false if the worker stops.
+func (s *scheduler) wait(ctx context.Context, attached <-chan struct{}) bool {
+	var due <-chan time.Time
+	if len(s.declared) > 0 {
+		due = time.After(restoreEvery)
+	}
+	select {
+	case <-due:
+	case <-attached:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func (s *scheduler) declareAll(ctx context.Context) error {
+	var failures []error
+	handlers := s.registry.currentHandlers()
 	for _, name := range slices.Sorted(maps.Keys(handlers)) {
 		if handlers[name] == nil || handlers[name].schedule == nil {
 			continue
 		}
-		schedule := *handlers[name].schedule
-		schedule.KeepPending = keepsPending
-		err := r.untilAnswered(ctx, func() error {
-			_, err := queue.Put(ctx, schedule)
-			return err
-		})
-		if errors.Is(err, hqueue.ErrClosed) {
+		err := s.registry.untilAnswered(ctx, func() error { return s.declare(ctx, *handlers[name].schedule) })
+		switch {
+		case errors.Is(err, hqueue.ErrClosed):
 			return nil
-		} else if err != nil {
-			return fmt.Errorf("the schedule of task %s: %w", name, err)
+		case hqueue.CodeOf(err) == hqueue.CodeForbidden:
+			s.isForbidden = true
+			s.registry.logger().Warn("hqueue: the worker runs without declaring its schedules, because that needs the grant produce:" + s.registry.queue)
+			return nil
+		case err != nil:
+			failures = append(failures, fmt.Errorf("the schedule of task %s: %w", name, err))
 		}
+	}
+	return errors.Join(failures...)
+}
+
+// declare replaces a stored schedule only the first time. Later, it may be that of a newer version of the code.
+func (s *scheduler) declare(ctx context.Context, schedule hqueue.Put) error {
+	schedule.KeepPending = s.declared[schedule.Topic]
+	receipt, err := s.queue.Put(ctx, schedule)
+	if err != nil {
+		return err
+	}
+	s.declared[schedule.Topic] = true
+	if schedule.KeepPending && !receipt.Duplicate {
+		s.registry.logger().Warn("hqueue: restored a missing schedule; to stop its task, use `hqueue pause --topic`", "task", schedule.Topic)
 	}
 	return nil
 }

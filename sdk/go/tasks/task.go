@@ -35,23 +35,34 @@ func (t *Task[A]) Name() string {
 	return t.name
 }
 
-// HandleOptions say how a worker runs a task.
+// HandleOptions say how a worker runs a task. A field that is zero has no effect.
 type HandleOptions struct {
-	// Attempts lowers the subscription's max-attempts for this task. A failure on the last attempt then counts as a rejection.
-	// If that attempt times out or its worker dies, the next delivery is rejected without running.
+	// Attempts is how often a job may fail or time out, even during an outage. It replaces the subscriber's max-attempts.
 	Attempts int
 	// Cron with TimeZone, or Every, makes [Registry.Run] declare a schedule that runs the task with the zero argument.
 	// They are as in [hqueue.Put].
 	Cron     string
 	TimeZone string
 	Every    time.Duration
+	// SkipMissed skips an occurrence of a schedule if a later one is waiting.
+	SkipMissed bool
+	// RetryMin, RetryMax and Timeout replace the subscriber's retry-min, retry-max and max-run-time. Each is from 1 ms to 365 days.
+	RetryMin time.Duration
+	RetryMax time.Duration
+	Timeout  time.Duration
+	// Expires skips a job that has been due for longer than this when it would start. It has the same range.
+	Expires time.Duration
 }
 
 // Handle sets the function that runs the task's jobs. Its context and result are those of a [hqueue.Handler].
-// Call it before [Registry.Run]. It panics if the task has a handler, or the options are invalid.
+// Call it before [Registry.Run], or the worker has to reconnect. It panics if the task has a handler, or the options are invalid.
 func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, options HandleOptions) {
-	if run == nil || options.Attempts < 0 {
-		panic(fmt.Sprintf("tasks: task %q needs a function, and Attempts must not be negative", t.name))
+	if run == nil {
+		panic(fmt.Sprintf("tasks: task %q needs a function", t.name))
+	}
+	policy, err := policyOf(t.name, options)
+	if err != nil {
+		panic(fmt.Sprintf("tasks: invalid options of task %q: %v", t.name, err))
 	}
 	h := &handler{attempts: options.Attempts, run: func(ctx context.Context, value []byte) error {
 		var argument A
@@ -83,6 +94,7 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		panic(fmt.Sprintf("tasks: task %q already has a handler", t.name))
 	}
 	t.registry.handlers[t.name] = h
+	t.registry.policies = append(t.registry.policies, policy)
 }
 
 // JobOptions say when and in which order a job runs. The fields are as in [hqueue.Put].

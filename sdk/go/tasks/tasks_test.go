@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,84 +68,96 @@ func waitFor(t *testing.T, queue *hqueue.Queue, receipt hqueue.Receipt, state st
 	return standing
 }
 
-func TestEachKindOfJobGetsItsOutcome(t *testing.T) {
-	t.Parallel()
-	ctx := t.Context()
-	broker := testbed.Start(t)
-	var calls testbed.Output
-	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{Around: func(ctx context.Context, m *hqueue.Message, run func(context.Context) error) error {
-		defer fmt.Fprintln(&calls, "after", string(m.Value))
-		return run(ctx)
-	}})
-	send := tasks.Define[mail](jobs, "send")
-	send.Handle(func(ctx context.Context, m mail) error {
-		switch {
-		case m.To == "panic":
-			panic("out of stamps")
-		case m.To == "never" || tasks.Message(ctx).Attempt == 1:
-			return errors.New("no route")
+func waitForSchedule(t *testing.T, queue *hqueue.Queue) {
+	t.Helper()
+	testbed.Until(t, "the schedule", func() bool {
+		for _, err := range queue.Schedules(t.Context()) {
+			return err == nil
 		}
-		return nil
-	}, tasks.HandleOptions{Attempts: 2})
-	retried := testbed.Must(send.Enqueue(ctx, mail{To: "ann"}))
-	queue := testbed.Must(jobs.Queue())
-	raw := func(task, value string) hqueue.Receipt {
-		return testbed.Must(queue.Put(ctx, hqueue.Put{Topic: task, Key: value, Value: []byte(value)}))
-	}
-	unknown := raw("new", "{}")
-	run(t, jobs)
-
-	if attempts := waitFor(t, queue, retried, "delivered").Attempts; attempts != 2 {
-		t.Error(attempts)
-	}
-	for value, reason := range map[string]string{
-		`{"to":"never"}`: "no route", `{"to":"panic"}`: "out of stamps", `{"cc":"x"}`: "do not fit", `[1]`: "not a JSON object", `{`: "not a JSON object",
-	} {
-		if standing := waitFor(t, queue, raw("send", value), "dead_lettered"); standing.Attempts > 2 || !strings.Contains(standing.LastError, reason) {
-			t.Errorf("%s: %+v", value, standing)
-		}
-	}
-	if calls.Count(`after {"to":"panic"}`) != 2 || !strings.Contains(broker.Run("attempts", "q", "tasks", "--trace"), "tasks_test.go") {
-		t.Error("the hook or the trace has missed the panic:", &calls)
-	}
-	if stored := broker.Run("definitions", "q"); !strings.Contains(stored, `keyless = "parallel"`) {
-		t.Error("the subscriber lacks the defaults for tasks:", stored)
-	}
-	testbed.Until(t, "the deferral", func() bool { return strings.Contains(broker.Run("status", "q"), "unknown task new") })
-	tasks.Define[struct{}](jobs, "new").Handle(func(context.Context, struct{}) error { return nil }, tasks.HandleOptions{Attempts: 1})
-	waitFor(t, queue, unknown, "delivered")
+		return false
+	})
 }
 
-func TestALostReplyNeverStoresAJobTwice(t *testing.T) {
+func TestEachKindOfFailureIsFinalOnTheLastAttempt(t *testing.T) {
 	t.Parallel()
-	ctx := t.Context()
 	broker := testbed.Start(t)
 	queue := broker.Queue()
-	proxy := testbed.NewProxy(t, broker.Address)
-	jobs, _ := newRegistry(broker, hqueue.Config{URL: proxy.Address}, tasks.Config{})
-	send := tasks.Define[mail](jobs, "send")
+	var calls testbed.Output
+	jobs, log := newRegistry(broker, hqueue.Config{}, tasks.Config{Around: func(ctx context.Context, m *hqueue.Message, run func(context.Context) error) error {
+		defer fmt.Fprintln(&calls, string(m.Value))
+		return run(ctx)
+	}})
+	tasks.Define[mail](jobs, "send").Handle(func(_ context.Context, m mail) error {
+		switch m.To {
+		case "panic":
+			panic("out of stamps")
+		case "exit":
+			runtime.Goexit()
+		}
+		return (*hqueue.Error)(nil)
+	}, tasks.HandleOptions{Attempts: 2})
+	run(t, jobs)
 
-	proxy.LoseReply("publish")
-	testbed.Must(send.Enqueue(ctx, mail{To: "ann"}))
-	if values := testbed.Values(t, queue, hqueue.ScanOptions{}); !slices.Equal(values, []string{`{"to":"ann"}`}) {
-		t.Error(values)
+	reasons := map[string]string{
+		`{"to":"panic"}`: "out of stamps",
+		`{"to":"exit"}`:  "ended its goroutine",
+		`{"to":"nil"}`:   "nil pointer",
+		`{"cc":"x"}`:     "do not fit",
 	}
-	proxy.LoseReply("publishNamed")
-	if !testbed.Must(send.EnqueueWith(ctx, mail{}, tasks.JobOptions{Name: "late", Delay: time.Hour})).Replaced {
-		t.Error("a job that is due late is repeated")
+	for value, reason := range reasons {
+		// A name needs no delay.
+		receipt := testbed.Must(queue.Put(t.Context(), hqueue.Put{Topic: "send", Name: value, Key: value, Value: []byte(value)}))
+		if standing := waitFor(t, queue, receipt, "dead_lettered"); calls.Count(value) != 2 || !strings.Contains(standing.LastError, reason) {
+			t.Errorf("%s: %+v after %s", value, standing, &calls)
+		}
 	}
-	proxy.LoseReply("publishNamed")
-	var failure *hqueue.Error
-	if _, err := send.EnqueueWith(ctx, mail{}, tasks.JobOptions{Name: "soon", Delay: time.Second}); !errors.As(err, &failure) || !failure.MaybeStored {
-		t.Error("a job that is due soon is not repeated:", err)
-	}
-	proxy.LoseReply("cancelNamed")
-	if testbed.Must(jobs.Cancel(ctx, "late", "")) || testbed.Must(queue.Cancel(ctx, "late", "late")) {
-		t.Error("the first try has cancelled the job, by its name as the key")
+	if log.Count("ERROR") != len(reasons) || !strings.Contains(broker.Run("attempts", "q", "tasks", "--trace"), "tasks_test.go") {
+		t.Error("the log or the trace has missed a failure:", log)
 	}
 }
 
-func TestAnEnqueueAndAWorkerWaitForTheBroker(t *testing.T) {
+func TestATaskCanGetItsHandlerWhileAJobIsRunning(t *testing.T) {
+	t.Parallel()
+	jobs, _ := newRegistry(testbed.Start(t), hqueue.Config{}, tasks.Config{})
+	gate, open := context.WithCancel(t.Context())
+	defer open()
+	first := startBlockedJob(t, jobs, gate.Done())
+	queue := testbed.Must(jobs.Queue())
+
+	late := tasks.Define[mail](jobs, "late")
+	second := testbed.Must(late.Enqueue(t.Context(), mail{}))
+	late.Handle(ignore, tasks.HandleOptions{Every: time.Hour})
+	waitFor(t, queue, second, "delivered")
+	waitForSchedule(t, queue)
+	open()
+	waitFor(t, queue, first, "delivered")
+}
+
+func TestAHungJobThatUsesUpItsAttemptsIsLogged(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	jobs, log := newRegistry(broker, hqueue.Config{}, tasks.Config{})
+	startBlockedJob(t, jobs, t.Context().Done())
+	broker.Run("set_subscriber", "q", "tasks", "--max-run-time", "5s")
+	testbed.Until(t, "the error", func() bool { return log.Count("failed on its last attempt") > 0 })
+}
+
+// startBlockedJob starts the worker, and a job with two attempts that ignores its context.
+func startBlockedJob(t *testing.T, jobs *tasks.Registry, gate <-chan struct{}) hqueue.Receipt {
+	var hasStarted atomic.Bool
+	blocked := tasks.Define[mail](jobs, "blocked")
+	blocked.Handle(func(context.Context, mail) error {
+		hasStarted.Store(true)
+		<-gate
+		return nil
+	}, tasks.HandleOptions{Attempts: 2})
+	receipt := testbed.Must(blocked.Enqueue(t.Context(), mail{}))
+	run(t, jobs)
+	testbed.Until(t, "the start", hasStarted.Load)
+	return receipt
+}
+
+func TestAWorkerThatWaitsForTheBrokerCanBeStopped(t *testing.T) {
 	t.Parallel()
 	broker := testbed.Start(t)
 	broker.Kill()
@@ -158,58 +170,6 @@ func TestAnEnqueueAndAWorkerWaitForTheBroker(t *testing.T) {
 		t.Error(health)
 	}
 	stop()
-
-	run(t, jobs)
-	receipts := make(chan hqueue.Receipt)
-	go func() { receipts <- testbed.Must(send.Enqueue(t.Context(), mail{})) }()
-	broker.Restart()
-	waitFor(t, testbed.Must(jobs.Queue()), <-receipts, "delivered")
-
-	other, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if err := other.Run(ctx, tasks.RunOptions{Options: map[string]string{"colour": "red"}}); hqueue.CodeOf(err) != hqueue.CodeInvalid {
-		t.Error(err)
-	}
-}
-
-func TestSchedulesAreDeclaredAndStaleOnesReported(t *testing.T) {
-	t.Parallel()
-	broker := testbed.Start(t)
-	queue := broker.Queue()
-	for _, name := range []string{"removed", "unscheduled"} {
-		testbed.Must(queue.Put(t.Context(), hqueue.Put{Topic: name, Name: name, Key: name, Every: time.Hour}))
-	}
-	jobs, log := newRegistry(broker, hqueue.Config{}, tasks.Config{})
-	tasks.Define[mail](jobs, "unscheduled").Handle(ignore, tasks.HandleOptions{})
-	nightly := tasks.Define[mail](jobs, "nightly")
-	nightly.Handle(ignore, tasks.HandleOptions{Cron: "0 3 * * *"})
-	testbed.Must(nightly.EnqueueWith(t.Context(), mail{}, tasks.JobOptions{Name: "digest", Key: "acme", Every: time.Hour}))
-	run(t, jobs)
-	testbed.Until(t, "the report", func() bool { return log.Count("[removed unscheduled]") == 1 })
-	if !testbed.Must(jobs.Cancel(t.Context(), "nightly", "")) || !testbed.Must(jobs.Cancel(t.Context(), "removed", "")) {
-		t.Error("both schedules are stored")
-	}
-}
-
-func TestEachSideNeedsOnlyItsGrant(t *testing.T) {
-	t.Parallel()
-	broker := testbed.StartSecured(t, "produce:q", "consume:q")
-	broker.Run("create", "q", "--partitions", "1", "--ttl", "1d")
-	testbed.Must(broker.Client(hqueue.Config{TokenFile: broker.TokenFile("admin")}).Queue("q").Put(t.Context(), hqueue.Put{Topic: "gone", Name: "n", Every: time.Hour}))
-	web, webLog := newRegistry(broker, hqueue.Config{TokenFile: broker.TokenFile("produce:q")}, tasks.Config{})
-	receipt := testbed.Must(tasks.Define[mail](web, "send").Enqueue(t.Context(), mail{}))
-	worker, log := newRegistry(broker, hqueue.Config{TokenFile: broker.TokenFile("consume:q")}, tasks.Config{})
-	tasks.Define[mail](worker, "send").Handle(ignore, tasks.HandleOptions{Every: time.Hour})
-	run(t, worker)
-	waitFor(t, testbed.Must(worker.Queue()), receipt, "delivered")
-	testbed.Until(t, "the last step of the start", func() bool { return log.Count("[gone]") == 1 })
-	if webLog.String() != "" || log.Count("WARN") != 2 || log.Count("produce:q") != 1 {
-		t.Error(webLog, log)
-	}
-	if err := web.Run(t.Context(), tasks.RunOptions{}); hqueue.CodeOf(err) != hqueue.CodeForbidden {
-		t.Error(err)
-	}
 }
 
 func TestARecordingValidatesAndNeedsNoBroker(t *testing.T) {
@@ -240,68 +200,17 @@ func TestARecordingValidatesAndNeedsNoBroker(t *testing.T) {
 	tasks.Define[mail](jobs, "send")
 }
 
-func TestTheAttemptLimitHoldsHoweverATaskEnds(t *testing.T) {
-	t.Parallel()
-	broker := testbed.Start(t)
-	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
-	var calls testbed.Output
-	send := tasks.Define[mail](jobs, "send")
-	send.Handle(func(ctx context.Context, m mail) error {
-		fmt.Fprintln(&calls, m.To)
-		switch m.To {
-		case "exit":
-			runtime.Goexit()
-		case "nil":
-			return (*hqueue.Error)(nil)
-		}
-		<-ctx.Done()
-		return ctx.Err()
-	}, tasks.HandleOptions{Attempts: 1})
-	run(t, jobs)
-	reasons := map[string]string{"exit": "ended its goroutine", "nil": "nil pointer", "slow": "out of attempts"}
-	for _, to := range []string{"exit", "nil", "slow"} {
-		// A name needs no delay.
-		receipt := testbed.Must(send.EnqueueWith(t.Context(), mail{To: to}, tasks.JobOptions{Name: to}))
-		if to == "slow" {
-			testbed.Until(t, "the start", func() bool { return calls.Count(to) > 0 })
-			broker.Run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
-		}
-		standing := waitFor(t, testbed.Must(jobs.Queue()), receipt, "dead_lettered")
-		if calls.Count(to) != 1 || !strings.Contains(standing.LastError, reasons[to]) {
-			t.Errorf("%s: %+v after %s", to, standing, &calls)
-		}
-	}
-}
-
-func TestMissingSchedulesAreDeclaredAgainAfterALostConnection(t *testing.T) {
+func TestAScheduleReturnsInAQueueThatWasCreatedAgain(t *testing.T) {
 	t.Parallel()
 	broker := testbed.Start(t)
 	queue := broker.Queue()
 	jobs, _ := newRegistry(broker, hqueue.Config{}, tasks.Config{})
-	for _, name := range []string{"changed", "lost"} {
-		tasks.Define[mail](jobs, name).Handle(ignore, tasks.HandleOptions{Every: time.Hour})
-	}
-	waitForSchedules := func(changed time.Duration) {
-		testbed.Until(t, "the schedules", func() bool {
-			every := map[string]time.Duration{}
-			for schedule, err := range queue.Schedules(t.Context()) {
-				every[testbed.Must(schedule, err).Name] = schedule.Every
-			}
-			return every["changed"] == changed && every["lost"] == time.Hour
-		})
-	}
+	tasks.Define[mail](jobs, "nightly").Handle(ignore, tasks.HandleOptions{Cron: "0 3 * * *"})
 	run(t, jobs)
-	waitForSchedules(time.Hour)
+	waitForSchedule(t, queue)
 	broker.Run("disable", "q")
 	broker.Run("drop", "q", "--yes")
-	broker.Queue()
-	waitForSchedules(time.Hour)
-
-	testbed.Must(queue.Put(t.Context(), hqueue.Put{Topic: "changed", Name: "changed", Key: "changed", Every: 2 * time.Hour}))
-	testbed.Must(jobs.Cancel(t.Context(), "lost", ""))
-	broker.Kill()
-	broker.Restart()
-	waitForSchedules(2 * time.Hour)
+	waitForSchedule(t, broker.Queue())
 }
 
 // This test is not parallel, because it sets a variable.

@@ -9,6 +9,7 @@ type Attached struct {
 	Warnings    []string
 	Connections int
 	IsWorker    bool
+	KnowsTasks  bool
 }
 
 func (d *decoder) attached() (value Attached) {
@@ -28,6 +29,8 @@ func (d *decoder) attached() (value Attached) {
 			value.Connections = d.i32()
 		case AttachedWorker:
 			value.IsWorker = d.bool()
+		case AttachedKnowsTasks:
+			value.KnowsTasks = d.bool()
 		}
 	})
 	return value
@@ -43,6 +46,9 @@ type Push struct {
 	Attempt   int
 	Ordering  string
 	Messages  []Message
+	// HasPolicy means that the field lastAttempt is present.
+	HasPolicy     bool
+	IsLastAttempt bool
 }
 
 func (d *decoder) push() (value Push) {
@@ -58,6 +64,9 @@ func (d *decoder) push() (value Push) {
 			value.Ordering = d.string()
 		case PushMessages:
 			value.Messages = list(d, (*decoder).message)
+		case PushLastAttempt:
+			value.HasPolicy = true
+			value.IsLastAttempt = d.bool()
 		}
 	})
 	return value

@@ -1,16 +1,20 @@
 package worker
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
+// ErrStillHung is why the retry of a hung job fails without running.
+var ErrStillHung = errors.New("an earlier run of this job was given up and has not returned")
+
 var (
 	stopping    = wire.Verdict{Failure: wire.Busy, Reason: "the consumer is stopping"}
 	conflicting = wire.Verdict{Failure: wire.Busy, Reason: "the handler is still running an earlier push"}
-	stillHung   = wire.Verdict{Failure: wire.Failed, Reason: "an earlier run of this job was given up and has not returned"}
+	stillHung   = wire.Verdict{Failure: wire.Failed, Reason: ErrStillHung.Error()}
 )
 
 // A Job is a push on its way from arrival to its last result. Its messages are divided by three indexes:
@@ -44,9 +48,19 @@ func (job *Job) Attempt() int {
 	return job.push.Attempt
 }
 
-// Running returns the id of the running message, and when the job got its slot.
-func (job *Job) Running() (wire.ID, time.Time) {
-	return job.current().ID, job.since
+// HasPolicy reports whether the broker applies the policy of the job's task.
+func (job *Job) HasPolicy() bool {
+	return job.push.HasPolicy
+}
+
+// IsLastAttempt reports whether the broker has said that a failure is final.
+func (job *Job) IsLastAttempt() bool {
+	return job.push.IsLastAttempt
+}
+
+// Running returns the running message, and when the job got its slot.
+func (job *Job) Running() (*wire.Message, time.Time) {
+	return job.current(), job.since
 }
 
 func (job *Job) current() *wire.Message {

@@ -42,6 +42,8 @@ const (
 	Cancel
 	// ReportBlocked says that hung jobs have taken the last slot.
 	ReportBlocked
+	// ReportStillHung says that the last attempt of the Job has failed with [ErrStillHung].
+	ReportStillHung
 )
 
 // A Machine is the state of one worker.
@@ -118,6 +120,9 @@ func (m *Machine) pushed(s *Stream, push wire.Push, now time.Time) {
 	}
 	m.notePushToOrphans(job, now)
 	if verdict := m.obstacle(job); verdict.Failure != 0 {
+		if verdict == stillHung && job.IsLastAttempt() {
+			m.actions = append(m.actions, Action{Kind: ReportStillHung, Job: job})
+		}
 		m.answer(job, verdict, now)
 		return
 	}

@@ -1,5 +1,25 @@
 package worker
 
-// TasksKey is the context key with which package tasks marks its worker, so that a new subscriber gets the defaults for tasks.
-// The value is the worker's own *hqueue.Queue, because handlers inherit the context and may start other workers with it.
-type TasksKey struct{}
+import (
+	"log/slog"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+// TasksKey is the context key under which package tasks passes a [*Tasks] to its worker.
+type TasksKey struct {
+	// Queue is the worker's own *hqueue.Queue, because handlers inherit the context and may start other workers with it.
+	Queue any
+}
+
+// Tasks links a worker to package tasks. The worker calls the functions without its mutex.
+type Tasks struct {
+	// List returns the tasks that have a handler. It only grows.
+	List func() []wire.Task
+	// Attempts returns a task's own limit, or zero.
+	Attempts func(topic string) int
+	// OnAttach is called after each successful attach.
+	OnAttach func(knowsTasks bool)
+	// Logger gets the final failures. If it is nil, the client's logger does.
+	Logger *slog.Logger
+}

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/tasks"
+)
+
+type argument struct {
+	Script string `json:"script"`
+}
+
+// A service is the state of the command `tasks`.
+type service struct {
+	registry *tasks.Registry
+	declared map[string]*tasks.Task[argument]
+	worker   sync.WaitGroup
+}
+
+func serveTasks(ctx context.Context, queue string, declarations []string) error {
+	slog.SetLogLoggerLevel(slog.LevelWarn)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	s := &service{registry: tasks.New(queue, tasks.Config{}), declared: map[string]*tasks.Task[argument]{}}
+	for _, declaration := range declarations {
+		words := strings.Split(declaration, ",")
+		if err := s.declare(words[0], pairs(words[1:])); err != nil {
+			return err
+		}
+	}
+	for words := range input() {
+		if results, err := s.call(ctx, words[0], words[1:]); err != nil {
+			log.Print(err)
+			say("raise", hqueue.CodeOf(err))
+		} else {
+			say(append([]any{"return"}, results...)...)
+		}
+	}
+	stop()
+	s.worker.Wait()
+	if err := s.registry.Close(); err != nil {
+		return err
+	}
+	say("closed")
+	return nil
+}
+
+func (s *service) declare(name string, options map[string]string) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = fmt.Errorf("%v", value)
+		}
+	}()
+	s.declared[name] = tasks.Define[argument](s.registry, name)
+	if _, isEnqueueOnly := options["enqueue-only"]; isEnqueueOnly {
+		return nil
+	}
+	s.declared[name].Handle(runScript, tasks.HandleOptions{
+		Attempts:   number(options["attempts"]),
+		RetryMin:   milliseconds(options["retry-min"]),
+		RetryMax:   milliseconds(options["retry-max"]),
+		Timeout:    milliseconds(options["timeout"]),
+		Expires:    milliseconds(options["expires"]),
+		SkipMissed: options["missed"] == "skip",
+		Every:      milliseconds(options["every"]),
+	})
+	return nil
+}
+
+func runScript(ctx context.Context, given argument) error {
+	message := *tasks.Message(ctx)
+	message.Value = []byte(cmp.Or(given.Script, message.Topic))
+	return handle(ctx, &message)
+}
+
+func (s *service) call(ctx context.Context, call string, words []string) ([]any, error) {
+	switch call {
+	case "enqueue":
+		_, err := s.declared[words[0]].EnqueueWith(ctx, argument{Script: words[1]}, parseJobOptions(words[2:]))
+		return nil, err
+	case "cancel":
+		wasPending, err := s.registry.Cancel(ctx, words[0], strings.Join(words[1:], ""))
+		return []any{wasPending}, err
+	case "work":
+		s.worker.Go(func() {
+			exitOnError(s.registry.Run(ctx, tasks.RunOptions{Concurrency: number(words[0]), Options: pairs(words[1:])}))
+		})
+		return nil, nil
+	default:
+		return nil, fmt.Errorf("unknown call %s", call)
+	}
+}
+
+func parseJobOptions(words []string) tasks.JobOptions {
+	var headers []string
+	for _, word := range words {
+		if header, isHeader := strings.CutPrefix(word, "header="); isHeader {
+			headers = append(headers, header)
+		}
+	}
+	options := pairs(words)
+	return tasks.JobOptions{
+		Key:         options["key"],
+		Name:        options["name"],
+		Delay:       milliseconds(options["delay"]),
+		Every:       milliseconds(options["every"]),
+		KeepPending: options["if-pending"] == "keep",
+		Headers:     pairs(headers),
+	}
+}
+
+// pairs splits each word NAME=VALUE.
+func pairs(words []string) map[string]string {
+	values := map[string]string{}
+	for _, word := range words {
+		name, value, _ := strings.Cut(word, "=")
+		values[name] = value
+	}
+	return values
+}
+
+func milliseconds(text string) time.Duration {
+	return time.Duration(number(text)) * time.Millisecond
+}

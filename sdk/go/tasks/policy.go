@@ -1,0 +1,57 @@
+package tasks
+
+import (
+	"errors"
+	"math"
+	"time"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+const (
+	// maxPolicyTime is the broker's limit.
+	maxPolicyTime = 365 * 24 * time.Hour
+	// defaultMaxAttempts is the default of the option max-attempts.
+	defaultMaxAttempts = 16
+)
+
+func policyOf(name string, options HandleOptions) (wire.Task, error) {
+	if options.Attempts < 0 {
+		return wire.Task{}, errors.New("the number of Attempts must not be negative")
+	}
+	for _, duration := range []time.Duration{options.RetryMin, options.RetryMax, options.Timeout, options.Expires} {
+		if duration != 0 && (duration < time.Millisecond || duration > maxPolicyTime) {
+			return wire.Task{}, errors.New("RetryMin, RetryMax, Timeout and Expires must be from 1 ms to 365 days")
+		}
+	}
+	if options.RetryMax != 0 && options.RetryMin > options.RetryMax {
+		return wire.Task{}, errors.New("RetryMin must not exceed RetryMax")
+	}
+	return wire.Task{
+		Topic:       name,
+		Attempts:    min(options.Attempts, math.MaxInt32),
+		RetryMinMs:  options.RetryMin.Milliseconds(),
+		RetryMaxMs:  options.RetryMax.Milliseconds(),
+		TimeoutMs:   options.Timeout.Milliseconds(),
+		ExpiresMs:   options.Expires.Milliseconds(),
+		SkipsMissed: options.SkipMissed,
+	}, nil
+}
+
+// needsNewBroker reports whether a policy does more than lower the attempts, which a worker can do by itself.
+func needsNewBroker(policy wire.Task) bool {
+	return policy != wire.Task{Topic: policy.Topic, Attempts: min(policy.Attempts, defaultMaxAttempts)}
+}
+
+func (r *Registry) currentPolicies() []wire.Task {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	return r.policies
+}
+
+func (r *Registry) attemptsOf(name string) int {
+	if h := r.handlerOf(name); h != nil {
+		return h.attempts
+	}
+	return 0
+}
