@@ -3,7 +3,8 @@
 import { once } from "node:events";
 import { connect, type Queue } from "hqueue-sdk";
 import { serveCalls } from "./calls";
-import { code, exit, handle, input, pairs, report, say } from "./events";
+import { code, exit, fatal, handle, headersOf, input, pairs, report, say } from "./events";
+import { serveTasks } from "./tasks";
 
 function keyOf(word: string): string | undefined {
   return word === "-" ? undefined : word;
@@ -11,9 +12,8 @@ function keyOf(word: string): string | undefined {
 
 async function put(queue: Queue): Promise<void> {
   for await (const [topic, key, value, ...words] of input()) {
-    const options = pairs(words);
-    const { idempotency, delay } = Object.fromEntries(options);
-    const headers = Object.fromEntries(pairs(options.filter(([name]) => name === "header").map(([, header]) => header)));
+    const { idempotency, delay } = Object.fromEntries(pairs(words));
+    const headers = headersOf(words);
     try {
       const receipt = await queue.put(topic, value, { key: keyOf(key), headers, idempotencyKey: idempotency, delayMs: Number(delay ?? 0) });
       say(receipt.duplicate ? "duplicate" : "ok", value, receipt.partition, receipt.id);
@@ -46,14 +46,11 @@ async function listen(queue: Queue, subscriber: string, concurrency: string): Pr
 
 async function main([command, queue, ...words]: string[]): Promise<void> {
   if (command === "calls") return serveCalls();
+  if (command === "tasks") return serveTasks(queue, words);
   const commands: Record<string, (queue: Queue, ...words: string[]) => Promise<void>> = { put, produce, scan, listen };
   const client = await connect();
   await commands[command](client.queue(queue), ...words);
   await client.close();
 }
 
-main(process.argv.slice(2)).catch((error) => {
-  console.error(String(error));
-  say("fatal", code(error));
-  exit(1);
-});
+main(process.argv.slice(2)).catch(fatal);

@@ -27,9 +27,21 @@ export function code(error: unknown): string {
   return error instanceof HQueueError && BROKER_CODES.includes(error.code) ? error.code : "CLIENT";
 }
 
+export function fatal(error: unknown): void {
+  console.error(String(error));
+  say("fatal", code(error));
+  exit(1);
+}
+
 /** Splits each word NAME=VALUE. */
 export function pairs(words: string[]): [string, string][] {
   return words.map((word) => [word.slice(0, word.indexOf("=")), word.slice(word.indexOf("=") + 1)]);
+}
+
+/** Collects the words header=NAME=VALUE. */
+export function headersOf(words: string[]): Record<string, string> {
+  const options = pairs(words).filter(([name]) => name === "header");
+  return Object.fromEntries(pairs(options.map(([, header]) => header)));
 }
 
 export function report(value: string, sent: Sent): void {
@@ -39,8 +51,11 @@ export function report(value: string, sent: Sent): void {
   );
 }
 
-export async function handle(message: Message, { signal, stopping }: HandlerContext): Promise<void> {
-  const value = message.text();
+export function handle(message: Message, context: HandlerContext): Promise<void> {
+  return runScript(message.text(), message, context);
+}
+
+export async function runScript(value: string, message: Message, { signal, stopping }: HandlerContext): Promise<void> {
   say("begin", value, message.partition, message.id, message.key, message.attempt);
   const [name, ...steps] = value.split("/");
   const count = handled.get(value) ?? 0;

@@ -14,7 +14,7 @@ export type { Queue } from "./queue";
 export type { ScanOptions } from "./scan";
 export type { Explanation, Lag, Schedule, Standing } from "./status";
 export type { Recording } from "./tasks/recording";
-export type { EnqueueOptions, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./tasks/task";
+export type { DeclaredTask, EnqueueOptions, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./tasks/task";
 export { Tasks, type TasksOptions } from "./tasks/tasks";
 export type { WorkerState } from "./worker/mail";
 export type { Handler, HandlerContext } from "./worker/runner";

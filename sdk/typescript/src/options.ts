@@ -30,6 +30,15 @@ const ENQUEUE: Names<EnqueueOptions> = {
   ...SCHEDULE,
   ...CALL,
 };
+const TASK: Names<TaskOptions<never>> = {
+  attempts: true,
+  retryMinMs: true,
+  retryMaxMs: true,
+  timeoutMs: true,
+  expiresMs: true,
+  missed: true,
+  parse: true,
+};
 const CLIENT: Names<ClientOptions> = {
   url: true,
   tls: true,
@@ -60,7 +69,7 @@ const KNOWN = {
   schedules: CALL,
   send: { key: true, headers: true, partition: true, ...CALL } satisfies Names<MessageOptions>,
   subscribe: { ...WORKER, ...FILTER, start: true } satisfies Names<SubscribeOptions>,
-  task: { attempts: true, parse: true, ...SCHEDULE } satisfies Names<TaskOptions<never> & ScheduleOptions>,
+  task: { ...TASK, ...SCHEDULE },
   tls: { caFile: true, certFile: true, keyFile: true } satisfies Names<TlsOptions>,
 };
 

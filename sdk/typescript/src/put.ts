@@ -25,7 +25,7 @@ export interface PutOptions extends MessageOptions {
   delayMs?: number | undefined;
   /** Holds the message until this time. */
   deliverAt?: Date | undefined;
-  /** Names a delayed put or a schedule. At most one put per key and name is pending. */
+  /** Names a delayed put or a schedule. At most one put per key and name is pending. Without a time, it is due at once. */
   name?: string | undefined;
   /** What happens to a pending put with the same key and name. By default it is replaced. */
   ifPending?: "replace" | "keep" | undefined;
@@ -87,12 +87,12 @@ export function encodePut(queue: string, topic: string, value: Data, options: Pu
   return { method: "publishNamed", args: checkSize(args.finish()), isRepeatable: false };
 }
 
-function dueTime({ delayMs, deliverAt, name }: PutOptions): { delayMs?: number; deliverAtMs?: number } {
+function dueTime({ delayMs, deliverAt, name, cron, everyMs }: PutOptions): { delayMs?: number; deliverAtMs?: number } {
   if (delayMs !== undefined && deliverAt !== undefined) throw new TypeError("delayMs and deliverAt cannot be combined");
   // Zero means "absent" on the wire. A name would be refused, and an interval would start one period later.
   const least = name === undefined ? 0 : 1;
   if (delayMs !== undefined) return { delayMs: Math.max(least, Math.ceil(checkNumber("delayMs", delayMs, 0))) };
-  if (deliverAt === undefined) return {};
+  if (deliverAt === undefined) return name !== undefined && (cron ?? everyMs) === undefined ? { delayMs: least } : {};
   if (!Number.isFinite(deliverAt?.getTime?.())) throw new TypeError("deliverAt must be a valid Date");
   return { deliverAtMs: Math.max(least, deliverAt.getTime()) };
 }
@@ -104,8 +104,6 @@ function encodeNaming(options: PutOptions): Buffer | undefined {
     return undefined;
   }
   if ((options.partition ?? options.idempotencyKey) !== undefined) throw new TypeError("a name excludes partition and idempotencyKey");
-  if ((options.delayMs ?? options.deliverAt ?? cron ?? everyMs) === undefined)
-    throw new TypeError("a name needs delayMs, deliverAt, cron or everyMs");
   if (ifPending !== undefined && ifPending !== "replace" && ifPending !== "keep")
     throw new TypeError('ifPending must be "replace" or "keep"');
   if (timeZone !== undefined && cron === undefined) throw new TypeError("timeZone needs cron");

@@ -21,7 +21,8 @@ function setUp(concurrency: number) {
       actions.push(`offer ${id} from ${from}`);
     },
     seal: (slot) => starts.seal(slot),
-    abandon: (_slot, _partition, id) => actions.push(`abandon ${id}`),
+    abandon: (_slot, _push, id) => actions.push(`abandon ${id}`),
+    refused: () => undefined,
   });
   const open = (time = 0) => {
     const lane = new Lane(1000, time);

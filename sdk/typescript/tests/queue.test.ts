@@ -31,7 +31,7 @@ test("named puts and schedules are replaced, kept, explained, listed and cancell
 
 test("invalid arguments are refused without a broker", async () => {
   const queue = new Client(`127.0.0.1:${await freePort()}`).queue("q");
-  for (const options of [{ name: "n" }, { cron: "* * * * *" }, { delayMs: 1, deliverAt: new Date() }, { deliverAt: new Date(NaN) }]) {
+  for (const options of [{ cron: "* * * * *" }, { delayMs: 1, deliverAt: new Date() }, { deliverAt: new Date(NaN) }]) {
     await assert.rejects(queue.put("t", "", options), TypeError);
   }
   await assert.rejects(queue.put("t", "", { delayMs: NaN }), RangeError);

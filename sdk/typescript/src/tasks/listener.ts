@@ -2,13 +2,13 @@
 
 import { Busy, describe, Reject } from "../errors";
 import { timestampOf } from "../id";
-import type { Log } from "../log";
 import type { Message } from "../message";
 import type { Handler } from "../worker/runner";
+import type { Policy } from "./policy";
 import type { ScheduleOptions, TaskContext, TaskHook } from "./task";
 
 export interface Definition {
-  readonly attempts: number | undefined;
+  readonly policy: Policy;
   readonly schedule: ScheduleOptions | undefined;
   run(args: object, context: TaskContext): unknown;
 }
@@ -30,6 +30,7 @@ export function encodeArguments(task: string, args: unknown): string {
 }
 
 function decodeArguments(message: Message): object {
+  if (message.value.length === 0) return {};
   let args: unknown;
   try {
     args = message.json();
@@ -40,22 +41,15 @@ function decodeArguments(message: Message): object {
   return args;
 }
 
-export function listener(definitions: ReadonlyMap<string, Definition>, around: TaskHook | undefined, log: Log): Handler {
+export function listener(definitions: ReadonlyMap<string, Definition>, around: TaskHook | undefined): Handler {
   return async (message, handlerContext) => {
     const definition = definitions.get(message.topic);
     if (!definition) {
-      // Deferring by its age makes a large backlog of such jobs come back less and less often.
+      // Only a broker up to 0.1.3 sends such a job. Deferring it by its age makes a large backlog come back less and less often.
       const ageMs = Date.now() - timestampOf(message.id);
       throw new Busy(`unknown task ${message.topic}`, { retryAfterMs: Math.min(Math.max(ageMs, MIN_DEFER_MS), MAX_DEFER_MS) });
     }
     const args = decodeArguments(message);
-    const { attempts = Infinity } = definition;
-    if (message.attempt > attempts) {
-      // The last attempt could not reject the job, because it timed out or its worker died.
-      const reason = `task ${message.topic} is out of attempts: its limit is ${attempts}`;
-      log.write("warn", `${reason}, id ${message.id}`);
-      throw new Reject(reason);
-    }
     const context: TaskContext = {
       message,
       stopping: handlerContext.stopping,
@@ -64,12 +58,6 @@ export function listener(definitions: ReadonlyMap<string, Definition>, around: T
       },
     };
     const run = async () => void (await definition.run(args, context));
-    try {
-      await (around ? around(context, run) : run());
-    } catch (error) {
-      if (error instanceof Busy || error instanceof Reject || message.attempt < attempts) throw error;
-      log.write("warn", `task ${message.topic} failed on its last attempt, id ${message.id}: ${describe(error)}`);
-      throw new Reject(describe(error), { cause: error });
-    }
+    await (around ? around(context, run) : run());
   };
 }

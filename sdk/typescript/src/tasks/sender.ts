@@ -106,5 +106,5 @@ export class Sender {
 function repeatableForMs({ name, cron, everyMs, delayMs, deliverAt }: EnqueueOptions): number {
   if (name === undefined || (cron ?? everyMs) !== undefined) return Infinity;
   // A try can reach the broker late, and the clocks can differ. One call timeout is the margin for both.
-  return (delayMs ?? Number(deliverAt) - Date.now()) - DEFAULT_TIMEOUT_MS;
+  return (deliverAt ? Number(deliverAt) - Date.now() : (delayMs ?? 0)) - DEFAULT_TIMEOUT_MS;
 }

@@ -3,9 +3,9 @@
 import { describe, hasCode, HQueueError, isRefusal } from "../errors";
 import type { Log } from "../log";
 import type { Queue } from "../queue";
-import { backoffMs, now, sleep } from "../time";
-import type { Worker } from "../worker/worker";
+import { abortable, backoffMs, now, sleep } from "../time";
 import type { Definition } from "./listener";
+import type { ScheduleOptions } from "./task";
 
 /** How often a worker logs that it is still waiting. */
 const REPEAT_MS = 30_000;
@@ -13,13 +13,18 @@ const REPEAT_MS = 30_000;
 const MAX_CHECKED = 100_000;
 /** Keeps the report to one readable line. */
 const MAX_NAMED = 20;
-/** Well below the shortest interval of a schedule. A check calls no broker. */
-const CHECK_MS = 250;
+/** Bounds how long a schedule is missing after a truncation or a cancel. A check costs one call for each schedule. */
+const RESTORE_MS = 20_000;
 
 export class Startup {
   readonly #queue: Queue;
   readonly #log: Log;
   readonly #signal: AbortSignal;
+  /** The tasks whose schedules this worker has stored at least once. */
+  readonly #declared = new Set<string>();
+  #isForbidden = false;
+  #isCheckDue = false;
+  #wake: (() => void) | undefined;
 
   constructor(queue: Queue, log: Log, signal: AbortSignal) {
     this.#queue = queue;
@@ -35,6 +40,7 @@ export class Startup {
         return await call();
       } catch (error) {
         if (!(error instanceof HQueueError) || isRefusal(error)) throw error;
+        this.#signal.throwIfAborted();
         if (now() >= quietUntil) {
           quietUntil = now() + REPEAT_MS;
           this.#log.write("warn", `the worker of queue ${this.#queue.name} is waiting for the broker: ${error.message}`);
@@ -44,48 +50,67 @@ export class Startup {
     }
   }
 
-  /** Returns false if the grants do not allow it. */
-  async declareSchedules(definitions: ReadonlyMap<string, Definition>): Promise<boolean> {
-    try {
-      await this.#declare(definitions, "replace");
-      return true;
-    } catch (error) {
-      if (!hasCode(error, "FORBIDDEN")) throw error;
-      const names = [...definitions.keys()].filter((name) => definitions.get(name)?.schedule).join(", ");
-      this.#log.write(
-        "warn",
-        `the worker runs without declaring its schedules (${names}), because that needs the grant produce:${this.#queue.name}`,
-      );
-      return false;
-    }
+  /** Makes `restoreSchedules` check now, since the queue may be new. */
+  noteAttach(): void {
+    this.#isCheckDue = true;
+    this.#wake?.();
   }
 
-  /** Declares them again after each lost connection, since the queue may have been created anew. It ends only by being stopped. */
-  async restoreSchedules(definitions: ReadonlyMap<string, Definition>, worker: Worker): Promise<never> {
-    let disconnects = 0;
-    for (;;) {
-      await sleep(CHECK_MS, this.#signal);
-      if (worker.state !== "ACTIVE" || worker.disconnects === disconnects) continue;
-      disconnects = worker.disconnects;
+  /** With `onFailure`, a schedule that the broker refuses does not hold up the others. */
+  async declareSchedules(definitions: ReadonlyMap<string, Definition>, onFailure?: (error: unknown) => void): Promise<void> {
+    this.#isCheckDue = false;
+    for (const [name, { schedule }] of definitions) {
+      if (!schedule) continue;
       try {
-        // A stored schedule is kept, because it may be that of a newer version of the code.
-        await this.#declare(definitions, "keep");
+        await this.#declare(name, schedule);
       } catch (error) {
         if (this.#signal.aborted || hasCode(error, "CLOSED")) throw error;
-        this.#log.write("warn", `cannot declare the schedules of queue ${this.#queue.name} again: ${describe(error)}`);
+        if (hasCode(error, "FORBIDDEN")) return this.#noteForbidden(definitions);
+        if (!onFailure) throw error;
+        onFailure(error);
       }
     }
   }
 
-  async #declare(definitions: ReadonlyMap<string, Definition>, ifPending: "replace" | "keep"): Promise<void> {
-    for (const [name, { schedule }] of definitions) {
-      if (!schedule) continue;
-      await this.patiently(() => this.#queue.put(name, "{}", { ...schedule, name, key: name, ifPending, signal: this.#signal }));
+  /** Declares the missing schedules after each attach and at intervals, until the worker is stopped or lacks the grant. */
+  async restoreSchedules(definitions: ReadonlyMap<string, Definition>): Promise<void> {
+    while (!this.#isForbidden) {
+      if (!this.#isCheckDue) await this.#untilCheckIsDue();
+      await this.declareSchedules(definitions, (error) => {
+        this.#log.write("warn", `cannot declare the schedules of queue ${this.#queue.name} again: ${describe(error)}`);
+      });
     }
   }
 
+  async #untilCheckIsDue(): Promise<void> {
+    let timer: NodeJS.Timeout | undefined;
+    const due = new Promise<void>((resolve) => {
+      this.#wake = resolve;
+      if (this.#declared.size > 0) timer = setTimeout(resolve, RESTORE_MS);
+    });
+    await abortable(due, this.#signal).finally(() => clearTimeout(timer));
+  }
+
+  /** Replaces a stored schedule only the first time. Later, it may be that of a newer version of the code. */
+  async #declare(name: string, schedule: ScheduleOptions): Promise<void> {
+    const queue = this.#queue;
+    const ifPending = this.#declared.has(name) ? "keep" : "replace";
+    const receipt = await this.patiently(() => queue.put(name, "{}", { ...schedule, name, key: name, ifPending, signal: this.#signal }));
+    this.#declared.add(name);
+    if (ifPending === "keep" && !receipt.duplicate) {
+      this.#log.write("warn", `restored the schedule of task ${name} in queue ${queue.name}. To stop it, use \`hqueue pause --topic\``);
+    }
+  }
+
+  #noteForbidden(definitions: ReadonlyMap<string, Definition>): void {
+    this.#isForbidden = true;
+    const names = [...definitions.keys()].filter((name) => definitions.get(name)?.schedule).join(", ");
+    const grant = `produce:${this.#queue.name}`;
+    this.#log.write("warn", `the worker runs without declaring its schedules (${names}), because that needs the grant ${grant}`);
+  }
+
   /** Deletes nothing, because a newer version of the code may be running beside this one. */
-  async reportStaleSchedules(definitions: ReadonlyMap<string, Definition>): Promise<void> {
+  async reportStaleSchedules(definitions: ReadonlyMap<string, Definition>, names: ReadonlySet<string>): Promise<void> {
     const queue = this.#queue.name;
     const stale = new Set<string>();
     let checked = 0;
@@ -93,7 +118,7 @@ export class Startup {
       for await (const { topic, name, key } of this.#queue.schedules({ signal: this.#signal })) {
         const definition = definitions.get(topic);
         // A schedule with another name or key was made at run time, for example for one customer.
-        if (!definition || (name === topic && key === topic && !definition.schedule)) stale.add(topic);
+        if (!names.has(topic) || (name === topic && key === topic && definition && !definition.schedule)) stale.add(topic);
         checked += 1;
         if (checked === MAX_CHECKED) break;
       }

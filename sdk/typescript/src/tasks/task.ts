@@ -16,8 +16,18 @@ export type TaskHandler<Args, Result = unknown> = (args: Args, context: TaskCont
 export type TaskHook = (context: TaskContext, run: () => Promise<void>) => unknown;
 
 export interface TaskOptions<Args> {
-  /** Makes a failure final after this many attempts, also if they time out or crash. It can only lower the subscriber's `max-attempts`. */
+  /** How often a job may fail or time out, even during an outage. It replaces the subscriber's `max-attempts`. */
   attempts?: number | undefined;
+  /** Replaces the subscriber's `retry-min`. Each time here is from 1 ms to 365 days. */
+  retryMinMs?: number | undefined;
+  /** Replaces the subscriber's `retry-max`. */
+  retryMaxMs?: number | undefined;
+  /** Replaces the subscriber's `max-run-time`. */
+  timeoutMs?: number | undefined;
+  /** Skips a job that has been due for longer than this when it would start. */
+  expiresMs?: number | undefined;
+  /** Whether to run an occurrence of a schedule if a later one is waiting. By default `run`. */
+  missed?: "run" | "skip" | undefined;
   /** Checks a job's JSON object before the handler gets it, for example with a Zod schema. If it throws, the attempt fails. */
   parse?: ((value: unknown) => Args) | undefined;
 }
@@ -28,11 +38,15 @@ export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
 /** Without a key, a job with a name uses that as its key, and any other job runs in parallel with the rest of its task. */
 export type EnqueueOptions = Omit<PutOptions, "partition" | "idempotencyKey">;
 
-export interface Task<Args, Result = unknown> {
+/** A task that can be enqueued. Its handler may be in another program. */
+export interface DeclaredTask<Args> {
   /** The topic of its jobs. */
   readonly name: string;
   /** Stores a job durably, and retries while the broker is unreachable. The arguments must be a JSON object. */
   enqueue(args: Args, options?: EnqueueOptions): Promise<Receipt>;
+}
+
+export interface Task<Args, Result = unknown> extends DeclaredTask<Args> {
   /** Runs the handler here, without a broker and without the hook. This is for unit tests. */
   call(args: Args, context?: Partial<TaskContext>): Promise<Awaited<Result>>;
 }

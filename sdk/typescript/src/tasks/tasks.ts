@@ -1,6 +1,6 @@
 // The task layer: named functions that run as jobs. It reaches the brokers only through `Client`, `Queue` and `Worker`.
 
-import { checkInteger, checkText } from "../check";
+import { checkText } from "../check";
 import { Client, type QueueOptions } from "../client";
 import { hasCode } from "../errors";
 import { Log, type Logger } from "../log";
@@ -12,13 +12,15 @@ import type { Queue } from "../queue";
 import { ignorable } from "../time";
 import { decode } from "../wire/reader";
 import type { WorkerState } from "../worker/mail";
-import { RUNS_TASKS, type WorkerOptions } from "../worker/subscription";
+import type { WorkerOptions } from "../worker/subscription";
+import { type TaskLink, TASKS } from "../worker/tasks";
 import type { Worker } from "../worker/worker";
 import { type Definition, encodeArguments, listener } from "./listener";
+import { IGNORED_POLICIES, policyOf } from "./policy";
 import { Recorder, type Recording } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
-import type { ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
+import type { DeclaredTask, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
 
 /** `partitions` and `ttlMs` apply if the queue has to be created. */
 export interface TasksOptions extends QueueOptions {
@@ -27,7 +29,7 @@ export interface TasksOptions extends QueueOptions {
   /** How long an enqueue or a cancel may take, including its retries, up to 60 s. By default 30 s. */
   timeoutMs?: number | undefined;
   around?: TaskHook | undefined;
-  /** Gets the warnings of the task layer, and of the client that it creates. By default `console`. */
+  /** Gets the warnings and errors of the task layer, and of the client that it creates. By default `console`. */
   logger?: Logger | undefined;
 }
 
@@ -39,11 +41,14 @@ export class Tasks {
   readonly #options: TasksOptions;
   readonly #log: Log;
   readonly #sender: Sender;
+  /** Every task. Those with a handler also have a definition. */
+  readonly #names = new Set<string>();
   readonly #definitions = new Map<string, Definition>();
   #ownClient: Client | undefined;
   #recorder: Recorder | undefined;
   #running: { stop: AbortController; done: Promise<void> } | undefined;
   #worker: Worker | undefined;
+  #link: TaskLink | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(queue: string, options: TasksOptions = {}) {
@@ -71,19 +76,30 @@ export class Tasks {
   ): Task<Args, Result> {
     const given: TaskOptions<Args> & ScheduleOptions = options ?? {};
     checkOptions("task", given);
-    const { attempts, parse = (value: unknown) => value as Args, cron, timeZone, everyMs } = given;
+    const { parse = (value: unknown) => value as Args, cron, timeZone, everyMs } = given;
     const schedule = (cron ?? timeZone ?? everyMs) === undefined ? undefined : { cron, timeZone, everyMs };
     // An invalid name or schedule fails here, and not when the worker starts.
     encodePut("", name, "", schedule ? { ...schedule, name } : {});
-    if (attempts !== undefined) checkInteger("attempts", attempts, 1);
+    const policy = policyOf(name, given);
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-    if (this.#definitions.has(name)) throw new TypeError(`there are two tasks named ${name}`);
-    this.#definitions.set(name, { attempts, schedule, run: (args, context) => handler(parse(args), context) });
+    const declared = this.declare<Args>(name);
+    this.#definitions.set(name, { policy, schedule, run: (args, context) => handler(parse(args), context) });
+    this.#link?.add?.(policy.encoded);
+    return {
+      ...declared,
+      call: async (args, context): Promise<Awaited<Result>> => await handler(args, { ...directContext(name), ...context }),
+    };
+  }
+
+  /** Declares a task that this program only enqueues. Its worker gets none of those jobs. */
+  declare<Args extends object | void = void>(name: string): DeclaredTask<Args> {
+    encodePut("", name, "", {});
+    if (this.#names.has(name)) throw new TypeError(`there are two tasks named ${name}`);
+    this.#names.add(name);
     return {
       name,
       enqueue: async (args, put = {}) =>
         (this.#recorder ?? this.#sender).put(name, encodeArguments(name, args), checkOptions("enqueue", put)),
-      call: async (args, context): Promise<Awaited<Result>> => await handler(args, { ...directContext(name), ...context }),
     };
   }
 
@@ -110,6 +126,7 @@ export class Tasks {
       options.signal?.removeEventListener("abort", abort);
       this.#running = undefined;
       this.#worker = undefined;
+      this.#link = undefined;
     }
   }
 
@@ -148,23 +165,41 @@ export class Tasks {
     await worker?.closed;
   }
 
+  #newLink(startup: Startup): TaskLink {
+    const policies = () => [...this.#definitions.values()].map(({ policy }) => policy);
+    let hasWarned = false;
+    return {
+      log: this.#options.logger && this.#log,
+      list: () => policies().map(({ encoded }) => encoded),
+      attemptsOf: (topic) => this.#definitions.get(topic)?.policy.attempts,
+      onAttach: (knowsTasks) => {
+        startup.noteAttach();
+        if (knowsTasks || hasWarned || !policies().some(({ needsNewBroker }) => needsNewBroker)) return;
+        hasWarned = true;
+        this.#log.write("warn", IGNORED_POLICIES);
+      },
+    };
+  }
+
   async #serve(options: WorkerOptions, stop: AbortController): Promise<void> {
     const { signal } = stop;
     const client = this.#client();
     const startup = new Startup(client.queue(this.#queueName), this.#log, signal);
-    const handler = listener(this.#definitions, this.#options.around, this.#log);
+    const handler = listener(this.#definitions, this.#options.around);
+    this.#link = this.#newLink(startup);
     const { concurrency, drainTimeoutMs } = options;
     const settings = { ordering: "key", ...options.options };
-    const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: settings, [RUNS_TASKS]: true };
+    const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: settings, [TASKS]: this.#link };
     try {
       const subscribe = (queue: Queue) => queue.subscribe(SUBSCRIBER, handler, subscription);
       const worker = await startup.patiently(() => this.#sender.withQueue(client, { signal }, subscribe));
       this.#worker = worker;
       // Closing the client also ends the worker.
       void ignorable(worker.closed.finally(() => stop.abort()));
-      const mayDeclare = await startup.declareSchedules(this.#definitions);
-      await startup.reportStaleSchedules(this.#definitions);
-      await (mayDeclare ? startup.restoreSchedules(this.#definitions, worker) : worker.closed);
+      await startup.declareSchedules(this.#definitions);
+      await startup.reportStaleSchedules(this.#definitions, this.#names);
+      await startup.restoreSchedules(this.#definitions);
+      await worker.closed;
     } catch (error) {
       const isStopped = (signal.aborted && error === signal.reason) || (this.#worker && hasCode(error, "CLOSED"));
       const drained = this.#worker?.close();

@@ -18,6 +18,8 @@ export interface Attachment {
   /** The TAttached. */
   reply: Struct;
   registered: NamedJob[];
+  /** How many tasks the registration has named. */
+  taskCount: number;
   sentAt: number;
 }
 
@@ -64,12 +66,14 @@ export class Attacher {
   }
 
   async #register(connection: Connection, timeoutMs: number): Promise<Attachment> {
-    const { queue, method, consumerId } = this.#subscription;
+    const { queue, method, consumerId, tasks } = this.#subscription;
     const registered = this.#jobsToName();
     const registration = new Writer()
       .raw(this.#subscription.registration)
       .data(F.REGISTRATION_QUEUE_ID, this.#queueId)
       .structs(F.REGISTRATION_RUNNING, registered.map(encodeJob));
+    if (tasks) registration.structs(F.REGISTRATION_TASKS, tasks);
+    const taskCount = tasks?.length ?? 0;
     const args = new Writer()
       .data(F.ATTACH_ARGS_QUEUE_NAME, queue)
       .struct(F.ATTACH_ARGS_REGISTRATION, registration.finish())
@@ -78,7 +82,7 @@ export class Attacher {
     const reply = resultOf(await connection.call(method, args.finish(), sentAt + timeoutMs));
     if (!reply.bool(F.ATTACHED_WORKER)) throw tooOld(connection.address);
     this.#queueId = reply.text(F.ATTACHED_QUEUE_ID) ?? this.#queueId;
-    return { connection, reply, registered, sentAt };
+    return { connection, reply, registered, taskCount, sentAt };
   }
 }
 

@@ -6,6 +6,7 @@ import * as F from "../fields";
 import { Brokers } from "../net/brokers";
 import { afterTimeout, now } from "../time";
 import { Attacher, type Attachment } from "./attacher";
+import { lastAttemptOf } from "./frames";
 import { Health } from "./health";
 import { Machine } from "./machine";
 import { type Hiring, type ToApplication, toPlain, type ToStreams } from "./mail";
@@ -25,7 +26,7 @@ export class Driver {
   readonly #health: Health;
   readonly #machine: Machine;
   readonly #owners: Owners;
-  #phase: "starting" | "running" | "draining" | "stopped" = "starting";
+  #phase: "starting" | "running" | "draining" | "givingUp" | "stopped" = "starting";
   #ticker: NodeJS.Timeout | undefined;
   #isFlushScheduled = false;
   #cancelDrainTimeout: (() => void) | undefined;
@@ -40,7 +41,7 @@ export class Driver {
     lost: (stream, error) => {
       this.#owners.remove(stream);
       this.#machine.lost(stream.lane, now());
-      if (this.#phase === "running") this.#health.lost(stream.connection.address, error);
+      if (this.#phase === "running" && !this.#isOutdated(stream)) this.#health.lost(stream.connection.address, error);
       this.#review();
     },
   };
@@ -55,10 +56,10 @@ export class Driver {
     this.#machine = new Machine(subscription.concurrency, {
       offer: (slot, push, from, startBy) => this.#offer(slot, push, from, startBy),
       seal: (slot) => this.#starts.seal(slot),
-      abandon: (slot, partition, id, runningMs) => {
-        const why = `a job was given up after ${(runningMs / 1000).toFixed(1)} s: partition ${partition}, id ${id}`;
-        this.#health.log("warn", why);
-        this.#post({ kind: "abandon", slot, why });
+      abandon: (slot, push, id, runningMs) => this.#abandon(slot, push, id, runningMs),
+      refused: (push, why) => {
+        const job = lastAttemptOf(push, 0);
+        if (job) this.#post({ kind: "failedForGood", job, why });
       },
     });
     this.#owners = new Owners(brokers, new Attacher(brokers, subscription, jobsToName), {
@@ -76,7 +77,8 @@ export class Driver {
     this.#port.on("message", (mail: ToStreams) => {
       if (mail.kind === "drain") return this.#drain();
       if (mail.kind === "giveUp") return this.#giveUp();
-      this.#machine.finished(mail.slot, mail.consumed, mail.failure, now());
+      if (mail.kind === "addTask") this.#subscription.tasks?.push(mail.task);
+      else this.#machine.finished(mail.slot, mail.consumed, mail.failure, now());
       this.#scheduleFlush();
     });
     this.#port.on("close", () => this.#stop());
@@ -94,6 +96,21 @@ export class Driver {
     this.#port.postMessage({ kind: "offer", slot, push: buffer, from, startBy } satisfies ToApplication, [buffer]);
   }
 
+  #abandon(slot: number, push: Push, id: string, runningMs: number): void {
+    const what = `a job was given up after ${(runningMs / 1000).toFixed(1)} s`;
+    const why = `${what}: partition ${push.partition}, id ${id}`;
+    const job = lastAttemptOf(push, push.ids.indexOf(id));
+    // A job that a drain leaves unfinished is delivered again.
+    if (job && this.#phase !== "givingUp") this.#post({ kind: "failedForGood", job, why: what });
+    else this.#health.log("warn", why);
+    this.#post({ kind: "abandon", slot, why });
+  }
+
+  /** A broker learns the tasks only in an attach, so a stream that lacks one is closed and opened again. */
+  #isOutdated(stream: Stream): boolean {
+    return stream.taskCount < (this.#subscription.tasks?.length ?? 0);
+  }
+
   #open(stream: Stream, { reply, registered }: Attachment): void {
     if (this.#phase === "stopped") {
       // Without `detach`, the broker would take this for a crash.
@@ -101,13 +118,12 @@ export class Driver {
       stream.flush();
       return stream.connection.close();
     }
-    const isFirst = this.#phase === "starting";
-    if (isFirst) this.#phase = "running";
+    if (this.#phase === "starting") this.#phase = "running";
     this.#health.attached(reply.texts(F.ATTACHED_WARNINGS));
     this.#machine.opened(stream.lane, registered, now());
     this.#followConcurrency(reply.number(F.ATTACHED_CONNECTIONS));
     this.#review();
-    if (isFirst) this.#post({ kind: "started" });
+    this.#post({ kind: "attached", knowsTasks: reply.bool(F.ATTACHED_KNOWS_TASKS) });
     stream.start(this.#streamEvents);
   }
 
@@ -133,7 +149,10 @@ export class Driver {
     setImmediate(() => {
       this.#isFlushScheduled = false;
       if (this.#phase === "stopped") return;
-      for (const stream of this.#owners.streams) stream.flush();
+      for (const stream of this.#owners.streams) {
+        stream.flush();
+        if (this.#phase === "running" && this.#isOutdated(stream)) stream.connection.close();
+      }
       if (this.#phase === "draining" && this.#owners.streams.size === 0 && this.#machine.isIdle(now())) return this.#stop();
       if (this.#machine.needsTicks) this.#ticker ??= setTimeout(() => this.#tick(), TICK_MS);
     });
@@ -155,6 +174,7 @@ export class Driver {
 
   #giveUp(): void {
     if (this.#phase !== "draining") return;
+    this.#phase = "givingUp";
     const isIdle = this.#machine.isIdle(now());
     this.#machine.giveUp(now());
     this.#stop(isIdle ? undefined : new HQueueError("TIMEOUT", `the drain of ${this.#subscription.label} left jobs unfinished`));

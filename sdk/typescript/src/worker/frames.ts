@@ -3,8 +3,9 @@
 import * as F from "../fields";
 import { decodeId, encodeId } from "../id";
 import { KEY_HEADER } from "../message";
-import type { Struct } from "../wire/reader";
+import { decode, type Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
+import type { FailedJob } from "./mail";
 import type { ConsumerFrame, NamedJob, Push, Result } from "./push";
 
 /** Half of the broker's limit for a frame. Many stack traces at once could exceed that. */
@@ -23,6 +24,14 @@ export function decodePush(push: Struct): Push {
     keys: ordering === "key" ? messages.map(keyOf) : [],
     encoded: push.encoded(),
   };
+}
+
+/** Describes a message of the push if this is its last attempt. */
+export function lastAttemptOf(push: Push, index: number): FailedJob | undefined {
+  const decoded = decode(Buffer.from(push.encoded));
+  if (!decoded.bool(F.PUSH_LAST_ATTEMPT)) return undefined;
+  const topic = decoded.structs(F.PUSH_MESSAGES)[index]?.text(F.MESSAGE_TOPIC) ?? "";
+  return { topic, partition: push.partition, id: push.ids[index] ?? "" };
 }
 
 export function encodeJob(job: NamedJob): Buffer {

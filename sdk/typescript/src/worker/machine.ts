@@ -20,7 +20,9 @@ export interface Handlers {
   /** Atomically keeps further messages from starting, and returns the index after the last one that has started. */
   seal(slot: number): number;
   /** Tells the handler that its job is abandoned. */
-  abandon(slot: number, partition: number, id: string, runningMs: number): void;
+  abandon(slot: number, push: Push, id: string, runningMs: number): void;
+  /** Says that the first message of a push has failed without running. */
+  refused(push: Push, why: string): void;
 }
 
 /** How long a message may wait for a slot, for the event loop, or behind the other messages of its push. */
@@ -155,7 +157,10 @@ export class Machine {
     if (this.#isDraining) return lane.report({ id, consumed: 0, failure: STOPPING });
     if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
     const others = this.#runs().filter((run) => run.push.partition === push.partition && !run.isRevoked);
-    if (others.some((run) => run.isRetriedBy(push, time))) return lane.report({ id, consumed: 0, failure: STILL_HUNG });
+    if (others.some((run) => run.isRetriedBy(push, time))) {
+      this.#handlers.refused(push, STILL_HUNG.reason);
+      return lane.report({ id, consumed: 0, failure: STILL_HUNG });
+    }
     if (others.some((run) => run.holdsUp(push, time))) return lane.report({ id, consumed: 0, failure: CONFLICT });
     const from = this.#memory.take(push, time);
     if (from === push.ids.length) return lane.report({ id, consumed: from });
@@ -241,7 +246,7 @@ export class Machine {
     if (!this.#seal(run) || run.slot === undefined || run.abandonedAt !== undefined) return;
     run.narrow(run.reported, run.started ?? run.end);
     run.abandonedAt = time;
-    this.#handlers.abandon(run.slot, run.push.partition, run.lastId, time - run.since);
+    this.#handlers.abandon(run.slot, run.push, run.lastId, time - run.since);
   }
 
   /** Handles a push whose result this stream's broker no longer takes. */

@@ -2,6 +2,7 @@
 
 import type { MessagePort } from "node:worker_threads";
 import { type ErrorDetails, HQueueError } from "../errors";
+import type { Message } from "../message";
 import type { Settings } from "../net/brokers";
 import type { Failure } from "./push";
 import type { Subscription } from "./subscription";
@@ -24,7 +25,10 @@ export interface Hiring {
 }
 
 export type ToStreams =
-  { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined } | { kind: "drain" } | { kind: "giveUp" };
+  | { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined }
+  | { kind: "addTask"; task: Uint8Array }
+  | { kind: "drain" }
+  | { kind: "giveUp" };
 
 export interface Offer {
   kind: "offer";
@@ -35,13 +39,16 @@ export interface Offer {
   startBy: number;
 }
 
+export type FailedJob = Pick<Message, "topic" | "partition" | "id">;
+
 export type ToApplication =
   | Offer
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }
   | { kind: "error"; error: PlainError; isLast: boolean }
   | { kind: "state"; state: WorkerState; disconnects: number }
-  | { kind: "started" }
+  | { kind: "failedForGood"; job: FailedJob; why: string }
+  | { kind: "attached"; knowsTasks: boolean }
   | { kind: "stopped"; error?: PlainError };
 
 /** An error loses its class and its properties on the way to another thread. */

@@ -7,9 +7,10 @@ import { type Message, ReceivedMessage } from "../message";
 import { now } from "../time";
 import { decode } from "../wire/reader";
 import { failureOf } from "./failure";
-import type { Offer, ToStreams } from "./mail";
-import { attemptAt, FAILED, type Failure } from "./push";
+import type { FailedJob, Offer, ToStreams } from "./mail";
+import { attemptAt, FAILED, type Failure, REJECTED } from "./push";
 import type { Starts } from "./starts";
+import { AttemptLimit, type TaskLink } from "./tasks";
 
 export interface HandlerContext {
   /** Aborted when the job is abandoned or the drain times out. Its message may then be running elsewhere. */
@@ -44,15 +45,17 @@ export class Runner {
   readonly #starts: Starts;
   readonly #log: Log;
   readonly #label: string;
+  readonly #tasks: TaskLink | undefined;
   readonly #stopping = new AbortController();
   /** The job that is running in each slot. */
   readonly #jobs = new Map<number, Job>();
 
-  constructor(handler: Handler, starts: Starts, log: Log, label: string) {
+  constructor(handler: Handler, starts: Starts, log: Log, label: string, tasks: TaskLink | undefined) {
     this.#handler = handler;
     this.#starts = starts;
     this.#log = log;
     this.#label = label;
+    this.#tasks = tasks;
     // Every running handler may listen to it.
     setMaxListeners(0, this.#stopping.signal);
   }
@@ -72,19 +75,34 @@ export class Runner {
       const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
       const job = new Job();
       this.#jobs.set(slot, job);
+      const limit = this.#tasks && !push.has(F.PUSH_LAST_ATTEMPT) ? new AttemptLimit(this.#tasks, message) : undefined;
       try {
+        limit?.check();
         await handler(message, contextOf(job, stopping));
         consumed += 1;
       } catch (thrown) {
         failure = failureOf(thrown);
-        if (failure.kind === FAILED && !job.controller.signal.aborted) {
-          this.#log.write("warn", `${this.#label}: the handler failed on partition ${partition}, id ${message.id}: ${failure.trace}`);
-        }
+        if (limit) failure = limit.applyTo(failure);
+        if (!job.controller.signal.aborted) this.#logFailure(message, failure, push.bool(F.PUSH_LAST_ATTEMPT));
         break;
       }
     }
     this.#jobs.delete(slot);
     answer({ kind: "finished", slot, consumed, failure });
+  }
+
+  #logFailure(message: Message, { kind, trace = "" }: Failure, isLastAttempt: boolean): void {
+    if ((kind === REJECTED && this.#tasks) || (kind === FAILED && isLastAttempt)) {
+      this.logFinal(message, trace);
+    } else if (kind === FAILED) {
+      this.#log.write("warn", `${this.#label}: the handler failed on partition ${message.partition}, id ${message.id}: ${trace}`);
+    }
+  }
+
+  /** Logs an error, because error trackers and alerts ignore warnings. */
+  logFinal({ topic, partition, id }: FailedJob, why: string): void {
+    const log = this.#tasks?.log ?? this.#log;
+    log.write("error", `${this.#label}: task ${topic} failed on its last attempt, partition ${partition}, id ${id}: ${why}`);
   }
 
   abandon(slot: number, why: string): void {

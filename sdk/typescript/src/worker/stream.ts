@@ -26,12 +26,14 @@ export class Stream {
   readonly connection: Connection;
   /** The address by which its broker appears among the owners. */
   readonly broker: string;
+  readonly taskCount: number;
   owners: string[];
   readonly #intervalMs: number;
 
-  constructor({ connection, reply, sentAt }: Attachment) {
+  constructor({ connection, reply, taskCount, sentAt }: Attachment) {
     this.connection = connection;
     this.broker = reply.text(F.ATTACHED_ADDRESS) ?? "";
+    this.taskCount = taskCount;
     this.owners = reply.texts(F.ATTACHED_OWNERS);
     this.#intervalMs = reply.number(F.ATTACHED_HEARTBEAT_MS) || DEFAULT_HEARTBEAT_MS;
     this.lane = new Lane(this.#intervalMs, sentAt);

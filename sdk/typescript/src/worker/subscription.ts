@@ -25,9 +25,6 @@ export interface SubscribeOptions extends WorkerOptions, FilterOptions {
   start?: Position | undefined;
 }
 
-/** The option with which the task layer asks for its defaults. The package does not export it. */
-export const RUNS_TASKS = Symbol("runsTasks");
-
 /** Plain data, which can be sent to another thread. */
 export interface Subscription {
   queue: string;
@@ -37,6 +34,8 @@ export interface Subscription {
   consumerId: string;
   /** The fields of the TRegistration that never change. */
   registration: Uint8Array;
+  /** The TTasks, if the worker runs tasks. The stream thread appends those that are defined later. */
+  tasks: Uint8Array[] | undefined;
   concurrency: number;
   isDefaultConcurrency: boolean;
   drainTimeoutMs: number;
@@ -47,7 +46,7 @@ const DEFAULT_DRAIN_MS = 30_000;
 /** Leaves room for the rest of a consumer's id, which has at most 128 characters. */
 const MAX_HOST_LENGTH = 100;
 
-export function describeSubscription(queue: string, subscriber: string, options: SubscribeOptions): Subscription {
+export function describeSubscription(queue: string, subscriber: string, options: SubscribeOptions, tasks?: Uint8Array[]): Subscription {
   const filter = new Filter(options);
   const concurrency = checkInteger("concurrency", options.concurrency ?? DEFAULT_CONCURRENCY, 1, MAX_CONCURRENCY);
   const isDefaultConcurrency = options.concurrency === undefined;
@@ -63,7 +62,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     .dataMap(F.REGISTRATION_OPTIONS, settings)
     .data(F.REGISTRATION_WORKER_ID, randomBytes(16).toString("hex"))
     .struct(F.REGISTRATION_FILTER, filter.conditions)
-    .bool(F.REGISTRATION_RUNS_TASKS, RUNS_TASKS in options);
+    .bool(F.REGISTRATION_RUNS_TASKS, tasks !== undefined);
   const host = hostname().replace(/[^\w.-]/g, "_");
   return {
     queue,
@@ -71,6 +70,7 @@ export function describeSubscription(queue: string, subscriber: string, options:
     method: filter.method("attach"),
     consumerId: `${host.slice(0, MAX_HOST_LENGTH)}-${process.pid}-${randomBytes(6).toString("hex")}`,
     registration: new Uint8Array(registration.fields()),
+    tasks,
     concurrency,
     isDefaultConcurrency,
     drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),

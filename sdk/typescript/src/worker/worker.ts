@@ -10,6 +10,7 @@ import { fromPlain, type ToApplication, type ToStreams, type WorkerState } from 
 import { type Handler, Runner } from "./runner";
 import { Starts } from "./starts";
 import { describeSubscription, type SubscribeOptions, type Subscription } from "./subscription";
+import { type TaskLink, TASKS } from "./tasks";
 
 /** It keeps the process alive until it is closed, and never stops trying to reach the brokers. */
 export interface Worker {
@@ -32,17 +33,20 @@ class ThreadWorker implements Worker {
   readonly closed: Promise<void>;
   readonly #session: Session;
   readonly #runner: Runner;
+  readonly #tasks: TaskLink | undefined;
   readonly #port: MessagePort;
   readonly #dismiss: () => void;
   #onStarted: (() => void) | undefined;
   #onStopped: (error: HQueueError | undefined) => void = () => undefined;
   readonly #post = (mail: ToStreams) => this.#port.postMessage(mail);
 
-  constructor(session: Session, subscription: Subscription, handler: Handler, onStarted: () => void) {
+  constructor(session: Session, subscription: Subscription, handler: Handler, tasks: TaskLink | undefined, onStarted: () => void) {
     const starts = new Starts();
     const { port1, port2 } = new MessageChannel();
     this.#session = session;
-    this.#runner = new Runner(handler, starts, session.log, subscription.label);
+    this.#runner = new Runner(handler, starts, session.log, subscription.label, tasks);
+    this.#tasks = tasks;
+    if (tasks) tasks.add = (task) => this.#post({ kind: "addTask", task });
     this.#port = port1;
     this.#onStarted = onStarted;
     this.closed = ignorable(new Promise((resolve, reject) => (this.#onStopped = (error) => (error ? reject(error) : resolve()))));
@@ -89,7 +93,11 @@ class ThreadWorker implements Worker {
         if (this.#isOpen()) this.state = mail.state;
         this.disconnects = mail.disconnects;
         break;
-      case "started":
+      case "failedForGood":
+        this.#runner.logFinal(mail.job, mail.why);
+        break;
+      case "attached":
+        this.#tasks?.onAttach(mail.knowsTasks);
         this.#onStarted?.();
         this.#onStarted = undefined;
         break;
@@ -121,15 +129,15 @@ export async function startWorker(
   queue: string,
   name: string,
   handler: Handler,
-  options: SubscribeOptions,
+  options: SubscribeOptions & { [TASKS]?: TaskLink },
 ): Promise<Worker> {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-  const { signal } = checkOptions("subscribe", options);
-  const subscription = describeSubscription(queue, name, options);
+  const { signal, [TASKS]: tasks } = checkOptions("subscribe", options);
+  const subscription = describeSubscription(queue, name, options, tasks?.list());
   signal?.throwIfAborted();
   session.checkNotClosing();
   return new Promise((resolve, reject) => {
-    const worker: Worker = new ThreadWorker(session, subscription, handler, () => resolve(worker));
+    const worker: Worker = new ThreadWorker(session, subscription, handler, tasks, () => resolve(worker));
     const close = () => void worker.close();
     signal?.addEventListener("abort", close, { once: true });
     // These rejections have an effect only if the worker stops before it has started.

@@ -1,0 +1,47 @@
+// Validates a task's policy, and encodes it for the broker.
+
+import { checkInteger, checkNumber } from "../check";
+import * as F from "../fields";
+import { Writer } from "../wire/writer";
+import type { TaskOptions } from "./task";
+
+/** The broker's limits. */
+const MAX_TIME_MS = 365 * 86_400_000;
+const MAX_ATTEMPTS = 2 ** 31 - 1;
+/** The default of the option `max-attempts`. */
+const DEFAULT_MAX_ATTEMPTS = 16;
+
+export const IGNORED_POLICIES =
+  "the broker is older than 0.1.4, so it ignores retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed and attempts above max-attempts";
+
+export interface Policy {
+  readonly attempts: number | undefined;
+  /** The TTask. */
+  readonly encoded: Uint8Array;
+  /** It does more than lower the attempts, which a worker can do by itself. */
+  readonly needsNewBroker: boolean;
+}
+
+export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
+  const { attempts, retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed = "run" } = options;
+  if (missed !== "run" && missed !== "skip") throw new TypeError('missed must be "run" or "skip"');
+  const task = new Writer()
+    .data(F.TASK_TOPIC, name)
+    .i32(F.TASK_ATTEMPTS, attempts === undefined ? undefined : Math.min(checkInteger("attempts", attempts, 1), MAX_ATTEMPTS))
+    .i64(F.TASK_RETRY_MIN_MS, checkTime("retryMinMs", retryMinMs))
+    .i64(F.TASK_RETRY_MAX_MS, checkTime("retryMaxMs", retryMaxMs))
+    .i64(F.TASK_TIMEOUT_MS, checkTime("timeoutMs", timeoutMs))
+    .i64(F.TASK_EXPIRES_MS, checkTime("expiresMs", expiresMs))
+    .bool(F.TASK_SKIPS_MISSED, missed === "skip");
+  if ((retryMinMs ?? 0) > (retryMaxMs ?? Infinity)) throw new RangeError("retryMinMs must not exceed retryMaxMs");
+  const hasTime = (retryMinMs ?? retryMaxMs ?? timeoutMs ?? expiresMs) !== undefined;
+  return {
+    attempts,
+    encoded: new Uint8Array(task.finish()),
+    needsNewBroker: hasTime || missed === "skip" || (attempts ?? 0) > DEFAULT_MAX_ATTEMPTS,
+  };
+}
+
+function checkTime(name: string, ms: number | undefined): number | undefined {
+  return ms === undefined ? undefined : Math.ceil(checkNumber(name, ms, 1, MAX_TIME_MS));
+}
