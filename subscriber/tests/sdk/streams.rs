@@ -10,7 +10,7 @@ use hqueue::{
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::support::{Broker, Seen, eventually};
+use crate::support::{Broker, Seen, consumed, eventually};
 
 async fn start(queue: &Queue, listeners: Listeners, attach: bool) -> HQueueSubscriber {
     let subscriber = queue.create_subscriber(Subscription::new("s").from(Position::Earliest), listeners);
@@ -76,7 +76,7 @@ async fn a_failure_names_its_message_attempt_and_reason() {
             }
         };
         let mut subscriber = start(&queue, Listeners::blocking(listener), attach).await;
-        eventually("all are finished", || async { status(&broker, name).await.lag_messages == 0 }).await;
+        consumed(&broker.connect().await, name, "s").await;
         assert_eq!(*seen.lock().unwrap(), ["a1", "fails1", "fails2", "b1", "busy1", "busy1", "rejected1", "c1"]);
         let letters = queue.dead_letters("s").await.unwrap().next_batch(10).await.unwrap();
         let reasons: Vec<&str> = letters.iter().map(|letter| letter.last_error.as_str()).collect();

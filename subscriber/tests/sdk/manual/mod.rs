@@ -13,13 +13,9 @@ mod subscribe;
 mod tasks;
 
 use hqueue::tasks::Tasks;
-use hqueue::{Listeners, Position, Queue, Scan, Subscription};
+use hqueue::{Listeners, Position, Scan, Subscription};
 
-use crate::support::{Broker, eventually};
-
-async fn consumed(queue: &Queue, subscriber: &str) {
-    eventually(subscriber, || async { queue.lag(subscriber).await == Ok(0) }).await;
-}
+use crate::support::{Broker, consumed};
 
 #[test]
 fn the_page_prints_exactly_these_examples() {
@@ -50,14 +46,14 @@ async fn the_examples_put_and_consume() {
 
     let orders = client.queue("orders").unwrap();
     read::report(&client).await.unwrap();
-    consumed(&orders, "report").await;
-    subscribe::subscribe(&broker.connect().await, consumed(&orders, "mailer")).await.unwrap();
-    jobs::work(&broker.connect().await, consumed(&orders, "encoder")).await.unwrap();
+    consumed(&client, "orders", "report").await;
+    subscribe::subscribe(&broker.connect().await, consumed(&client, "orders", "mailer")).await.unwrap();
+    jobs::work(&broker.connect().await, consumed(&client, "orders", "encoder")).await.unwrap();
 
     let subscription = Subscription::new("search").from(Position::Earliest);
     let mut indexer = orders.create_subscriber(subscription, Listeners::batch(batch::Indexer)).attach();
     indexer.start().await.unwrap();
-    client.run(consumed(&orders, "search")).await.unwrap();
+    client.run(consumed(&client, "orders", "search")).await.unwrap();
     broker.stop().await;
 }
 
@@ -66,8 +62,9 @@ async fn the_service_relays_and_stops() {
     let mut broker = Broker::start().await;
     let orders = broker.queue("orders", 1).await;
     orders.put("paid", "order 17").await.unwrap();
-    service::serve(&broker.connect().await, consumed(&orders, "billing")).await.unwrap();
-    let mut invoices = broker.connect().await.queue("invoices").unwrap().queue_scanner(Scan::all()).await.unwrap();
+    let client = broker.connect().await;
+    service::serve(&broker.connect().await, consumed(&client, "orders", "billing")).await.unwrap();
+    let mut invoices = client.queue("invoices").unwrap().queue_scanner(Scan::all()).await.unwrap();
     assert_eq!(invoices.next().await.unwrap().unwrap().value, "order 17");
     broker.stop().await;
 }
@@ -75,10 +72,10 @@ async fn the_service_relays_and_stops() {
 #[tokio::test]
 async fn the_tasks_are_enqueued_and_run() {
     let mut broker = Broker::start().await;
-    let jobs = Tasks::with_client("jobs", &broker.connect().await);
+    let client = broker.connect().await;
+    let jobs = Tasks::with_client("jobs", &client);
     tasks::sign_up(&jobs, "acme").await.unwrap();
-    let queue = jobs.queue().await.unwrap();
-    tasks::work(&jobs, "localhost".to_owned(), consumed(&queue, "tasks")).await.unwrap();
+    tasks::work(&jobs, "localhost".to_owned(), consumed(&client, "jobs", "tasks")).await.unwrap();
     assert_eq!(jobs.cancel("trial", Some("acme")).await, Ok(true));
     broker.stop().await;
 }

@@ -6,8 +6,8 @@ use hqueue::tasks::{JobOptions, Tasks};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::{GREET, REPORT, consumed, greeting};
-use crate::support::{Broker, PATIENCE};
+use super::{GREET, REPORT, greeting};
+use crate::support::{Broker, PATIENCE, consumed};
 
 #[tokio::test]
 async fn a_key_runs_as_many_jobs_as_its_limit() {
@@ -37,7 +37,7 @@ async fn a_key_runs_as_many_jobs_as_its_limit() {
         assert_eq!(next(&mut started).await, "globex");
         assert!(started.is_empty());
         open.send_replace(true);
-        consumed(&client, "jobs").await;
+        consumed(&client, "jobs", "tasks").await;
     };
     worker.unwrap().run(Box::pin(check)).await.unwrap();
     assert_eq!(started.len(), 3);

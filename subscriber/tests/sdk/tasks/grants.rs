@@ -8,9 +8,9 @@ use hqueue::{ConnectOptions, Credentials, ErrorCode, HQueue};
 use hqueue_tests::security::Security;
 use tokio::runtime::Runtime;
 
-use super::{HOUR, REPORT, consumed, stored};
-use crate::support::eventually;
+use super::{HOUR, REPORT, stored};
 use crate::support::log::Warnings;
+use crate::support::{consumed, eventually};
 
 const QUEUE: &str = "tasks-grants";
 /// Set in the child process, which is the only way to give a test an environment of its own.
@@ -30,7 +30,7 @@ async fn consume(url: &str, credentials: Credentials) {
     let tasks = Tasks::with_client(QUEUE, &client);
     assert_eq!(stored(&tasks).await.len(), 1);
     let worker = || tasks.worker().handle(&REPORT, |()| async { Ok(()) }).unwrap();
-    worker().run(consumed(&client, QUEUE)).await.unwrap();
+    worker().run(consumed(&client, QUEUE, "tasks")).await.unwrap();
     assert_eq!(warnings.containing("hqueue::tasks"), [""; 0]);
 
     let scheduled = worker().schedule(&REPORT, &(), &JobOptions::new().every(HOUR)).unwrap();

@@ -10,10 +10,8 @@ mod worker;
 use std::time::Duration;
 
 use hqueue::tasks::{Task, Tasks};
-use hqueue::{HQueue, Message, Scan};
+use hqueue::{Message, Scan};
 use serde::{Deserialize, Serialize};
-
-use crate::support::eventually;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const GREET: Task<Greeting> = Task::new("greet");
@@ -36,13 +34,4 @@ async fn stored(tasks: &Tasks) -> Vec<Message> {
         messages.push(message);
     }
     messages
-}
-
-/// The lag of a subscriber that is still opening its partitions is 0 too, but not exact.
-async fn consumed(client: &HQueue, queue: &str) {
-    let has_no_lag = || async {
-        let report = client.admin().subscription_report(queue, "tasks").await;
-        report.is_ok_and(|report| report.status.lag_exact && report.status.lag_messages == 0)
-    };
-    eventually("no lag", has_no_lag).await;
 }

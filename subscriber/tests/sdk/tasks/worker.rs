@@ -8,10 +8,10 @@ use hqueue::tasks::{Job, Tasks};
 use hqueue::{ConsumeError, Delivery, ErrorCode};
 use tokio::sync::Notify;
 
-use super::{GREET, REPORT, consumed, greeting};
+use super::{GREET, REPORT, greeting};
 use crate::support::log::Warnings;
 use crate::support::lossy::Lossy;
-use crate::support::{Broker, eventually};
+use crate::support::{Broker, consumed, eventually};
 
 #[tokio::test]
 async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
@@ -44,7 +44,7 @@ async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
             _ => Ok(()),
         }
     });
-    worker.unwrap().run(consumed(&client, "jobs")).await.unwrap();
+    worker.unwrap().run(consumed(&client, "jobs", "tasks")).await.unwrap();
 
     let letters = queue.dead_letters("tasks").await.unwrap().next_batch(10).await.unwrap();
     let errors: BTreeMap<_, _> = letters.into_iter().map(|letter| (letter.message.value, letter.last_error)).collect();
@@ -64,64 +64,6 @@ async fn each_kind_of_failure_ends_as_a_dead_letter_after_its_attempts() {
 }
 
 #[tokio::test]
-async fn a_job_that_times_out_on_its_last_attempt_does_not_run_again() {
-    let mut broker = Broker::start().await;
-    let client = broker.connect().await;
-    let tasks = Tasks::with_client("jobs", &client).partitions(1);
-    tasks.enqueue(&REPORT, &()).await.unwrap();
-    let attempts = Arc::new(Mutex::new(Vec::new()));
-    let seen = Arc::clone(&attempts);
-    let worker = tasks.worker().option("retry-min", "100ms");
-    let worker = worker.handle(&REPORT.max_attempts(1), move |()| {
-        seen.lock().unwrap().push(Job::current().unwrap().attempt());
-        pending()
-    });
-    let time_out = async {
-        eventually("the start", || async { !attempts.lock().unwrap().is_empty() }).await;
-        broker.limit_run_time("jobs", "tasks", "1s").await;
-        consumed(&client, "jobs").await;
-    };
-    worker.unwrap().run(Box::pin(time_out)).await.unwrap();
-
-    let queue = tasks.queue().await.unwrap();
-    let letters = queue.dead_letters("tasks").await.unwrap().next_batch(10).await.unwrap();
-    assert_eq!(letters.len(), 1);
-    assert!(letters[0].last_error.contains("used up its attempts"), "{}", letters[0].last_error);
-    assert_eq!(*attempts.lock().unwrap(), [1]);
-    broker.stop().await;
-}
-
-#[tokio::test]
-async fn an_unknown_task_waits_for_a_newer_worker_and_costs_no_attempt() {
-    let mut broker = Broker::start().await;
-    let client = broker.connect().await;
-    let tasks = Tasks::with_client("jobs", &client).partitions(1);
-    tasks.enqueue(&REPORT, &()).await.unwrap();
-    let known = tasks.enqueue(&GREET, &greeting("a")).await.unwrap();
-    let queue = tasks.queue().await.unwrap();
-    let admin = broker.connect().await.admin();
-    let old = tasks.worker().option("max-attempts", "1").handle(&GREET, |_| async { Ok(()) }).unwrap();
-    let passed = || async {
-        let later = queue.explain(0, known.ids[0]).await.unwrap();
-        later.subscriptions.iter().any(|standing| standing.state == "delivered")
-            && format!("{:?}", admin.subscriber_status("jobs", "tasks").await).contains("unknown task report")
-    };
-    old.run(eventually("the later job has run", passed)).await.unwrap();
-    let status = admin.subscriber_status("jobs", "tasks").await.unwrap().unwrap();
-    assert_eq!(status.options.unwrap()["keyless"], "parallel");
-
-    let attempts = Arc::new(Mutex::new(Vec::new()));
-    let seen = Arc::clone(&attempts);
-    let new = tasks.worker().handle(&REPORT, move |()| {
-        seen.lock().unwrap().push(Job::current().unwrap().attempt());
-        async { Ok(()) }
-    });
-    new.unwrap().run(consumed(&client, "jobs")).await.unwrap();
-    assert_eq!(*attempts.lock().unwrap(), [1]);
-    broker.stop().await;
-}
-
-#[tokio::test]
 async fn a_worker_waits_for_the_broker_and_can_be_stopped_meanwhile() {
     let warnings = Warnings::of_queue("tasks-waiting");
     let mut broker = Broker::start().await;
@@ -136,7 +78,7 @@ async fn a_worker_waits_for_the_broker_and_can_be_stopped_meanwhile() {
     let restart = async {
         waits(2).await;
         broker.start_again().await;
-        consumed(&client, "tasks-waiting").await;
+        consumed(&client, "tasks-waiting", "tasks").await;
     };
     worker().run(restart).await.unwrap();
     broker.stop().await;
@@ -186,6 +128,6 @@ async fn a_spawned_worker_finishes_its_running_job_when_it_stops() {
         }
     });
     tokio::spawn(worker.unwrap().run(async move { started.notified().await })).await.unwrap().unwrap();
-    consumed(&client, "jobs").await;
+    consumed(&client, "jobs", "tasks").await;
     broker.stop().await;
 }

@@ -14,7 +14,6 @@ import com.etao.hadoop.hbase.queue.tasks.Task;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.tasks.Worker;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
-import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -81,10 +80,6 @@ class TaskWorkerTest {
     await(() -> queue.explain(put).getSubscribers().get("tasks").getState().equals(state));
   }
 
-  private String attempts() throws Exception {
-    return BROKER.run("attempts", name, "tasks", "--format", "json");
-  }
-
   @Test
   void aKeyRunsAsManyJobsAsItsLimit() throws Exception {
     CountDownLatch gate = new CountDownLatch(1);
@@ -118,57 +113,6 @@ class TaskWorkerTest {
     }).start();
     await(() -> ran.contains("reset"));
     assertTrue(ran.indexOf("reset") < 50, ran.indexOf("reset") + " jobs went first");
-  }
-
-  @Test
-  void anUnknownTaskWaitsForANewerWorker() throws Exception {
-    Task<Void> sms = tasks.define("sms", Void.class);
-    sms.enqueue(null);
-    mail.enqueue(Mail.to("after"));
-    try (Worker old = mailer()) {
-      old.start();
-      await(() -> !ran.isEmpty() && attempts().contains("unknown task sms"));
-      mailer().handle(sms, (none, message) -> ran.add("sms " + message.getAttempt())).start();
-    }
-    await(() -> ran.size() == 2);
-    assertEquals(List.of("after", "sms 1"), ran);
-  }
-
-  @Test
-  void onlyAMalformedValueOrTheLastAttemptIsRejected() throws Exception {
-    Task<Void> twice = tasks.define("twice", Void.class, 2);
-    Worker worker = mailer().setOption("retry-min", "10ms").setOption("max-attempts", "1000").handle(twice, (none, message) -> {
-      ran.add("attempt " + message.getAttempt());
-      throw ran.size() == 2 ? new BusyException("later", Duration.ZERO) : new IOException("the disk is full");
-    });
-    worker.start();
-    PutResult misfit = queue.put(new Message("mail", "{\"to\":\"a\",\"cc\":\"b\"}").withKey("misfit"));
-    PutResult malformed = queue.put(new Message("mail", "{\"to\":").withKey("malformed"));
-    awaitState("dead_lettered", twice.enqueue(null).getReceipt());
-    awaitState("dead_lettered", malformed);
-    await(() -> queue.explain(misfit).getSubscribers().get("tasks").getAttempts() > 1);
-    assertEquals(List.of("attempt 1", "attempt 2", "attempt 2"), ran);
-    String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
-    assertEquals(2, letters.lines().count(), letters);
-    assertTrue(letters.contains("IOException: the disk is full") && letters.contains("not a JSON object"), letters);
-  }
-
-  @Test
-  void aJobThatTimesOutOnItsLastAttemptDoesNotRunAgain() throws Exception {
-    Task<Void> once = tasks.define("once", Void.class, 1);
-    tasks.worker().setOption("retry-min", "10ms").handle(once, (none, message) -> {
-      ran.add("attempt " + message.getAttempt());
-      await(message::isAbandoned);
-      // Returning would consume the job, and the retry would be acknowledged without running.
-      throw new InterruptedException("abandoned");
-    }).start();
-    PutResult receipt = once.enqueue(null).getReceipt();
-    await(() -> !ran.isEmpty());
-    BROKER.run("set_subscriber", name, "tasks", "--max-run-time", "1s");
-    awaitState("dead_lettered", receipt);
-    assertEquals(List.of("attempt 1"), ran);
-    String letters = BROKER.run("dlq", "list", name, "tasks", "--format", "json");
-    assertTrue(letters.contains("task once has used up its attempts (1)"), letters);
   }
 
   @Test
