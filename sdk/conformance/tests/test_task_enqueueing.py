@@ -33,6 +33,8 @@ def test_a_named_job_is_replaced_kept_and_cancelled(broker: Broker, serve: Serve
     web.enqueue(f"mail other name=trial key=acme every={HOUR}")
     assert [web.call(f"cancel {words}") for words in ("trial", "trial", "trial acme")] == [["true"], ["false"], ["true"]]
     assert (pending(broker), broker.values()) == ({}, [])
+    web.enqueue("mail now name=trial")
+    wait("the release of a name without a time", broker.values)
 
 
 def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, own: Own) -> None:

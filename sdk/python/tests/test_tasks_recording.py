@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import math
 import threading
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -51,11 +51,29 @@ def test_arguments_must_fit_and_be_json(args):
         mail.enqueue(*args)
 
 
-@pytest.mark.parametrize("options", [{"name": "n"}, {"every": 60}, {"deliver_at": datetime(2030, 1, 1)}])
+@pytest.mark.parametrize("options", [{"if_pending": "keep"}, {"every": 60}, {"deliver_at": datetime(2030, 1, 1)}])
 def test_a_recording_refuses_what_a_put_refuses(options):
     with tasks.recording() as enqueued, pytest.raises(ValueError):
         mail.using(**options).enqueue("a")
     assert enqueued == []
+
+
+@pytest.mark.parametrize(
+    "policy",
+    [
+        {"timeout": 0},
+        {"timeout": "5s"},
+        {"expires": math.nan},
+        {"retry_max": timedelta(days=366)},
+        {"missed": "drop"},
+        {"enqueue_only": True, "attempts": 3},
+        {"enqueue_only": True, "every": 60},
+    ],
+    ids=str,
+)
+def test_an_invalid_policy_names_its_argument(policy):
+    with pytest.raises((TypeError, ValueError), match=next(iter(policy))):
+        tasks.task(**policy)
 
 
 def test_mistakes_are_found_at_definition():

@@ -29,11 +29,17 @@ class Request:
     def is_schedule(self) -> bool:
         return self.cron is not None or self.every is not None
 
+    @property
+    def put_delay(self) -> float | timedelta | None:
+        """A named put needs a time, so a named job without one is due at once."""
+        has_time = self.delay is not None or self.deliver_at is not None or self.is_schedule
+        return self.delay if has_time or self.name is None else 0
+
     def check(self) -> None:
         """Raises the TypeError or ValueError that `Queue.put` would raise."""
         naming = Naming(self.name, self.if_pending, self.cron, self.time_zone, self.every)
         if any(each is not None for each in naming):
-            _named.encode("", self.task, self.value, self.key, self.headers, None, None, self.delay, self.deliver_at, naming)
+            _named.encode("", self.task, self.value, self.key, self.headers, None, None, self.put_delay, self.deliver_at, naming)
         else:
             _put.encode("", self.task, self.value, self.key, self.headers, None, None, self.delay, self.deliver_at)
 

@@ -109,7 +109,7 @@ def _put(queue: Queue, request: Request, unique: str) -> Receipt:
         key=request.key or request.name or unique,
         headers=request.headers,
         idempotency_key=unique if request.name is None else None,
-        delay=request.delay,
+        delay=request.put_delay,
         deliver_at=request.deliver_at,
         name=request.name,
         if_pending=request.if_pending,
