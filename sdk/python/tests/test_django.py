@@ -8,11 +8,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from django.core.exceptions import ImproperlyConfigured
 from helpers import TIMEOUT, rows, wait
 from postgres import Postgres
 
 import hqueue_sdk
 from hqueue_sdk.django import key
+from hqueue_sdk.django._settings import Settings
 from hqueue_sdk.testing import Broker
 
 PROJECT = Path(__file__).with_name("django_project")
@@ -121,6 +123,7 @@ def test_a_project(project):
         check_the_outbox(project, queue)
         check_a_restart_of_the_database(project, client)
         check_that_only_tasks_run(project, queue)
+        check_a_late_import(project, queue)
         worker.terminate()
         printed = output_of(worker)
     retried = [line.removeprefix("retried default ") for line in printed if line.startswith("retried")]
@@ -156,14 +159,21 @@ def check_a_restart_of_the_database(project, client):
 
 
 def check_that_only_tasks_run(project, queue):
-    def deferred():
-        return {each["error"] for each in rows(project.broker, "attempts", queue.name, "tasks") if each["outcome"] == "busy"}
-
     topics = ("shop.tasks.note", "shop.tasks.write.func", "shop.unloaded.anything", "shop.tasks.not_deployed")
-    for topic in topics:
-        queue.put(topic, '{"text": "not a task"}', key=topic)
-    wait(lambda: deferred() >= {f"unknown task {topic}" for topic in topics})
+    receipts = {topic: queue.put(topic, '{"text": "not a task"}', key=topic) for topic in topics}
+    wait(lambda: all(f"unknown task {topic}" in queue.explain(receipt)["tasks"].text for topic, receipt in receipts.items()))
     assert "not a task" not in project.notes()
+
+
+def check_a_late_import(project, queue):
+    queue.put("shop.tasks.load", "")
+    wait(lambda: "late" in project.notes())
+
+
+@pytest.mark.parametrize("policies", [["shop.tasks.write"], {"shop.tasks.write": 3}, {"shop.tasks.write": {"atempts": 3}}], ids=str)
+def test_invalid_policies_are_refused(policies):
+    with pytest.raises(ImproperlyConfigured, match="polic"):
+        Settings.read("default", {"policies": policies})
 
 
 def test_a_key_must_be_text():

@@ -6,7 +6,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from helpers import TIMEOUT, rows, run_python, wait
+from helpers import TIMEOUT, run_python, wait
 from relay import Relay
 
 import hqueue_sdk
@@ -35,9 +35,8 @@ def losing_a_reply(relay, call):
         return result.result(TIMEOUT)
 
 
-def test_the_queue_is_created_and_each_job_has_a_key(broker, client):
+def test_the_queue_is_created_and_each_job_has_a_key(client):
     tasks, greet = define(client, "new", partitions=1)
-    assert not tasks.cancel("trial")
     receipt = greet.enqueue("Zoë")
     greet.using(key="").enqueue(name="b", greeting="Hi")
     greet.using(key="acme", headers={"h": "v"}).enqueue("c")
@@ -47,20 +46,6 @@ def test_the_queue_is_created_and_each_job_has_a_key(broker, client):
     assert first.key.startswith("hq-any-") and second.key.startswith("hq-any-")
     assert (third.topic, third.key, third.headers["h"]) == ("greet", "acme", b"v")
     assert tasks.queue.explain(receipt).id == first.id
-
-    greet.using(name="trial", delay=3600).enqueue("d")
-    assert [(put["name"], put["key"]) for put in rows(broker, "delayed", "list", "new")] == [("trial", "trial")]
-    assert [tasks.cancel("trial"), tasks.cancel("trial")] == [True, False]
-
-
-def test_a_lost_reply_stores_nothing_twice(broker, queue, relay):
-    tasks, greet = define(hqueue_sdk.Client(relay.address))
-    assert losing_a_reply(relay, lambda: greet.enqueue("lost")).duplicate
-    assert len(list(queue.scan())) == 1
-    losing_a_reply(relay, lambda: greet.using(name="lost", delay=3600).enqueue("a"))
-    assert len(rows(broker, "delayed", "list", "q")) == 1
-    assert not losing_a_reply(relay, lambda: tasks.cancel("lost"))
-    assert rows(broker, "delayed", "list", "q") == []
 
 
 def test_a_named_job_that_may_have_been_released_is_not_repeated(relay):

@@ -1,4 +1,4 @@
-"""Running tasks: their outcomes, the worker's start and stop, schedules and grants."""
+"""Running tasks: their outcomes, the worker's start and stop, and schedules. The rules that all SDKs share are in sdk/conformance."""
 
 import asyncio
 import contextlib
@@ -13,9 +13,8 @@ import pytest
 from helpers import TIMEOUT, freeze, rows, subscription, wait
 
 import hqueue_sdk
-from hqueue_sdk import BrokerError, Busy, ErrorCode, Reject, State
+from hqueue_sdk import BrokerError, ErrorCode, Reject, State
 from hqueue_sdk.tasks import Tasks, _schedules, current_message
-from hqueue_sdk.testing import Broker
 
 QUICK = {"retry-min": "10ms", "retry-max": "20ms"}
 
@@ -140,14 +139,7 @@ def test_the_jobs_of_one_name_never_overlap(client, limit):
         wait(lambda: len(started) == 3)
 
 
-def test_outcomes(broker, queue, tasks):
-    attempts = []
-
-    @tasks.task(attempts=2)
-    def flaky():
-        attempts.append(current_message().attempt)
-        raise Busy(retry_after=0) if len(attempts) == 2 else RuntimeError("down")
-
+def test_a_final_failure_is_logged_with_its_exception(broker, queue, tasks, caplog):
     @tasks.task
     async def refuse():
         raise Reject("never")
@@ -156,44 +148,32 @@ def test_outcomes(broker, queue, tasks):
     async def leave():
         sys.exit(3)
 
-    for each in (flaky, refuse, leave):
-        each.enqueue()
-    queue.put("flaky", "[]", key="list")
-    queue.put("flaky", b"\xff", key="bytes")
-    queue.put("refuse", '{"added": 1}', key="newer")
-    with running(tasks, options={**QUICK, "max-attempts": 3}):
-        letters = dead_letters(broker, 6)
-    assert attempts == [1, 2, 2]
-    for expected in ("rejected: RuntimeError: down", "rejected: never", "rejected: SystemExit: 3", "unexpected keyword argument 'added'"):
-        assert expected in letters
-    assert letters.count("rejected: the value is not a JSON object") == 2
-
-
-def test_a_job_that_times_out_on_its_last_attempt_does_not_run_again(broker, queue, tasks):
-    attempts = []
-
-    @tasks.task(attempts=1)
-    async def hang():
-        attempts.append(current_message().attempt)
-        await asyncio.Event().wait()
-
-    hang.enqueue()
+    refuse.enqueue()
+    leave.enqueue()
+    queue.put("leave", b"\xff", key="bytes")
+    queue.put("leave", '{"added": 1}', key="newer")
     with running(tasks, options=QUICK):
-        wait(lambda: attempts)
-        broker.run("set_subscriber", "q", "tasks", "--max-run-time", "1s")
-        assert "task hang has used up its attempts (1)" in dead_letters(broker, 1)
-    assert attempts == [1]
+        letters = dead_letters(broker, 4)
+    for expected in ("rejected: never", "SystemExit: 3", "unexpected keyword argument 'added'", "rejected: the value is not a JSON object"):
+        assert expected in letters
+    logged = [record.exc_info[0].__name__ for record in caplog.records if record.levelname == "ERROR"]
+    assert sorted(logged) == ["Reject", "Reject", "SystemExit", "TypeError"]
+    assert "sys.exit(3)" in broker.run("attempts", "q", "tasks", "--trace")
 
 
-def test_an_unknown_task_waits_for_a_newer_worker(broker, client, tasks):
-    attempts = []
-    newer = Tasks("q", client=client)
-    newer.task(name="sms")(lambda: attempts.append(current_message().attempt)).enqueue()
-    with running(tasks, options={"max-attempts": 1}):
-        wait(lambda: "unknown task sms" in broker.run("status", "q"))
-    with running(newer):
-        wait(lambda: attempts)
-    assert attempts == [1]
+def test_a_running_job_can_add_a_task(broker, queue, tasks, caplog):
+    ran = threading.Event()
+
+    @tasks.task
+    def load():
+        tasks.task(name="late", every=1)(ran.set)
+        ran.wait(TIMEOUT)
+
+    load.enqueue()
+    with running(tasks):
+        assert ran.wait(TIMEOUT)
+    assert "lost a stream" not in caplog.text
+    assert "restored" not in caplog.text
 
 
 def test_async_tasks_share_a_loop_and_are_cancelled_when_given_up(broker, tasks):
@@ -225,8 +205,6 @@ def test_a_worker_waits_for_the_broker(broker, tasks, caplog):
         assert tasks.state is State.CONNECTING
         broker.start()
         wait(lambda: tasks.state is State.ACTIVE)
-    assert 'ordering = "key"' in broker.run("definitions", "q")
-    assert 'keyless = "parallel"' in broker.run("definitions", "q")
 
 
 def test_a_stop_does_not_wait_for_a_broker_that_hangs(broker):
@@ -237,9 +215,7 @@ def test_a_stop_does_not_wait_for_a_broker_that_hangs(broker):
     assert tasks.state is State.STOPPED
 
 
-def test_permanent_errors_end_the_worker(tasks):
-    with pytest.raises(BrokerError, match="max-atempts"):
-        tasks.run(options={"max-atempts": 3})
+def test_an_invalid_schedule_ends_the_worker(tasks):
     tasks.task(name="report", cron="every night")(lambda: None)
     with pytest.raises(BrokerError) as raised:
         tasks.run()
@@ -289,10 +265,11 @@ def test_schedules_are_declared_and_stale_ones_are_reported(broker, queue, tasks
     assert [(each["name"], each["key"], each["time_zone"]) for each in stored if each.get("cron")] == [("nightly", "nightly", "Europe/Berlin")]
 
 
-def test_missing_schedules_are_declared_after_a_reconnection(broker, client, queue, tasks):
+def test_missing_schedules_are_declared_after_a_reconnection(broker, client, queue, tasks, monkeypatch):
     def stored():
         return {each["name"]: each.get("cron") for each in rows(broker, "delayed", "list", "q", "--schedules")}
 
+    monkeypatch.setattr(_schedules, "_RESTORE_SECONDS", 3600)
     tasks.task(name="changed", cron="0 3 * * *")(lambda: None)
     tasks.task(name="missing", cron="0 4 * * *")(lambda: None)
     with running(tasks):
@@ -302,30 +279,3 @@ def test_missing_schedules_are_declared_after_a_reconnection(broker, client, que
         client.ensure_queue("q", partitions=1, ttl=3600).put("changed", "{}", name="changed", key="changed", cron="0 5 * * *")
         wait(lambda: "missing" in stored())
     assert stored() == {"changed": "0 5 * * *", "missing": "0 4 * * *"}
-
-
-def test_narrow_grants(tmp_path, caplog):
-    def auth(*arguments):
-        return subprocess.run([os.environ["HQUEUE_BIN"], "auth", *arguments], capture_output=True, text=True, check=True).stdout.strip()
-
-    def client(token):
-        return hqueue_sdk.Client(broker.url, tls_ca=f"{security}/ca.pem", token=token)
-
-    security = str(tmp_path / "security")
-    admin = auth("init", security, "--host", "127.0.0.1")
-    produce = auth("add", security, "web", "--grant", "produce:q")
-    consume = auth("add", security, "worker", "--grant", "consume:q")
-    ran = threading.Event()
-    with Broker("standalone", "--security", security) as broker:
-        client(admin).ensure_queue("q", partitions=1, ttl=3600)
-        web = Tasks("q", client=client(produce))
-        web.task(name="report")(lambda: None).enqueue()
-        with pytest.raises(BrokerError) as raised:
-            web.run()
-        assert raised.value.code is ErrorCode.FORBIDDEN
-        worker = Tasks("q", client=client(consume))
-        worker.task(name="report", every=3600)(ran.set)
-        with running(worker):
-            assert ran.wait(TIMEOUT)
-            wait(lambda: caplog.messages)
-    assert caplog.messages == ["the worker runs without declaring its schedules (report), because that needs the grant produce:q"]

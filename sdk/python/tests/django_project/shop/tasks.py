@@ -1,3 +1,5 @@
+from importlib import import_module
+
 from asgiref.sync import sync_to_async
 from django.db import connection
 from django.dispatch import receiver
@@ -25,6 +27,11 @@ def retried(context, text):
     if context.attempt == 1:
         raise RuntimeError("not yet")
     note(f"{text} {context.attempt} {context.task_result.id}")
+
+
+@task
+def load():
+    import_module("shop.late").late.enqueue()
 
 
 @receiver([signals.task_enqueued, signals.task_started, signals.task_finished])

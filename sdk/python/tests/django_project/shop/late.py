@@ -1,0 +1,7 @@
+from .framework import task
+from .tasks import note
+
+
+@task
+def late():
+    note("late")
