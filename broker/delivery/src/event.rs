@@ -1,6 +1,7 @@
 //! The inputs and outputs of the state machine.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
@@ -14,6 +15,7 @@ use crate::chunk::Chunk;
 use crate::fail::Letter;
 use crate::lanes::Parallelism;
 use crate::record::{Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
+use crate::tasks::{Recipient, Roster, Stale, TaskPolicy};
 
 /// Where delivery begins.
 #[derive(Clone, Debug)]
@@ -57,6 +59,8 @@ pub enum Event<'a> {
         from: MessageId,
         chunk: Chunk,
     },
+    /// The result of [`Action::Search`].
+    Searched(Chunk),
     /// Every message below this id has expired.
     Expired(MessageId),
     /// The unfinished messages below this id are too old, and become dead letters unless a call in flight consumes them.
@@ -72,6 +76,8 @@ pub enum Event<'a> {
         reply: Reply,
         error: &'a str,
         time_left: Duration,
+        /// The policy that the endpoint has for that message.
+        task: TaskPolicy,
     },
     /// The first `count` messages of a call were consumed. The call completes with the rest, of which there is at least one.
     Acknowledged {
@@ -87,6 +93,8 @@ pub enum Event<'a> {
     Late(CallId),
     /// An endpoint was added or removed.
     EndpointsChanged,
+    /// The paused topics or the workers' tasks have changed. With `None`, every topic can be sent.
+    Roster(Option<Arc<Roster>>),
     /// The partition has moved to a healthier endpoint.
     Rerouted,
     /// A message was consumed, on any broker, after a call of this partition had failed.
@@ -158,8 +166,9 @@ pub enum Event<'a> {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Demand<'a> {
-    /// Use a free connection. This gives [`Action::Read`], [`Action::Reload`] or [`Action::Send`].
-    Call { capacity: Capacity, can_read: bool },
+    /// Use a free connection. This gives [`Action::Send`], or one of the steps before it: [`Action::Read`], [`Action::Reload`],
+    /// [`Action::Search`], [`Action::Skipped`] or [`Action::Again`].
+    Call { capacity: Capacity, can_read: bool, recipient: Recipient<'a> },
     /// Make a call of a job that a worker is already running. This gives [`Action::Read`], [`Action::Scan`] or [`Action::Fetch`] until
     /// the job is found, and then [`Action::Refuse`] or an [`Action::Send`] without bodies. `fetched` is the latest fetch's result.
     Adoption { ids: &'a [MessageId], fetched: Option<&'a StoredSlice>, can_read: bool },
@@ -229,6 +238,16 @@ pub enum Action {
     Regroup(RangeInclusive<MessageId>),
     /// Read this one message, and load its lane with [`Rows::Of`].
     Fetch(MessageId),
+    /// Read some messages from this id on, to find later occurrences of schedules.
+    Search(MessageId),
+    /// Count these jobs, which were finished without running, and repeat the demand.
+    Skipped {
+        ids: RangeInclusive<MessageId>,
+        count: u64,
+        why: Stale,
+    },
+    /// Repeat the demand. A message has begun to wait for another worker, or for the end of its topic's pause.
+    Again,
     Send(Request),
     Refuse(Unadopted),
     Scan(Vec<Query>),

@@ -11,6 +11,9 @@
 //! A key or topic that runs in parallel keeps its backlog in one lane, and each call moves its messages to lanes of their own.
 //! `lanes/mod.rs` explains this.
 //!
+//! A worker may take only some topics, each with a policy. `choose/step.rs` applies that just before a call, and `lanes/topics.rs` keeps
+//! the lanes that wait for another worker or for the end of their topic's pause.
+//!
 //! # The life of a message
 //!
 //! ```text
@@ -65,7 +68,7 @@
 //! | `fail` | Replies, backoff and poison |
 //! | `record` | Loading, writing, eviction and the format |
 //! | `lanes` | What waits, and what is in a call |
-//! | `call`, `chunk`, `ids`, `phase` | Types that several of these share |
+//! | `call`, `chunk`, `ids`, `phase`, `tasks` | Types that several of these share |
 
 mod call;
 mod choose;
@@ -80,6 +83,7 @@ mod read;
 mod record;
 mod redrive;
 mod report;
+mod tasks;
 #[cfg(test)]
 mod tests;
 
@@ -96,3 +100,4 @@ pub use record::{
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
 pub use report::{Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report};
+pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, TopicId, Unserved, Wanted};

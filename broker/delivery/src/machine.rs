@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::call::{CallId, Capacity, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
-use crate::choose::{self, CallLimits, Policy, Room, Selector};
+use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::chunk::Position;
 use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
@@ -21,6 +21,7 @@ use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, re
 use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report};
+use crate::tasks::{Recipient, Wanted};
 
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
 const MAX_ALLOWANCE: usize = 16 << 20;
@@ -38,6 +39,7 @@ pub struct Delivery {
     cursor: Cursor,
     floor: Floor,
     selector: Selector,
+    occurrences: Occurrences,
     retry: RetryState,
     /// Set with `--rate-per-key`.
     pacer: Option<Box<Pacer>>,
@@ -86,6 +88,7 @@ impl Delivery {
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
             floor,
             selector: Selector::default(),
+            occurrences: Occurrences::default(),
             retry: RetryState::new(options.retry_min, options.retry_max, random.fork()),
             pacer: None,
             record: None,
@@ -119,6 +122,7 @@ impl Delivery {
                 losses.missing = dropped.missing;
                 losses.excluded = dropped.excluded;
             }
+            Event::Searched(chunk) => self.occurrences.observe(&chunk, self.allowance / 4),
             Event::Expired(below) => {
                 self.lanes.expire(ordinal(below));
                 self.bodies.forget_below(ordinal(below));
@@ -132,12 +136,20 @@ impl Delivery {
                 }
             }
 
-            Event::Completed { call, reply, error, time_left } => self.replies(call).apply(call, reply, error, time_left),
+            Event::Completed { call, reply, error, time_left, task } => {
+                self.replies(call).apply(call, reply, error, time_left, &task)
+            }
             Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
             Event::Kept { call, count } => self.replies(call).keep(call, count),
             Event::Late(call) => self.replies(call).note_late(call),
             Event::EndpointsChanged if self.returning_until.is_some_and(|until| now < until) => {}
             Event::EndpointsChanged => self.wake(Cause::NewEndpoint),
+            Event::Roster(roster) => {
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.set_roster(roster.clone());
+                }
+                self.lanes.set_roster(roster);
+            }
             Event::Rerouted => self.wake(Cause::Reroute),
             Event::Recovered => self.wake(Cause::Recovery),
 
@@ -225,7 +237,7 @@ impl Delivery {
     pub fn poll(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
         self.advance(now);
         match demand {
-            Demand::Call { capacity, can_read } => self.next_call(capacity, can_read),
+            Demand::Call { capacity, can_read, recipient } => self.next_call(capacity, can_read, recipient),
             Demand::Adoption { ids, fetched, can_read } => {
                 Some(self.adopt(ids, fetched, can_read).unwrap_or_else(Action::Refuse))
             }
@@ -259,12 +271,7 @@ impl Delivery {
     #[inline]
     pub fn needs(&self, need: Need) -> bool {
         match need {
-            Need::Call { can_read } => {
-                self.can_call()
-                    && (!choose::ready(&self.lanes, &self.retry).is_empty()
-                        || (can_read && self.phase.reads() && self.room().wanted(None, Capacity::SMALLEST, 0) > 0)
-                        || self.redrives.as_ref().is_some_and(|redrives| redrives.is_ready()))
-            }
+            Need::Call { can_read } => self.wanted(can_read).is_some(),
             Need::ReadAhead { can_read } => self.wanted_ahead(can_read) > 0 || self.regroup_depth().is_some(),
             Need::GivenUp => self.phase.reads() && self.room().wanted_to_give_up() > 0,
             Need::Scan => match self.usable_record() {
@@ -279,11 +286,29 @@ impl Delivery {
         }
     }
 
+    /// The endpoints for which a [`Demand::Call`] is worth making, if there are any.
+    #[inline]
+    pub fn wanted(&self, can_read: bool) -> Option<Wanted> {
+        if !self.can_call() {
+            return None;
+        } else if choose::is_ready(&self.lanes, &self.retry)
+            || (can_read && self.phase.reads() && self.room().wanted(None, Capacity::SMALLEST, 0) > 0)
+            || self.redrives.as_ref().is_some_and(|redrives| redrives.is_ready())
+        {
+            return Some(Wanted::Any);
+        } else if self.lanes.index().topics().is_empty() && self.redrives.is_none() {
+            return None;
+        }
+        let redriven = self.redrives.iter().flat_map(|redrives| redrives.ready_topics());
+        let topics: Vec<_> = choose::ready_topics(&self.lanes, &self.retry).chain(redriven).collect();
+        (!topics.is_empty()).then_some(Wanted::Topics(topics))
+    }
+
     /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
     pub fn next_deadline(&self) -> Option<Instant> {
         let absent = self.record.as_ref().and_then(|record| record.next_due(self.lanes.rules()));
         let redriven = self.redrives.as_ref().and_then(|redrives| redrives.deadline());
-        let throttle = self.retry.deadline(self.lanes.index().classes(), self.lanes.rules().now);
+        let throttle = choose::throttled_until(&self.lanes, &self.retry);
         let sorting = overflow::postponed_until(&self.lanes, self.record.as_deref());
         [self.lanes.next_due(), absent, sorting, redriven, throttle].into_iter().flatten().min()
     }
@@ -377,6 +402,8 @@ impl Delivery {
     fn other_memory(&self) -> usize {
         self.record.as_ref().map_or(0, |record| record.bytes())
             + self.lanes.index().groups().map_or(0, |groups| groups.parking().bytes())
+            + self.lanes.index().topics().bytes()
+            + self.occurrences.bytes()
             + self.pacer.as_ref().map_or(0, |pacer| pacer.bytes())
             + self.redrives.as_ref().map_or(0, |redrives| redrives.bytes())
     }
@@ -424,23 +451,24 @@ impl Delivery {
 
     // Calls and reads.
 
-    fn next_call(&mut self, capacity: Capacity, can_read: bool) -> Option<Action> {
+    fn next_call(&mut self, capacity: Capacity, can_read: bool, recipient: Recipient<'_>) -> Option<Action> {
         if !self.can_call() {
             return None;
         }
         self.call_bytes = capacity.bytes;
         let newest = if capacity.prefers_newest { choose::newest_leader(&self.lanes, &self.retry) } else { None };
         let is_flood = self.room().is_flood();
-        let leader = newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, self.calls.count(), is_flood));
+        let leader =
+            newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, self.calls.count(), is_flood, recipient.tasks));
         let wanted = if can_read && self.phase.reads() { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
         let detachable = self.room().detachable(capacity.connections);
-        let limits = CallLimits { capacity, window: self.policy.window, detachable, pacer: self.pacer.as_deref() };
+        let limits = CallLimits { capacity, window: self.policy.window, detachable, pacer: self.pacer.as_deref(), recipient };
         // Redriven and ordinary messages take turns.
         if let Some(redrives) = &mut self.redrives
             && (!self.calls.was_last_redelivery() || (leader.is_none() && wanted == 0))
-            && let Some(request) = redrives.begin_call(&mut self.calls, limits)
+            && let Some(step) = redrives.next_step(&mut self.calls, limits)
         {
-            return Some(self.send(request));
+            return Some(self.after(step));
         }
         if wanted > 0 {
             return Some(Action::Read(wanted));
@@ -452,9 +480,22 @@ impl Delivery {
             let ids = reload::range(&self.lanes, (leader.id, leader.lane), leader.company, if is_single { 1 } else { u64::MAX });
             return Some(Action::Reload(ids, capacity.bytes));
         }
-        let (request, call) = choose::gather(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits)?;
-        self.selector.start(call, leader.overtakes, &mut self.lanes, &mut self.retry, &mut self.calls);
-        Some(self.send(request))
+        let may_be_missed = recipient.wall_ms.is_some() && !self.room().is_last_of_subject(leader.lane, can_read);
+        let occurrences = may_be_missed.then_some(&mut self.occurrences);
+        let plan = Plan::new(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, occurrences)?;
+        let step = plan.carry_out(&mut self.selector, &mut self.lanes, &mut self.bodies, &mut self.retry, &mut self.calls)?;
+        Some(self.after(step))
+    }
+
+    fn after(&mut self, step: Step) -> Action {
+        let action = match step {
+            Step::Send(request) => return self.send(request),
+            Step::Search(from) => Action::Search(from),
+            Step::Again => Action::Again,
+            Step::Skipped(ids, count, why) => Action::Skipped { ids, count, why },
+        };
+        self.settle();
+        action
     }
 
     /// Charges a parallel key for the call that has just begun.
@@ -561,7 +602,7 @@ impl Delivery {
         if self.policy.regroups(&rules) || head.filter != self.cursor.filter().next {
             self.phase = self.phase.with(Change::Regroup);
         }
-        self.lanes = Lanes::new(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
+        self.lanes = self.lanes.emptied(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
         self.cursor.open(&head);
         self.floor.open(head.checkpoint_offset);
         self.record = Some(Box::new(record));
@@ -647,6 +688,7 @@ impl Delivery {
         }
         if self.lanes.release_if_empty() {
             self.bodies = Bodies::default();
+            self.occurrences = Occurrences::default();
             self.cursor.forget_backlog();
         }
     }
@@ -685,6 +727,7 @@ impl Delivery {
         let end = record::passed(&self.lanes, self.record.as_deref());
         self.lanes.rewind(end);
         self.cursor.rewind(end);
+        self.occurrences = Occurrences::default();
         self.bodies = Bodies::default();
         if change == Change::Regroup {
             self.lanes.begin_generation(self.policy.ordering, self.policy.parallelism.sorting());
@@ -710,7 +753,7 @@ impl Delivery {
             Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;
         self.floor = Floor::new(to);
-        self.lanes = Lanes::new(rules, self.floor.mark());
+        self.lanes = self.lanes.emptied(rules, self.floor.mark());
         self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);
         self.bodies = Bodies::default();
         self.calls.untrack_all();

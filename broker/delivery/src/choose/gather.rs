@@ -6,11 +6,13 @@ use std::collections::BinaryHeap;
 use hqueue_metadata::Ordering;
 use smallvec::{SmallVec, smallvec};
 
+use super::screen::{Finding, Screen};
 use super::selector::Leader;
 use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
 use crate::lanes::{Bodies, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, RANK_GAP};
+use crate::tasks::{Recipient, TaskPolicy};
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
 const MAX_PASSED: usize = 64;
@@ -24,6 +26,7 @@ pub struct CallLimits<'a> {
     /// The most runs that it takes from parallel lanes, each of which needs a lane of its own.
     pub detachable: usize,
     pub pacer: Option<&'a Pacer>,
+    pub recipient: Recipient<'a>,
 }
 
 /// A lane that is being added to a call.
@@ -69,7 +72,7 @@ impl Merge {
     }
 }
 
-/// Puts a call together. The leader's first body must be there.
+/// Puts a call together. The leader's first body must be there, and `task` is the policy of that message.
 pub fn gather(
     id: CallId,
     leader: Leader<'_>,
@@ -77,6 +80,7 @@ pub fn gather(
     bodies: &mut Bodies,
     retry: &RetryState,
     limits: CallLimits<'_>,
+    task: TaskPolicy,
 ) -> Option<(Request, OpenCall)> {
     let CallLimits { capacity, window, mut detachable, .. } = limits;
     let mut messages = batch_limit(leader, lanes, retry, limits);
@@ -86,7 +90,7 @@ pub fn gather(
         let index = lanes.index();
         let running =
             index.tally().lanes_in_flight - index.tally().detached_in_flight + index.groups().map_or(0, Groups::running);
-        let keys = index.count_all(leader.company) + running;
+        let keys = lanes.pool_of(leader.lane).files().count_all(leader.company) + running;
         messages = messages.min(window.div_ceil(shares(capacity)));
         max_lanes = keys.div_ceil(shares(capacity) as usize).min(messages as usize).div_ceil(capacity.parts as usize);
     }
@@ -108,13 +112,22 @@ pub fn gather(
     request.slices.reserve_exact(members.len());
     let mut bytes = capacity.bytes;
     let mut next_offset = 0;
+    let screen = Screen::new(lanes, limits.recipient);
     while messages > 0
         && detachable > 0
         && let Some(Reverse((_, at))) = next.pop()
     {
         let Some(member) = members.get_mut(at) else { break };
-        let Some(run) = member.next_run() else { continue };
-        let Some(slice) = bodies.take(run.first, run.count.min(messages), bytes) else { continue };
+        let Some(mut run) = member.next_run() else { continue };
+        run.count = run.count.min(messages);
+        if let Some(screen) = screen {
+            run.count = match screen.examine(run, bodies) {
+                Some((Finding::Send(policy), count)) if policy == task => count,
+                _ if run.first == leader.lane.first() => 1,
+                _ => continue,
+            };
+        }
+        let Some(slice) = bodies.take(run.first, run.count, bytes) else { continue };
         // A message that exceeds the byte limit is sent alone.
         if slice.bytes.len() > bytes && !request.slices.is_empty() {
             bodies.insert(slice);
@@ -167,7 +180,7 @@ fn members<'a>(
     let others = if is_charged_now(leader.lane) { 0 } else { max_lanes.saturating_sub(1) };
     let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
     for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
-        let later = lanes.filed(class, leader.lane.order + 1).take(others + MAX_PASSED);
+        let later = lanes.filed_beside(leader.lane, class, leader.lane.order + 1).take(others + MAX_PASSED);
         chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
     }
     chosen.sort_unstable_by_key(|(_, lane)| lane.order);

@@ -8,7 +8,7 @@ use hqueue_metadata::Ordering;
 use super::policy::Policy;
 use super::selector::Leader;
 use crate::call::Capacity;
-use crate::lanes::{Class, Classes, History, LANE_BYTES, Lanes, RUN_BYTES};
+use crate::lanes::{Class, Classes, History, LANE_BYTES, Lane, Lanes, RUN_BYTES};
 use crate::read::regroup::{self, MAX_LINKED_BYTES};
 use crate::read::{Cursor, overflow};
 use crate::record::{self, Record};
@@ -126,6 +126,12 @@ impl Room<'_> {
         }
         let bytes = (self.allowance / 16 * 15).saturating_sub(tally.bytes).min(self.allowance / 8);
         Some((bytes / (LANE_BYTES + RUN_BYTES)).max(MIN_READ) as u64)
+    }
+
+    /// Whether no later message of this lane's key or name has been stored. `can_read`: the partition has grown since the last read.
+    pub fn is_last_of_subject(&self, lane: &Lane, can_read: bool) -> bool {
+        let has_unsorted = self.lanes.overflow().is_some() || record::has_former(self.lanes, self.record);
+        lane.kind.has_subject() && lane.backlog.count() == 1 && !can_read && !self.cursor.has_unread() && !has_unsorted
     }
 
     /// The classes whose lanes may be evicted.

@@ -10,9 +10,15 @@
 //!
 //! All this is about lanes without a call. If none is ready, the call goes to the parallel key or topic that has the fewest. The one with
 //! the oldest message keeps its share of the calls in flight, so that a backlog of unique keys does not leave it with a single one.
+//!
+//! The lanes of all pools that the endpoint takes compete as if they were in one.
+
+use smallvec::{SmallVec, smallvec};
+use tokio::time::Instant;
 
 use crate::fail::RetryState;
-use crate::lanes::{Calls, Class, Classes, Group, Groups, History, Lane, LaneId, Lanes, OpenCall, RANK_GAP};
+use crate::lanes::{Calls, Class, Classes, Group, Groups, History, Lane, LaneId, Lanes, OpenCall, Pool, RANK_GAP};
+use crate::tasks::{TaskList, TopicId};
 
 /// The most calls in a row that overtake the oldest message.
 const MAX_OVERTAKES: u8 = 7;
@@ -37,34 +43,48 @@ pub struct Selector {
 
 impl Selector {
     /// `calls` is the number of calls in flight.
-    pub fn next_leader<'a>(&self, lanes: &'a Lanes, retry: &RetryState, calls: u32, is_flood: bool) -> Option<Leader<'a>> {
-        let mut ready = ready(lanes, retry);
+    pub fn next_leader<'a>(
+        &self,
+        lanes: &'a Lanes,
+        retry: &RetryState,
+        calls: u32,
+        is_flood: bool,
+        tasks: Option<&TaskList>,
+    ) -> Option<Leader<'a>> {
+        let pools = pools_for(lanes, tasks);
+        let mut ready = retry.open_classes(lanes.rules().now).and(classes_of(&pools));
         if self.has_retried && !ready.without(Classes::RETRIES).is_empty() {
             ready = ready.without(Classes::RETRIES);
         }
-        let index = lanes.index();
         let oldest_up_to = |rank: u8| {
             let classes = ready.iter().filter(|class| class.rank() <= rank);
-            classes.filter_map(|class| Some((index.filed(class, 0).next()?.0, class))).min()
+            let firsts = |class| pools.iter().filter_map(move |pool| Some((pool.files().iter(class, 0).next()?.0, class, *pool)));
+            classes.flat_map(firsts).min_by_key(|(order, ..)| *order)
         };
         let oldest = oldest_up_to(u8::MAX);
-        let busy = index.groups().and_then(|groups| next_busy(groups, ready, oldest.map(|(order, _)| order), calls));
+        let oldest_idle = oldest.map(|(order, ..)| order);
+        let busy = lanes.index().groups().and_then(|groups| next_busy(groups, &pools, ready, oldest_idle, calls));
         let (class, id, overtakes) = if let Some((class, id)) = busy {
             (class, id, false)
         } else {
-            let (_, oldest) = oldest?;
-            let mut class = oldest;
+            let mut next = oldest?;
             while self.overtakes < MAX_OVERTAKES
-                && let Some((_, smaller)) = overtaking_rank(class, is_flood).and_then(oldest_up_to)
+                && let Some(smaller) = overtaking_rank(next.1, is_flood).and_then(oldest_up_to)
             {
-                class = smaller;
+                next = smaller;
             }
-            let (_, id) = index.filed(class, 0).nth(retry.choose(class, || index.count(class)))?;
-            (class, id, class != oldest)
+            let (_, class, pool) = next;
+            let (_, id) = pool.files().iter(class, 0).nth(retry.choose(class, || pool.files().count(class)))?;
+            (class, id, class != oldest?.1)
         };
-        let id = match index.groups() {
-            Some(groups) if lanes.get(id)?.has_group() => next_member(groups, Group::of(id), class, retry)?,
-            _ => id,
+        let front = lanes.get(id)?;
+        let id = if !front.has_group() {
+            id
+        } else if class.is_ranked() {
+            oldest_member(&pools, Group::of(id))?
+        } else {
+            let members = lanes.pool_of(front).groups()?.members(Group::of(id), class, 0);
+            members.clone().nth(retry.choose(class, || members.count()))?.1
         };
         // A backlog must not join the call of a much smaller one, which would wait for all of it.
         let company = ready.iter().filter(|other| overtaking_rank(*other, is_flood) < Some(class.rank())).collect();
@@ -86,39 +106,70 @@ impl Selector {
     }
 }
 
-/// The classes that have a lane which could be sent now.
-pub fn ready(lanes: &Lanes, retry: &RetryState) -> Classes {
-    let busy = lanes.index().groups().map(|groups| groups.busy().classes()).unwrap_or_default();
-    retry.open_classes(lanes.rules().now).and(lanes.index().classes().or(busy))
+/// Whether a lane that waits for no topic could be sent now.
+#[inline]
+pub fn is_ready(lanes: &Lanes, retry: &RetryState) -> bool {
+    !retry.open_classes(lanes.rules().now).and(lanes.index().common().classes()).is_empty()
+}
+
+/// The topics whose pools have a lane that could be sent now, to an endpoint that takes it.
+pub fn ready_topics<'a>(lanes: &'a Lanes, retry: &RetryState) -> impl Iterator<Item = TopicId> + use<'a> {
+    let open = retry.open_classes(lanes.rules().now);
+    let served = lanes.index().topics().served(lanes.roster());
+    served.filter(move |waiting| !open.and(waiting.pool.classes()).is_empty()).map(|waiting| waiting.topic.id)
+}
+
+/// When a lane that only the throttle holds back can be sent.
+pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
+    retry.deadline(classes_of(&pools_for(lanes, None)), lanes.rules().now)
+}
+
+/// The pools that an endpoint with these tasks chooses from.
+#[inline]
+fn pools_for<'a>(lanes: &'a Lanes, tasks: Option<&TaskList>) -> SmallVec<[&'a Pool; 4]> {
+    let mut pools = smallvec![lanes.index().common()];
+    if !lanes.index().topics().is_empty() {
+        let served = lanes.index().topics().served(lanes.roster());
+        let taken = served.filter(|waiting| tasks.is_none_or(|tasks| tasks.contains_key(&waiting.topic.id)));
+        pools.extend(taken.map(|waiting| &waiting.pool));
+    }
+    pools
+}
+
+#[inline]
+fn classes_of(pools: &[&Pool]) -> Classes {
+    pools.iter().fold(Classes::default(), |classes, pool| classes.or(pool.classes()))
 }
 
 /// The front of a group with calls, if it goes next. `oldest_idle` is the order of the oldest ready lane without a call.
-fn next_busy(groups: &Groups, ready: Classes, oldest_idle: Option<u64>, calls: u32) -> Option<(Class, LaneId)> {
-    let fronts = |class| groups.busy().iter(class, 0).map(move |(order, id)| (order, class, id));
+fn next_busy(groups: &Groups, pools: &[&Pool], ready: Classes, oldest_idle: Option<u64>, calls: u32) -> Option<(Class, LaneId)> {
+    // One list for each pool, oldest first.
+    let fronts = |class| {
+        let busy = pools.iter().filter_map(|pool| pool.groups()).map(Groups::busy);
+        busy.map(move |busy| busy.iter(class, 0).map(move |(order, id)| (order, class, id)))
+    };
     let calls_of = |id| groups.calls(Group::of(id));
     let Some(oldest_idle) = oldest_idle else {
-        let (_, class, id) = ready.iter().flat_map(fronts).min_by_key(|(order, _, id)| (calls_of(*id), *order))?;
+        let (_, class, id) = ready.iter().flat_map(fronts).flatten().min_by_key(|(order, _, id)| (calls_of(*id), *order))?;
         return Some((class, id));
     };
-    let (order, class, id) = ready.without(Classes::RETRIES).iter().filter_map(|class| fronts(class).next()).min()?;
+    let (order, class, id) = ready.without(Classes::RETRIES).iter().flat_map(fronts).filter_map(|mut list| list.next()).min()?;
     let is_below_share = calls_of(id) <= calls / (u32::from(MAX_OVERTAKES) + 1);
     (order < oldest_idle && is_below_share).then_some((class, id))
 }
 
-/// The lane that takes a group's turn, which its front of this class has got.
-fn next_member(groups: &Groups, group: Group, class: Class, retry: &RetryState) -> Option<LaneId> {
-    let member = if class.is_ranked() {
-        // Messages that were given back go before the later ones, whatever their ranks.
+/// Messages that were given back or have waited for their topic go before the later ones of their group, whatever their ranks.
+fn oldest_member(pools: &[&Pool], group: Group) -> Option<LaneId> {
+    let oldest = |groups: &Groups| {
         groups.classes(group).and(Classes::RANKED).iter().filter_map(|class| groups.members(group, class, 0).next()).min()
-    } else {
-        groups.members(group, class, 0).nth(retry.choose(class, || groups.members(group, class, 0).count()))
     };
-    member.map(|(_, id)| id)
+    pools.iter().filter_map(|pool| oldest(pool.groups()?)).min().map(|(_, id)| id)
 }
 
 /// The newest lane that is ready and has not failed. It is the least likely to hang.
 pub fn newest_leader<'a>(lanes: &'a Lanes, retry: &RetryState) -> Option<Leader<'a>> {
-    let newest = ready(lanes, retry).iter().filter_map(|class| lanes.index().filed(class, 0).next_back());
+    let ready = retry.open_classes(lanes.rules().now).and(lanes.index().classes());
+    let newest = ready.iter().filter_map(|class| lanes.index().filed(class, 0).next_back());
     let newest = newest.filter_map(|(order, id)| Some((order, id, lanes.get(id)?)));
     let (_, id, lane) = newest.filter(|(.., lane)| lane.history() != History::Suspect).max_by_key(|(order, ..)| *order)?;
     Some(Leader { id, lane, overtakes: true, company: Classes::default().with(lane.class) })

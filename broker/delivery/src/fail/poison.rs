@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 
 use crate::ids::{Mark, Ordinal, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
+use crate::tasks::TaskPolicy;
 
 const SKIPPED: &str = "skipped by an operator";
 
@@ -36,6 +37,11 @@ impl Poison {
 
     pub const fn reconfigure(&mut self, options: &SubscriptionOptions) {
         *self = Self::new(options, self.can_dead_letter);
+    }
+
+    /// A task's own attempts end in a dead letter, as they do where the SDK has to count them and reject the job.
+    pub fn for_task(self, task: &TaskPolicy) -> Self {
+        task.attempts.map_or(self, |max_attempts| Self { max_attempts, on_poison: OnPoison::DeadLetter, ..self })
     }
 
     pub fn blocks(self) -> bool {

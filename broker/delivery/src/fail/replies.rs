@@ -10,6 +10,7 @@ use super::retry::RetryState;
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
 use crate::lanes::{Bodies, Calls, GroupEvent, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
+use crate::tasks::TaskPolicy;
 
 /// A handler that always asks for no wait must not cause a busy loop.
 const MIN_POSTPONE: Duration = Duration::from_millis(10);
@@ -48,8 +49,8 @@ struct Verdict {
 }
 
 impl Replies<'_> {
-    /// `time_left` is what remains of the first message's TTL.
-    pub fn apply(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration) {
+    /// `time_left` is what remains of the first message's TTL, and `task` is its policy.
+    pub fn apply(&mut self, id: CallId, reply: Reply, error: &str, time_left: Duration, task: &TaskPolicy) {
         self.retry.end_call(id);
         let Some(mut call) = self.calls.end(id) else { return };
         let rest = match reply {
@@ -68,9 +69,9 @@ impl Replies<'_> {
             // A redriven message gets one attempt. After a failed batch, each of its messages gets that alone.
             Reply::Failed(_) if call.is_redelivery && call.messages() > 1 => {
                 self.retry.send_singly(self.lanes.index().tally().messages);
-                self.decline_first(&mut call, Reply::Deferred(Duration::ZERO), error, time_left).unwrap_or(Rest::SUSPECT)
+                self.decline_first(&mut call, Reply::Deferred(Duration::ZERO), error, time_left, task).unwrap_or(Rest::SUSPECT)
             }
-            _ => self.decline_first(&mut call, reply, error, time_left).unwrap_or(Rest::UNAFFECTED),
+            _ => self.decline_first(&mut call, reply, error, time_left, task).unwrap_or(Rest::UNAFFECTED),
         };
         for (id, to) in call.lanes.drain(..) {
             self.lanes.update(id, |lane| {
@@ -134,7 +135,14 @@ impl Replies<'_> {
     }
 
     /// Applies a reply that is about the call's first message.
-    fn decline_first(&mut self, call: &mut OpenCall, reply: Reply, error: &str, time_left: Duration) -> Option<Rest> {
+    fn decline_first(
+        &mut self,
+        call: &mut OpenCall,
+        reply: Reply,
+        error: &str,
+        time_left: Duration,
+        task: &TaskPolicy,
+    ) -> Option<Rest> {
         let id = call.head(self.lanes)?;
         let first = self.lanes.get(id)?.first();
         let is_alone = call.messages() == 1;
@@ -154,6 +162,7 @@ impl Replies<'_> {
         let now = lanes.rules().now;
         let may_overtake = lanes.rules().ordering != Ordering::Partition;
         let seen = if id == call.leader { call.began } else { now };
+        let poison = if call.is_redelivery { *poison } else { poison.for_task(task) };
         let rest = lanes.update(id, |lane| {
             if reply == Reply::Deferred(Duration::ZERO) && !is_alone {
                 retry.search_again();
@@ -161,7 +170,7 @@ impl Replies<'_> {
             }
             let was_suspect = lane.history() == History::Suspect;
             let trouble = lane.setback().trouble.get_or_insert_default();
-            let Verdict { history, wait, rest } = verdict(reply, trouble, retry, may_overtake, was_suspect, now);
+            let Verdict { history, wait, rest } = verdict(reply, trouble, retry, task, may_overtake, was_suspect, now);
             // Unless rejected, a message is only poison once it has failed alone.
             let is_poison = matches!(reply, Reply::Failed(failure) if failure.is_attempt && is_alone)
                 && trouble.attempts >= poison.max_attempts;
@@ -205,13 +214,14 @@ fn verdict(
     reply: Reply,
     trouble: &mut Trouble,
     retry: &mut RetryState,
+    task: &TaskPolicy,
     may_overtake: bool,
     was_suspect: bool,
     now: Instant,
 ) -> Verdict {
     match reply {
         Reply::Failed(failure) => {
-            let backoff = retry.on_failure(trouble, failure, now);
+            let backoff = retry.on_failure(trouble, failure, task, now);
             Verdict { history: History::Suspect, wait: Some(backoff), rest: Rest::SUSPECT }
         }
         Reply::Rejected => {

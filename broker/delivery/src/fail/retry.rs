@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::call::{CallId, Failure, MAX_LOSSES, REPEATED_LOSSES};
 use crate::ids::Ordinal;
 use crate::lanes::{Cause, Class, Classes, History, Lane, Trouble, Wait, Wake};
+use crate::tasks::TaskPolicy;
 
 /// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
 pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
@@ -218,7 +219,7 @@ impl RetryState {
     }
 
     /// Records a failure, and returns the backoff.
-    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, now: Instant) -> Wait {
+    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, task: &TaskPolicy, now: Instant) -> Wait {
         trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
         trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
         trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
@@ -240,14 +241,19 @@ impl RetryState {
         } else if is_first || !(failure.is_attempt || failure.has_evidence) {
             self.extend_streak(now);
         }
+        // A task may set only one of the two limits, which then moves the other.
+        let min = task.retry_min.unwrap_or(self.min.min(task.retry_max.unwrap_or(Duration::MAX)));
+        let max = task.retry_max.unwrap_or(self.max.max(task.retry_min.unwrap_or_default()));
+        trouble.has_own_backoff = task.retry_min.is_some() || task.retry_max.is_some();
         // Every failure lengthens the backoff, so that it does not depend on which of them have evidence.
         let delay = if trouble.attempts == trouble.suspicion.failures {
             Duration::ZERO
         } else {
-            self.outage_delay(trouble.suspicion.failures)
+            Backoff::new(min, max.min(MAX_OUTAGE_DELAY)).jittered(trouble.suspicion.failures, self.random.f64())
         };
         if failure.is_attempt {
-            return Wait::new(now + self.delay(trouble.attempts).max(delay), Wake::default());
+            let backoff = Backoff::new(min, max).jittered(trouble.attempts, self.random.f64());
+            return Wait::new(now + backoff.max(delay), Wake::default());
         }
         let wake = Wake::default().with(Cause::NewEndpoint, true).with(Cause::Reroute, true);
         Wait::new(now + delay, wake.with(Cause::Recovery, !is_first && !failure.has_evidence))
@@ -287,6 +293,7 @@ impl RetryState {
 /// Each piece of evidence is used once.
 fn note_evidence(trouble: &mut Trouble, has_evidence: bool, now: Instant) {
     trouble.is_postponed = false;
+    trouble.has_own_backoff = false;
     if has_evidence || trouble.suspicion.since.is_none() {
         trouble.suspicion.since = Some(now);
     }

@@ -29,6 +29,12 @@ impl Bodies {
         self.slice_of(id).is_some()
     }
 
+    /// The slice that has this message, which may begin with earlier ones.
+    pub fn get(&self, id: Ordinal) -> Option<StoredSlice> {
+        let first = self.slice_of(id)?;
+        self.slices.get(&first).map(|entry| dense_slice(first, entry.clone()))
+    }
+
     /// Keeps these slices of a read that returned `bytes_read`.
     pub fn keep(&mut self, slices: SmallVec<[StoredSlice; 1]>, bytes_read: usize) {
         let must_copy = MIN_SHARE * slices.iter().map(|slice| slice.bytes.len()).sum::<usize>() < bytes_read;
@@ -105,6 +111,10 @@ impl Bodies {
     fn remove(&mut self, first: Ordinal) -> Option<StoredSlice> {
         let (bytes, count) = self.slices.remove(&first)?;
         self.bytes -= bytes.len() + ENTRY_BYTES;
-        Some(StoredSlice { bytes, count, first: id_of(first), last: id_of(first + u64::from(count) - 1) })
+        Some(dense_slice(first, (bytes, count)))
     }
+}
+
+fn dense_slice(first: Ordinal, (bytes, count): (Bytes, u32)) -> StoredSlice {
+    StoredSlice { bytes, count, first: id_of(first), last: id_of(first + u64::from(count) - 1) }
 }

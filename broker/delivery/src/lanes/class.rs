@@ -76,7 +76,7 @@ impl Rules {
 impl Class {
     /// Classes 0 to 22 are the ranks of lanes that are ready and have not failed.
     pub const FIRST: Self = Self(0);
-    /// Only in the record: ready, but behind many other lanes of its group. To 0.1.3, it is the highest rank.
+    /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group. To 0.1.3, it is the highest rank.
     pub const PARKED: Self = Self(23);
     /// Ready, after an unsuccessful call that another message has led.
     pub const SUSPECT: Self = Self(24);

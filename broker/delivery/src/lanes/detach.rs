@@ -44,6 +44,7 @@ pub fn detach(lanes: &mut Lanes, id: LaneId, to: Ordinal, is_sent: bool) -> Smal
 fn offshoot(source: &Lane, kind: Kind, run: Run) -> Lane {
     let mut lane = Lane::new(kind, source.generation);
     lane.key = source.key.clone();
+    lane.topic = source.topic.clone();
     // Messages that a worker gives back still belong to their backlog, and must not overtake other keys.
     lane.rank = source.rank;
     lane.backlog.push(run);

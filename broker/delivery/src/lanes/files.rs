@@ -28,6 +28,10 @@ impl Files {
         self.counts.get(usize::from(class.number())).map_or(0, |count| *count as usize)
     }
 
+    pub fn count_all(&self, classes: Classes) -> usize {
+        classes.and(self.classes).iter().map(|class| self.count(class)).sum()
+    }
+
     /// The lanes of a class with their order, starting at `from`.
     pub fn iter(&self, class: Class, from: u64) -> impl DoubleEndedIterator<Item = (u64, LaneId)> + '_ {
         self.lanes.range((class, from, 0)..=(class, u64::MAX, LaneId::MAX)).map(|(_, order, id)| (*order, *id))

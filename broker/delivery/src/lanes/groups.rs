@@ -27,8 +27,12 @@ const MAX_LATE_CALLS: u32 = 32;
 struct Standing {
     calls: u32,
     late_calls: u32,
-    /// Its calls from the other set of lanes, which is the redriven or the ordinary one.
+    /// Its calls from the other set of lanes, which is the redriven or the ordinary one. In a topic's pool, these are all its calls.
     other_calls: u32,
+    /// In a topic's pool: the common pool allows it no further call.
+    is_closed: bool,
+    /// In the common pool: the number of other pools that have lanes of it.
+    followers: u32,
     /// When its last message counts as sent, while the rate limit holds it back.
     paced_since: Option<Instant>,
     classes: Classes,
@@ -45,6 +49,13 @@ pub enum GroupEvent {
         was_late: bool,
     },
     OtherCalls(u32),
+    FollowerAdded,
+    FollowerRemoved,
+    /// This is its state in the common pool.
+    Followed {
+        calls: u32,
+        is_closed: bool,
+    },
     Paced(Option<Instant>),
     /// This parked lane has left memory.
     Evicted(LaneId),
@@ -140,6 +151,20 @@ impl Groups {
         self.new_keys.pop()
     }
 
+    /// What the other pools have to know about a group.
+    pub(super) fn to_follow(&self, group: Group) -> GroupEvent {
+        GroupEvent::Followed { calls: self.calls(group), is_closed: !self.is_open(group, &self.standing(group)) }
+    }
+
+    /// Whether the group has members or parked lanes.
+    pub(super) fn has_lanes(&self, group: Group) -> bool {
+        !self.classes(group).is_empty() || self.parking.has(group)
+    }
+
+    pub(super) fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.standings.is_empty() && self.parking.bytes() == 0
     }
@@ -184,6 +209,12 @@ impl Groups {
                 standing.late_calls -= u32::from(was_late);
             }
             GroupEvent::OtherCalls(calls) => standing.other_calls = calls,
+            GroupEvent::FollowerAdded => standing.followers += 1,
+            GroupEvent::FollowerRemoved => standing.followers -= 1,
+            GroupEvent::Followed { calls, is_closed } => {
+                standing.other_calls = calls;
+                standing.is_closed = is_closed;
+            }
             GroupEvent::Paced(since) => standing.paced_since = since,
             GroupEvent::Evicted(id) => groups.parking.add(id),
             GroupEvent::Loaded(next) => {
@@ -218,6 +249,7 @@ impl Groups {
 
     const fn is_open(&self, group: Group, standing: &Standing) -> bool {
         standing.paced_since.is_none()
+            && !standing.is_closed
             && standing.late_calls < MAX_LATE_CALLS
             && standing.calls + standing.other_calls < self.limit(group)
     }
@@ -226,7 +258,8 @@ impl Groups {
         let mut standing = self.standing(group);
         self.file(group, &standing, idle, false);
         change(self, &mut standing);
-        if standing.classes.is_empty() && !self.parking.has(group) && standing.calls + standing.other_calls == 0 {
+        let has_lanes = !standing.classes.is_empty() || self.parking.has(group) || standing.followers > 0;
+        if !has_lanes && standing.calls + standing.other_calls == 0 {
             // The pacer remembers the time.
             standing.paced_since = None;
         }

@@ -1,13 +1,16 @@
 //! The ways to find a lane other than by its name, and sums over all lanes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::class::{Class, Classes};
-use super::files::Files;
-use super::groups::Groups;
+use super::groups::{GroupEvent, Groups};
 use super::lane::{Kind, Lane};
-use super::naming::LaneId;
+use super::naming::{Group, LaneId};
+use super::pool::{Pool, Slot};
+use super::topics::TopicPools;
 use crate::ids::Ordinal;
+use crate::tasks::{Topic, TopicId};
 
 #[cfg(test)]
 thread_local! {
@@ -38,11 +41,12 @@ pub struct Tally {
 }
 
 /// What the index holds of one lane.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Entry {
     /// Set if the lane is free to take its next step once its class allows that.
-    slot: Option<(Class, u64)>,
-    has_group: bool,
+    slot: Option<Slot>,
+    /// The pool of that slot, unless it is the common one.
+    topic: Option<Arc<Topic>>,
     place: Option<Ordinal>,
     needs_piece: bool,
     needs_lookup: bool,
@@ -51,9 +55,8 @@ pub(super) struct Entry {
 
 #[derive(Debug, Default)]
 pub struct Index {
-    /// Of the ready lanes in groups, it has only the fronts of those without a call.
-    filed: Files,
-    groups: Option<Box<Groups>>,
+    common: Pool,
+    topics: TopicPools,
     places: BTreeSet<(Ordinal, LaneId)>,
     needing_pieces: BTreeSet<LaneId>,
     needing_lookups: BTreeSet<LaneId>,
@@ -89,18 +92,18 @@ impl Entry {
         let awaits_call = if *class == Class::DEAD { lane.is_first_in_call() } else { lane.flight.is_some() };
         let is_free = has_messages && lane.is_resolved && !awaits_call && !(lane.is_lent && class.is_ready());
         let is_filed = is_free && (has_next || !is_active || *class == Class::FORMER);
-        let is_quiet = class.is_quiet() && has_messages && !lane.is_side();
+        let is_quiet = class.is_quiet() && has_messages && !lane.is_side() && lane.topic.is_none();
         let is_detached = lane.kind == Kind::Detached;
         let bytes = lane.bytes();
         Self {
-            slot: is_filed.then_some((*class, lane.order)),
-            has_group: lane.has_group(),
+            slot: is_filed.then_some(Slot { class: *class, order: lane.order, is_member: lane.has_group() && class.is_ready() }),
+            topic: if is_filed && class.is_ready() { lane.topic.clone() } else { None },
             place: has_messages.then(|| lane.place()),
             needs_piece: backlog.gap().is_some_and(|gap| gap.gap_start.first < lane.needed_to || (is_active && !has_next)),
             needs_lookup: !lane.is_resolved,
             tally: Tally {
                 messages: backlog.count(),
-                ready_messages: if class.is_ready() { backlog.count() } else { 0 },
+                ready_messages: if class.is_ready() && lane.topic.is_none() { backlog.count() } else { 0 },
                 bytes,
                 quiet_bytes: if is_quiet { bytes } else { 0 },
                 quiet_messages: if is_quiet && is_filed { backlog.count() } else { 0 },
@@ -120,26 +123,41 @@ impl Index {
         &self.tally
     }
 
+    pub const fn common(&self) -> &Pool {
+        &self.common
+    }
+
+    pub const fn topics(&self) -> &TopicPools {
+        &self.topics
+    }
+
+    /// The pool of the ready lanes that wait for this topic, or for none.
+    pub fn pool(&self, topic: Option<TopicId>) -> Option<&Pool> {
+        topic.map_or(Some(&self.common), |topic| self.topics.get(topic).map(|waiting| &waiting.pool))
+    }
+
+    // The next five are about the common pool.
+
     /// The classes that have a lane.
     pub const fn classes(&self) -> Classes {
-        self.filed.classes()
+        self.common.files().classes()
     }
 
     pub fn groups(&self) -> Option<&Groups> {
-        self.groups.as_deref()
+        self.common.groups()
     }
 
     pub fn count(&self, class: Class) -> usize {
-        self.filed.count(class)
+        self.common.files().count(class)
     }
 
     pub fn count_all(&self, classes: Classes) -> usize {
-        classes.and(self.classes()).iter().map(|class| self.count(class)).sum()
+        self.common.files().count_all(classes)
     }
 
     /// The lanes of a class with their order, starting at `from`.
     pub fn filed(&self, class: Class, from: u64) -> impl DoubleEndedIterator<Item = (u64, LaneId)> + '_ {
-        self.filed.iter(class, from)
+        self.common.files().iter(class, from)
     }
 
     /// All lanes that have messages, by age, starting at `from`.
@@ -159,14 +177,32 @@ impl Index {
         self.needing_lookups.iter().copied()
     }
 
-    /// The groups, which are created with this limit if there are none, and the files that they add to.
-    pub(super) fn groups_mut(&mut self, limit: u32) -> (&mut Groups, &mut Files) {
-        (self.groups.get_or_insert_with(|| Box::new(Groups::new(limit))), &mut self.filed)
+    pub(super) fn take_new_key(&mut self) -> Option<Group> {
+        self.common.take_new_key()
     }
 
-    /// `limit` is the most calls of a parallel key.
+    pub(super) const fn topics_mut(&mut self) -> &mut TopicPools {
+        &mut self.topics
+    }
+
+    // `limit` is the most calls of a parallel key.
+
+    pub(super) fn set_limit(&mut self, limit: u32) {
+        self.common.set_limit(limit);
+        self.topics.follow_all(&self.common);
+    }
+
+    pub(super) fn note(&mut self, topic: Option<TopicId>, group: Group, event: GroupEvent, limit: u32) {
+        if let Some(topic) = topic {
+            self.topics.note(topic, group, event, &mut self.common, limit);
+        } else {
+            self.common.note(group, event, limit);
+            self.topics.follow(group, &self.common);
+        }
+    }
+
     pub(super) fn replace(&mut self, id: LaneId, old: &Entry, new: &Entry, limit: u32) {
-        if old.slot != new.slot {
+        if old.slot != new.slot || old.topic != new.topic {
             // In this order, a group keeps its standing while its only member moves.
             self.file(id, new, true, limit);
             self.file(id, old, false, limit);
@@ -186,16 +222,14 @@ impl Index {
     #[cfg(test)]
     pub(super) fn check<'a>(&self, lanes: impl Iterator<Item = (LaneId, &'a Lane)>) -> Result<(), &'static str> {
         let mut tally = Tally::default();
-        let mut members = Vec::new();
+        let topics = self.topics.iter().map(|waiting| Some(waiting.topic.id));
+        let mut slots: std::collections::BTreeMap<_, _> = topics.chain([None]).map(|topic| (topic, Vec::new())).collect();
         let mut listings = 0;
         for (id, lane) in lanes {
-            let mut entry = Entry::of(lane);
+            let entry = Entry::of(lane);
             tally.replace(&Tally::default(), &entry.tally);
-            if let Some((class, order)) = entry.slot.take_if(|(class, _)| entry.has_group && class.is_ready()) {
-                members.push((super::Group::of(id), class, order, id));
-            }
+            slots.entry(entry.topic.map(|topic| topic.id)).or_default().extend(entry.slot.map(|slot| (id, slot)));
             let found = [
-                entry.slot.map(|(class, order)| self.filed.contains(class, order, id)),
                 entry.place.map(|place| self.places.contains(&(place, id))),
                 entry.needs_piece.then(|| self.needing_pieces.contains(&id)),
                 entry.needs_lookup.then(|| self.needing_lookups.contains(&id)),
@@ -205,10 +239,12 @@ impl Index {
             }
             listings += found.iter().flatten().count();
         }
-        listings += self.groups().map_or(Ok(members.len()), |groups| groups.check(members, &self.filed))?;
-        if listings != self.filed.len() + self.places.len() + self.needing_pieces.len() + self.needing_lookups.len() {
+        for (topic, slots) in slots {
+            self.pool(topic).ok_or("a topic has no pool")?.check(slots)?;
+        }
+        if listings != self.places.len() + self.needing_pieces.len() + self.needing_lookups.len() {
             Err("an index has a stale entry")
-        } else if tally != self.tally || self.count_all(Classes::ALL) != self.filed.len() {
+        } else if tally != self.tally {
             Err("a sum differs from the lanes")
         } else {
             Ok(())
@@ -216,12 +252,10 @@ impl Index {
     }
 
     fn file(&mut self, id: LaneId, entry: &Entry, is_filed: bool, limit: u32) {
-        let Some((class, order)) = entry.slot else { return };
-        if entry.has_group && class.is_ready() {
-            let (groups, idle) = self.groups_mut(limit);
-            groups.set_member(class, order, id, is_filed, idle);
-        } else {
-            self.filed.set(class, order, id, is_filed);
+        let Some(slot) = entry.slot else { return };
+        match &entry.topic {
+            Some(topic) => self.topics.file(topic, (id, slot), is_filed, &mut self.common, limit),
+            None => self.common.file(id, slot, is_filed, limit),
         }
     }
 }

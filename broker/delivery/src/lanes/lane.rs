@@ -9,6 +9,7 @@ use super::class::{Class, RANK_GAP, Rules};
 use super::setback::{History, Setback, Trouble, Wake};
 use super::sorting::Subject;
 use crate::ids::{Mark, Ordinal};
+use crate::tasks::{Topic, TopicId};
 
 /// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
 pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
@@ -52,6 +53,8 @@ pub struct Stored {
 pub struct Lane {
     pub kind: Kind,
     pub key: Option<Arc<[u8]>>,
+    /// The topic of its first message, once an endpoint has turned out not to take that.
+    pub topic: Option<Arc<Topic>>,
     pub generation: u32,
     pub backlog: Backlog,
     /// The logarithm of its backlog. It rises at once, and falls only when the backlog has become much smaller.
@@ -77,7 +80,7 @@ pub struct Lane {
     pub is_linked: bool,
     /// A write that has it is not confirmed yet.
     pub is_in_write: bool,
-    /// It is stored in [`Class::PARKED`] for as long as it is ready.
+    /// It is stored with the parked lanes of its group for as long as it is ready.
     pub is_parked: bool,
 }
 
@@ -97,6 +100,7 @@ impl Lane {
         Self {
             kind,
             key: None,
+            topic: None,
             generation,
             backlog: Backlog::default(),
             rank: 0,
@@ -150,8 +154,12 @@ impl Lane {
         self.kind == Kind::Parallel || self.is_side()
     }
 
+    pub fn topic_id(&self) -> Option<TopicId> {
+        self.topic.as_ref().map(|topic| topic.id)
+    }
+
     pub const fn class_to_store(&self) -> Class {
-        if self.is_parked { Class::PARKED } else { self.class }
+        if self.is_parked || (self.topic.is_some() && self.class.is_ready()) { Class::PARKED } else { self.class }
     }
 
     /// About how much it adds to a write that has this many of its runs.
@@ -159,6 +167,7 @@ impl Lane {
         // When runs are paged out, only one that crosses the end stays in the row.
         let inline = if runs > INLINE_RUNS + 1 { 1 } else { runs };
         let text = self.key().map_or(0, <[u8]>::len) + self.setback.as_ref().map_or(0, |setback| setback.error.len());
+        let text = text + self.topic.as_ref().map_or(0, |topic| topic.name.len());
         let rows = if self.kind == Kind::Named { 4 } else { 3 };
         rows * (ROW_BYTES + text + inline * ENCODED_RUN_BYTES) + runs * ENCODED_RUN_BYTES
     }
@@ -223,6 +232,10 @@ impl Lane {
         if let Some(setback) = &mut self.setback {
             setback.pass();
         }
+        // A loose lane is split before it waits for a topic, and a parallel one that does so has no other.
+        if !self.kind.is_loose() && self.kind != Kind::Parallel {
+            self.topic = None;
+        }
         self.is_changed = true;
         Some(finished)
     }
@@ -265,13 +278,16 @@ impl Lane {
     pub(super) fn classify(&mut self, rules: &Rules) {
         let first = if self.backlog.is_empty() { Ordinal::MAX } else { self.first() };
         self.setback.take_if(|setback| first == Ordinal::MAX || setback.is_over(first));
+        self.topic.take_if(|_| first == Ordinal::MAX);
         if self.kind.has_subject() {
             let size = self.backlog.count().checked_ilog2().and_then(|size| u8::try_from(size).ok());
             self.rank = size.map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
         }
         let (class, due) = self.class_under(rules);
         self.is_parked &= class.is_ready();
-        self.is_changed |= class != self.class && !self.is_parked && !(class.is_ranked() && self.class.is_ranked());
+        let is_just_loaded = self.class == Class::PARKED && self.topic.is_some() && class.is_ready();
+        self.is_changed |=
+            class != self.class && !self.is_parked && !is_just_loaded && !(class.is_ranked() && self.class.is_ranked());
         self.class = class;
         self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
         self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);

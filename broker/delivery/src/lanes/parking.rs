@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::naming::{Group, LaneId};
 
 /// The memory of a group's entries, with the spare capacity of both collections.
-const GROUP_BYTES: usize = 80;
+pub(super) const GROUP_BYTES: usize = 80;
 
 #[derive(Clone, Copy, Debug)]
 struct Spot {

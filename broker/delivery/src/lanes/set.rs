@@ -1,27 +1,33 @@
 //! The lanes in memory. Every change of a lane goes through [`Lanes`], which keeps the index up to date.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
 use tokio::time::Instant;
 
 use super::class::{Class, Classes, Rules};
-use super::groups::{GroupEvent, Groups};
+use super::groups::GroupEvent;
 use super::index::{Entry, Index};
 use super::lane::{Kind, Lane};
 use super::naming::{Group, LaneId, LaneMap};
+use super::pool::Pool;
 use super::sorting::Sorting;
 use crate::ids::{Mark, Ordinal};
+use crate::tasks::{Roster, TopicId};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
 const MIN_CAPACITY: usize = 3;
+static EVERY_TOPIC: Roster = Roster { paused: BTreeSet::new(), known: None };
 
 #[derive(Debug)]
 pub struct Lanes {
     map: LaneMap<Box<Lane>>,
     index: Index,
     rules: Rules,
+    roster: Option<Arc<Roster>>,
     /// No later message is finished, has failed or waits for a time. So the record can end here without losing anything.
     touched: Mark,
     /// Messages that have expired, and are not reported yet.
@@ -34,7 +40,31 @@ pub struct Lanes {
 
 impl Lanes {
     pub fn new(rules: Rules, start: Mark) -> Self {
-        Self { map: LaneMap::default(), index: Index::default(), rules, touched: start, expired: 0, overflow: None, revision: 0 }
+        Self {
+            map: LaneMap::default(),
+            index: Index::default(),
+            rules,
+            roster: None,
+            touched: start,
+            expired: 0,
+            overflow: None,
+            revision: 0,
+        }
+    }
+
+    /// An empty set with the same roster.
+    pub fn emptied(&self, rules: Rules, start: Mark) -> Self {
+        Self { roster: self.roster.clone(), ..Self::new(rules, start) }
+    }
+
+    #[inline]
+    pub fn roster(&self) -> &Roster {
+        self.roster.as_deref().unwrap_or(&EVERY_TOPIC)
+    }
+
+    pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
+        self.roster = roster;
+        self.revision += 1;
     }
 
     pub const fn index(&self) -> &Index {
@@ -80,9 +110,21 @@ impl Lanes {
         self.index.filed(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
     }
 
+    /// The same for the pool of this lane.
+    pub fn filed_beside(&self, lane: &Lane, class: Class, from: u64) -> impl Iterator<Item = (LaneId, &Lane)> {
+        self.pool_of(lane).files().iter(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
+    /// The pool of a lane that is filed.
+    #[inline]
+    pub fn pool_of(&self, lane: &Lane) -> &Pool {
+        let topic = if lane.class.is_ready() { lane.topic_id() } else { None };
+        self.index.pool(topic).unwrap_or(self.index.common())
+    }
+
     /// The later members of a ready lane's group that have its class.
     pub fn siblings<'a>(&'a self, id: LaneId, lane: &'a Lane) -> impl Iterator<Item = (LaneId, &'a Lane)> + Clone {
-        let groups = self.index.groups().filter(|_| lane.has_group());
+        let groups = self.pool_of(lane).groups().filter(|_| lane.has_group());
         let members = groups.into_iter().flat_map(move |groups| groups.members(Group::of(id), lane.class, lane.order + 1));
         members.filter_map(|(_, id)| Some((id, self.get(id)?)))
     }
@@ -190,22 +232,29 @@ impl Lanes {
     }
 
     pub fn note(&mut self, group: Group, event: GroupEvent) {
-        let (groups, idle) = self.index.groups_mut(self.rules.limit);
-        groups.note(group, event, idle);
+        self.note_in(None, group, event);
+    }
+
+    /// The same for an event about parked lanes, of which each pool has its own.
+    pub fn note_in(&mut self, topic: Option<TopicId>, group: Group, event: GroupEvent) {
+        self.index.note(topic, group, event, self.rules.limit);
         self.revision += 1;
+    }
+
+    /// Sets where the absent lanes of one class of a topic's pool begin.
+    pub fn set_absent(&mut self, topic: TopicId, class: Class, from: Option<(u64, LaneId)>) {
+        self.index.topics_mut().set_absent(topic, class, from);
     }
 
     /// A parallel key that has become active since the last call, and whose pace is not known here.
     pub(super) fn take_new_key(&mut self) -> Option<Group> {
-        self.index.groups()?;
-        self.index.groups_mut(self.rules.limit).0.take_new_key()
+        self.index.take_new_key()
     }
 
     /// Sets the most calls of a parallel key.
     pub fn set_limit(&mut self, limit: u32) {
-        if std::mem::replace(&mut self.rules.limit, limit) != limit && self.index.groups().is_some() {
-            let (groups, idle) = self.index.groups_mut(limit);
-            groups.set_limit(limit, idle);
+        if std::mem::replace(&mut self.rules.limit, limit) != limit {
+            self.index.set_limit(limit);
         }
     }
 
@@ -279,7 +328,7 @@ impl Lanes {
 
     /// Frees the indexes of an idle subscriber. Returns false if there are lanes.
     pub fn release_if_empty(&mut self) -> bool {
-        if self.map.is_empty() && self.index.groups().is_none_or(Groups::is_empty) {
+        if self.map.is_empty() && self.index.common().is_empty() && self.index.topics().is_empty() {
             self.map = LaneMap::default();
             self.index = Index::default();
         }

@@ -39,6 +39,8 @@ pub struct Trouble {
     pub deferrals: u32,
     /// The handler chose the latest wait.
     pub is_postponed: bool,
+    /// Its task chose the latest backoff, so new options do not shorten that.
+    pub has_own_backoff: bool,
     /// It is sent alone.
     pub is_isolated: bool,
     /// What has already ended one of its waits, and does not do so again.
@@ -156,8 +158,11 @@ impl Setback {
     /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
     pub fn reconfigure(&mut self, backoff: impl FnOnce(u32) -> Duration, blocks: bool, now: Instant) {
         self.is_blocked &= blocks;
-        let Trouble { suspicion, deferrals, is_postponed, .. } = self.trouble.unwrap_or_default();
-        if !is_postponed && let Some(wait) = &mut self.wait {
+        let Trouble { suspicion, deferrals, is_postponed, has_own_backoff, .. } = self.trouble.unwrap_or_default();
+        if !is_postponed
+            && !has_own_backoff
+            && let Some(wait) = &mut self.wait
+        {
             wait.until = wait.until.min(now + backoff(suspicion.failures.max(deferrals)));
         }
     }

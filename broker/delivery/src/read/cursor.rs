@@ -97,6 +97,10 @@ impl Cursor {
         self.restored.as_deref()
     }
 
+    pub const fn has_unread(&self) -> bool {
+        self.has_unread
+    }
+
     pub const fn read_to_end(&mut self, is_on: bool) {
         self.is_read_to_end = is_on;
     }

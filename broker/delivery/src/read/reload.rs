@@ -21,7 +21,7 @@ pub fn range(lanes: &Lanes, (id, head): (LaneId, &Lane), company: Classes, depth
         Some(run.end().min(run.first + (limit - run.start.offset)))
     };
     let is_near = |(_, lane): &(LaneId, &Lane)| lane.backlog.head().start.offset < horizon;
-    let others = company.iter().flat_map(|class| lanes.filed(class, head.order).take_while(is_near));
+    let others = company.iter().flat_map(|class| lanes.filed_beside(head, class, head.order).take_while(is_near));
     let near = [(id, head)].into_iter().chain(lanes.siblings(id, head).take_while(is_near)).chain(others);
     let end = near.filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
     id_of(first.first)..=id_of(end - 1)
@@ -52,6 +52,7 @@ pub fn restore(
         }
     }
     let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::RANKED).is_empty());
+    let is_served = |lane: &Lane| lane.topic_id().is_none_or(|topic| lanes.roster().why_unserved(topic).is_none());
     let is_wanted = |((id, _), slice): &Part| {
         let lane = match id {
             Some(id) => lanes.get(*id),
@@ -59,7 +60,7 @@ pub fn restore(
         };
         let sent_to = |lane: &Lane| id.and(lane.flight).unwrap_or(lane.first());
         // A key that waits only for a fast rate limit needs its bodies soon.
-        let is_due = |lane: &Lane| id.is_none() || lane.class.is_ready() || lane.setback.is_none();
+        let is_due = |lane: &Lane| id.is_none() || (is_served(lane) && (lane.class.is_ready() || lane.setback.is_none()));
         // The lanes that are loaded next are the oldest ready ones, whose messages are in the same part of the log.
         let may_be_next = || id.zip(record).is_some_and(|(id, record)| has_absent_ready && record.may_have(id));
         lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && sent_to(lane) <= ordinal(slice.last))
@@ -67,7 +68,7 @@ pub fn restore(
     // A detached lane has another name than the one that its messages joined.
     let begins_lane = |(_, slice): &Part| {
         let mut beginning = lanes.by_place(ordinal(slice.first)).take_while(|(_, lane)| lane.first() <= ordinal(slice.last));
-        beginning.any(|(_, lane)| lane.class.is_ready() && lane.flight.is_none())
+        beginning.any(|(_, lane)| lane.class.is_ready() && lane.flight.is_none() && is_served(lane))
     };
     let kept = parts.into_iter().filter(|part| is_wanted(part) || begins_lane(part)).map(|(_, slice)| slice).collect();
     if bodies.bytes() >= 2 * CACHED_CALLS * call_bytes {

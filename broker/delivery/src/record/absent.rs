@@ -32,7 +32,7 @@ impl Absent {
     pub fn all_of(head: &Head) -> Option<Self> {
         let part = |(number, count): (&u8, &u64)| {
             let class = Class::from_number(*number)?;
-            // Only memory knows which groups have parked lanes.
+            // Only memory knows which groups and topics have parked lanes.
             let sweep = head.sweeps.with(Class::PARKED).has(class).then_some(START);
             (*count > 0).then_some((class, Part { count: *count, cursor: START, sweep }))
         };
@@ -50,9 +50,10 @@ impl Absent {
         self.oldest.map(|(place, _)| place)
     }
 
-    /// Whether most of them wait for a time or for an operator.
+    /// Whether most of them wait for a time, an operator or a worker.
     pub fn is_mostly_waiting(&self) -> bool {
-        let waiting = self.parts.iter().filter(|(class, _)| class.is_timed() || **class == Class::BLOCKED);
+        let waiting =
+            self.parts.iter().filter(|(class, _)| class.is_timed() || matches!(**class, Class::BLOCKED | Class::PARKED));
         waiting.map(|(_, part)| part.count).sum::<u64>() > self.lanes / 2
     }
 

@@ -1,16 +1,17 @@
 //! The values of lanes and pieces. Every number is a LEB128 varint, and times are on the record's `Timeline`, plus 1, or 0 for none.
 //!
 //! ```text
-//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback  [role]
+//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback  [role [topic]]
 //! kind     0 = loose | 1 = partition | 2 = key, length, bytes
 //! runs     their number, then for each: ids since the previous run, ids since its start, messages since the previous run, count
 //! setback  0 | 1, flags, deferred_to, suspect_to, dead_to, until, wake, attempts, failures, since, uncounted, deferrals, woken,
 //!             length, error
-//! role     0 = parallel | 1 = named | 2 = detached, length, bytes of the key
+//! role     0 = parallel | 1 = named | 2 = detached, length, bytes of the key | 3 = none
+//! topic    1 if the lane is parked with its group and 0 otherwise, length, bytes
 //! piece    runs
 //! ```
 //!
-//! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores it, and can still regroup the lane.
+//! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores the role and the topic, and can still regroup the lane.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use crate::call::Suspicion;
 use crate::ids::{Mark, Ordinal, Run};
 use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
+use crate::tasks::Topic;
 
 const HAS_TROUBLE: u64 = 1;
 const IS_POSTPONED: u64 = 2;
@@ -27,6 +29,7 @@ const OUTLASTS_MESSAGE: u64 = 16;
 /// The two bits of the number of losses.
 const LOSSES_1: u64 = 32;
 const LOSSES_2: u64 = 64;
+const HAS_OWN_BACKOFF: u64 = 128;
 
 #[derive(Default)]
 struct Writer(Vec<u8>);
@@ -69,6 +72,7 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
             (HAS_TROUBLE, setback.trouble.is_some()),
             (IS_POSTPONED, trouble.is_postponed),
             (IS_ISOLATED, trouble.is_isolated),
+            (HAS_OWN_BACKOFF, trouble.has_own_backoff),
             (IS_BLOCKED, setback.is_blocked),
             (OUTLASTS_MESSAGE, setback.wait.is_some_and(|wait| wait.outlasts_message)),
             (LOSSES_1, trouble.suspicion.losses & 1 != 0),
@@ -82,13 +86,18 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
         writer.bytes(setback.error.as_bytes());
     }
     match lane.kind {
-        Kind::Loose | Kind::Partition | Kind::Key => {}
+        Kind::Loose | Kind::Partition | Kind::Key if lane.topic.is_none() => {}
+        Kind::Loose | Kind::Partition | Kind::Key => writer.number(3),
         Kind::Parallel => writer.number(0),
         Kind::Named => writer.number(1),
         Kind::Detached => {
             writer.number(2);
             writer.bytes(key);
         }
+    }
+    if let Some(topic) = &lane.topic {
+        writer.number(lane.is_parked.into());
+        writer.bytes(&topic.name);
     }
     writer.0.into()
 }
@@ -128,6 +137,7 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
             (Kind::Key, 0) => Kind::Parallel,
             (Kind::Key, 1) => Kind::Named,
             (Kind::Loose, 2) => Kind::Detached,
+            (kind, 3) => kind,
             _ => return None,
         };
     }
@@ -136,6 +146,10 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     }
     lane.key = (lane.kind == Kind::Key || !key.is_empty()).then(|| key.into());
     lane.is_parked = stored.class == Class::PARKED && lane.is_side();
+    if !reader.0.is_empty() {
+        lane.is_parked &= reader.number()? != 0;
+        lane.topic = Some(Topic::new(reader.bytes()?));
+    }
     lane.class = stored.class;
     lane.stored = Some(stored);
     is_whole.then_some((lane, epoch))
@@ -235,6 +249,7 @@ impl<'a> Reader<'a> {
             deferrals: self.small()?,
             woken: Wake::from_bits(self.small()?),
             is_postponed: flags & IS_POSTPONED != 0,
+            has_own_backoff: flags & HAS_OWN_BACKOFF != 0,
             is_isolated: flags & IS_ISOLATED != 0,
         };
         Some(Setback {
@@ -256,7 +271,9 @@ mod tests {
     #[test]
     fn a_role_follows_what_earlier_releases_read() {
         let timeline = Timeline { instant: Instant::now(), time: 0 };
-        let cases: [(&[u8], &[u8], _, _); 6] = [
+        let cases: [(&[u8], &[u8], _, _); 8] = [
+            (b"\x02\x01k", b"\x03\x00\x01t", Kind::Key, Some(&b"k"[..])),
+            (b"\x00", b"\x02\x01k\x00\x01t", Kind::Detached, Some(b"k")),
             (b"\x02\x00", b"", Kind::Key, Some(&b""[..])),
             (b"\x02\x00", b"\x00", Kind::Parallel, None),
             (b"\x02\x01k", b"\x00", Kind::Parallel, Some(b"k")),

@@ -1,8 +1,12 @@
 //! Frees the memory of what the record has.
 
-use super::loading::{Sizes, runs_to_keep};
+use std::collections::BTreeSet;
+
+use super::loading::{Sizes, loaded_pools, runs_to_keep};
+use super::parked;
 use super::state::Record;
 use crate::lanes::{Class, Classes, Group, GroupEvent, LANE_BYTES, Lane, LaneId, Lanes};
+use crate::tasks::TopicId;
 
 /// The waiting lanes with the largest backlogs stay, because `status` lists this many.
 const LISTED: usize = 20;
@@ -38,7 +42,17 @@ pub fn park(lanes: &mut Lanes, allowance: usize) {
 
 /// The groups keep ready side lanes in a sixteenth of the memory for each class, which is two pages.
 fn surplus(lanes: &Lanes, allowance: usize) -> Vec<LaneId> {
-    lanes.index().groups().map(|groups| groups.surplus(allowance / 16 / LANE_BYTES)).unwrap_or_default()
+    let of_pool = |(topic, share): (_, usize)| Some(lanes.index().pool(topic)?.groups()?.surplus(share / 16 / LANE_BYTES));
+    shares(lanes, allowance).into_iter().rev().filter_map(of_pool).flatten().collect()
+}
+
+/// Each pool with the allowance by which it is sized, smallest first. That is 0 for a pool that needs no lane in memory.
+fn shares(lanes: &Lanes, allowance: usize) -> Vec<(Option<TopicId>, usize)> {
+    let (loaded, share) = loaded_pools(lanes, allowance);
+    let loaded: BTreeSet<TopicId> = loaded.map(|pool| pool.topic.id).collect();
+    let others = lanes.index().topics().iter().filter(|pool| pool.pool.has_lanes() && !loaded.contains(&pool.topic.id));
+    let others = others.map(|pool| (Some(pool.topic.id), 0));
+    others.chain(loaded.iter().map(|topic| (Some(*topic), share.max(1)))).chain([(None, allowance.max(1))]).collect()
 }
 
 fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize) {
@@ -62,24 +76,33 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
     };
     let is_parked = |lanes: &Lanes, id| lanes.get(id).is_some_and(|lane| lane.is_parked);
     evict_last_first(lanes, surplus(lanes, allowance), &is_parked);
-    // The first lanes of each class would be loaded again at once, and so would the last fronts that came from parking.
-    let low = Sizes::of(allowance).low;
-    let stays_away =
-        |lanes: &Lanes, id| !is_parked(lanes, id) || lanes.index().groups().is_some_and(|groups| groups.side_fronts() > low);
-    let filed: Vec<_> = lanes.index().classes().iter().collect();
-    for class in filed.into_iter().rev() {
-        let later = lanes.filed(class, 0).skip(low);
-        let ids = later.filter(|(_, lane)| classes.has(class) || lane.is_side()).map(|(id, _)| id).collect();
-        evict_last_first(lanes, ids, &stays_away);
+    for (topic, share) in shares(lanes, allowance) {
+        // The first lanes of each class would be loaded again at once, and so would the last fronts that came from parking.
+        let low = if share == 0 { 0 } else { Sizes::of(share).low };
+        let side_fronts = |lanes: &Lanes| Some(lanes.index().pool(topic)?.groups()?.side_fronts());
+        let stays_away = |lanes: &Lanes, id| !is_parked(lanes, id) || side_fronts(lanes) > Some(low);
+        let filed: Vec<_> = lanes.index().pool(topic).iter().flat_map(|pool| pool.files().classes().iter()).collect();
+        for class in filed.into_iter().rev() {
+            let later = lanes.index().pool(topic).into_iter().flat_map(|pool| pool.files().iter(class, 0)).skip(low);
+            let may_leave = |id: &LaneId| topic.is_some() || classes.has(class) || lanes.get(*id).is_some_and(Lane::is_side);
+            let ids = later.map(|(_, id)| id).filter(may_leave).collect();
+            evict_last_first(lanes, ids, &stays_away);
+        }
     }
     record.review_keys(lanes, allowance);
 }
 
 fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
     let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
-    let Some(&Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
-    if stored.class == Class::PARKED {
-        lanes.note(Group::of(id), GroupEvent::Evicted(id));
+    let Some(lane @ &Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
+    match lane.topic_id() {
+        _ if stored.class != Class::PARKED => {}
+        Some(topic) if !lane.is_parked => {
+            let class = parked::class_of(stored.order);
+            let earlier = lanes.index().topics().get(topic).and_then(|pool| pool.absent.get(&class).copied());
+            lanes.set_absent(topic, class, earlier.into_iter().chain([(stored.order, id)]).min());
+        }
+        topic => lanes.note_in(topic, Group::of(id), GroupEvent::Evicted(id)),
     }
     lanes.remove(id);
     record.absent.add(id, stored);

@@ -35,7 +35,7 @@ impl<'a> KeyPage<'a> {
             && !record.absent.is_empty()
         {
             let from = self.rest.map_or(group.member(0), |(from, _)| from);
-            queries.push(Query::of_group(record.token, Index::Side, from, PAGE_LANES));
+            queries.push(Query::of_group(record.token, Index::Side, None, from, PAGE_LANES));
         }
         queries
     }

@@ -14,7 +14,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::ids::Ordinal;
-use crate::lanes::{Class, Group, Lane, LaneId, Stored};
+use crate::lanes::{Class, Lane, LaneId, Stored};
 
 pub type Token = u64;
 
@@ -89,13 +89,11 @@ impl Index {
     }
 
     pub fn keys_from(self, token: Token, from: Cursor) -> Range<Bytes> {
-        self.key(token, from)..successor(&self.key(token, (u64::MAX, LaneId::MAX)))
+        self.keys_between(token, from, (u64::MAX, LaneId::MAX))
     }
 
-    /// The keys from this lane to the end of its group, in an index that is sorted by group.
-    pub fn keys_of_group(self, token: Token, from: LaneId) -> Range<Bytes> {
-        let group = Group::of(from);
-        self.key(token, (group.number(), from))..successor(&self.key(token, (group.number(), group.member(u64::MAX))))
+    pub fn keys_between(self, token: Token, from: Cursor, last: Cursor) -> Range<Bytes> {
+        self.key(token, from)..successor(&self.key(token, last))
     }
 
     pub fn cursor_of(self, key: &[u8]) -> Option<Cursor> {

@@ -1,6 +1,7 @@
 //! Decides which rows to read, and brings them into memory.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
@@ -10,10 +11,12 @@ use super::absent::Part;
 use super::codec::{decode_lane, decode_piece};
 use super::head::Damaged;
 use super::keys::{Cursor, Index, Token, head_key, only, piece_key};
+use super::parked::{order_in_pool, order_of_group};
 use super::snapshot::PIECE_RUNS;
 use super::state::Record;
-use crate::ids::ordinal;
-use crate::lanes::{Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES};
+use crate::ids::{Ordinal, ordinal};
+use crate::lanes::{Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES, TopicPool};
+use crate::tasks::TopicId;
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
@@ -41,7 +44,9 @@ enum Purpose {
     Pieces(LaneId),
     Keys,
     /// The next lanes of a group, in an index that is sorted by group.
-    Group(Index, Group),
+    Group(Index, Option<TopicId>, Group),
+    /// The next lanes of a topic's pool.
+    Pool(TopicId, Class),
     /// The lanes at one message.
     Inspect,
 }
@@ -96,8 +101,11 @@ impl Query {
     }
 
     /// A scan from this lane to the end of its group.
-    pub(super) fn of_group(token: Token, index: Index, from: LaneId, limit: usize) -> Self {
-        Self { token, keys: index.keys_of_group(token, from), limit, purpose: Purpose::Group(index, Group::of(from)) }
+    pub(super) fn of_group(token: Token, index: Index, topic: Option<TopicId>, from: LaneId, limit: usize) -> Self {
+        let group = Group::of(from);
+        let order = order_of_group(group, topic);
+        let keys = index.keys_between(token, (order, from), (order, group.member(u64::MAX)));
+        Self { token, keys, limit, purpose: Purpose::Group(index, topic, group) }
     }
 
     fn scan(token: Token, index: Index, from: Cursor, limit: usize, purpose: Purpose) -> Self {
@@ -140,15 +148,44 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
         }
     });
     let keys = record.keys.cursor().into_iter().map(|from| Query::scan(*token, Index::Key, (0, from), KEY_PAGE, Purpose::Keys));
-    let parked = index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, groups, sizes));
-    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(keys)
+    let parked =
+        index.groups().filter(|_| has_room).into_iter().flat_map(move |groups| parked_queries(*token, None, groups, sizes));
+    let pools = if has_room && !index.topics().is_empty() { pool_queries(*token, lanes, allowance) } else { Vec::new() };
+    lookups.chain(pieces).chain(oldest).chain(parked).chain(classes).chain(pools).chain(keys)
+}
+
+/// The topics' pools whose first lanes stay in memory. Together they keep as many as the common pool, so this also returns the
+/// allowance by which each is sized.
+pub(super) fn loaded_pools(lanes: &Lanes, allowance: usize) -> (impl Iterator<Item = &TopicPool>, usize) {
+    let topics = lanes.index().topics();
+    let pools = topics.served(lanes.roster()).chain(topics.listed(lanes.roster()));
+    (pools.clone(), allowance / pools.count().max(1))
+}
+
+fn pool_queries(token: Token, lanes: &Lanes, allowance: usize) -> Vec<Query> {
+    let (pools, share) = loaded_pools(lanes, allowance);
+    let sizes = Sizes::of(share);
+    let mut queries = Vec::new();
+    for TopicPool { topic, pool, absent } in pools {
+        for (&class, &from) in absent {
+            let order = |place| order_in_pool(topic.id, class, place);
+            if pool.files().iter(class, 0).nth(sizes.low - 1).is_none_or(|(place, _)| order(place) > from.0) {
+                let keys = Index::Class(Class::PARKED).keys_between(token, from, (order(Ordinal::MAX), LaneId::MAX));
+                queries.push(Query { token, keys, limit: sizes.page, purpose: Purpose::Pool(topic.id, class) });
+            }
+        }
+        if let Some(groups) = pool.groups() {
+            queries.extend(parked_queries(token, Some(topic.id), groups, sizes));
+        }
+    }
+    queries
 }
 
 /// The groups that have run out of side lanes share a page, unless enough other groups have one ready.
-fn parked_queries(token: Token, groups: &Groups, sizes: Sizes) -> impl Iterator<Item = Query> + '_ {
+fn parked_queries(token: Token, topic: Option<TopicId>, groups: &Groups, sizes: Sizes) -> impl Iterator<Item = Query> + '_ {
     let wanted = groups.parking().wanted().take(sizes.low.saturating_sub(groups.side_fronts()));
     let limit = sizes.page / (wanted.clone().count() + groups.side_fronts()).max(1);
-    wanted.map(move |from| Query::of_group(token, Index::Class(Class::PARKED), from, limit))
+    wanted.map(move |from| Query::of_group(token, Index::Class(Class::PARKED), topic, from, limit))
 }
 
 fn is_running_low(class: Class, part: &Part, lanes: &Lanes, sizes: Sizes) -> bool {
@@ -199,7 +236,8 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         let index = match query.purpose {
             Purpose::Head => return Ok(()),
             Purpose::Pieces(id) => return self.fill(id, rows),
-            Purpose::Next(index) | Purpose::Group(index, _) => index,
+            Purpose::Next(index) | Purpose::Group(index, ..) => index,
+            Purpose::Pool(..) => Index::Class(Class::PARKED),
             Purpose::Sweep(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
             Purpose::Inspect => Index::Age,
@@ -231,8 +269,12 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
                 }
                 None
             }
-            Purpose::Group(Index::Class(_), group) => {
-                self.lanes.note(group, GroupEvent::Loaded(next.map(|(_, id)| id)));
+            Purpose::Pool(topic, class) => {
+                self.lanes.set_absent(topic, class, next);
+                None
+            }
+            Purpose::Group(Index::Class(_), topic, group) => {
+                self.lanes.note_in(topic, group, GroupEvent::Loaded(next.map(|(_, id)| id)));
                 None
             }
             Purpose::Lookup(id) => {
@@ -259,6 +301,10 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         for (cause, _) in Cause::ALL.into_iter().zip(self.record.causes).filter(|(_, last)| *last > epoch) {
             (self.catch_up)(&mut lane, cause);
             lane.is_changed = true;
+        }
+        if let Some(pool) = lane.topic_id().and_then(|topic| self.lanes.index().topics().get(topic)) {
+            // The lanes of a pool share one copy of the name.
+            lane.topic = Some(Arc::clone(&pool.topic));
         }
         if let Some(later) = self.lanes.remove(id) {
             for run in later.backlog.loaded() {

@@ -20,6 +20,7 @@ mod key_filter;
 mod key_page;
 mod keys;
 mod loading;
+mod parked;
 mod snapshot;
 mod state;
 mod writing;

@@ -6,9 +6,10 @@ use hqueue_storage::delayed::Change;
 
 use super::codec::{encode_lane, encode_piece};
 use super::keys::{Token, piece_key, rows_of_lane};
+use super::parked;
 use super::state::Record;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Class, Classes, ENCODED_RUN_BYTES, Group, INLINE_RUNS, Lane, LaneId, Lanes, Stored, Timeline};
+use crate::lanes::{Class, Classes, ENCODED_RUN_BYTES, INLINE_RUNS, Lane, LaneId, Lanes, Stored, Timeline};
 
 /// A table takes 7 MiB in one write. The rest is the margin of the estimate.
 const MAX_WRITE_BYTES: usize = 5 << 20;
@@ -154,7 +155,7 @@ impl Writer {
         let place = if lane.kind.is_loose() { lane.place().min(limit - 1) } else { lane.place() };
         let class = lane.class_to_store();
         let order = match class {
-            Class::PARKED => Group::of(id).number(),
+            Class::PARKED => parked::order_of(id, lane, place),
             _ if class.is_timed() => lane.order,
             _ => place,
         };

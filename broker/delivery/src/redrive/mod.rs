@@ -7,11 +7,13 @@
 //! - A message has one attempt. Where an ordinary one would become a dead letter, the command gets its error.
 //! - A key can have a lane in both sets. They share its rate limit, and only one of them is sent from at a time.
 //! - The messages of a parallel key are all detached, and the calls of both sets count toward its limit.
+//! - No message is too old to run. One whose topic is paused or has no worker fails at once.
 
 mod results;
 mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hqueue_metadata::Ordering;
 use hqueue_protocol::stored::StoredSlice;
@@ -23,11 +25,12 @@ pub use self::results::{MAX_OFFERS, Unaccepted};
 use self::sharing::{share_key, share_limit};
 use crate::call::Request;
 use crate::choose::adoption::{self, Adoption, Unadopted};
-use crate::choose::{self, CallLimits, Selector};
+use crate::choose::{self, CallLimits, Plan, Selector, Step};
 use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
 use crate::lanes::{Bodies, Calls, Cause, Group, Lane, LaneId, Lanes, Pacer, pace_new_keys};
 use crate::read::{Intake, split};
+use crate::tasks::{Roster, TopicId};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
 const MAX_BYTES: usize = 4 << 20;
@@ -95,7 +98,15 @@ impl Redrives {
     }
 
     pub fn is_ready(&self) -> bool {
-        !choose::ready(&self.lanes, &self.retry).is_empty()
+        choose::is_ready(&self.lanes, &self.retry)
+    }
+
+    pub fn ready_topics(&self) -> impl Iterator<Item = TopicId> {
+        choose::ready_topics(&self.lanes, &self.retry)
+    }
+
+    pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
+        self.lanes.set_roster(roster);
     }
 
     /// Whether a message is in a call, or waits for a time.
@@ -104,12 +115,12 @@ impl Redrives {
         let now = self.lanes.rules().now;
         index.tally().lanes_in_flight > 0
             || self.lanes.next_due().is_some()
-            || self.retry.deadline(index.classes(), now).is_some()
+            || choose::throttled_until(&self.lanes, &self.retry).is_some()
             || self.shared.iter().filter_map(|id| ordinary.get(*id)).any(|lane| lane.is_postponed(now))
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        let throttle = self.retry.deadline(self.lanes.index().classes(), self.lanes.rules().now);
+        let throttle = choose::throttled_until(&self.lanes, &self.retry);
         let expiry = (!self.offers.is_empty()).then_some(self.expiry);
         [self.lanes.next_due(), throttle, expiry].into_iter().flatten().min()
     }
@@ -151,8 +162,9 @@ impl Redrives {
         }
     }
 
-    pub fn begin_call(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Request> {
-        let leader = self.selector.next_leader(&self.lanes, &self.retry, calls.count(), false)?;
+    pub fn next_step(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Step> {
+        let leader = self.selector.next_leader(&self.lanes, &self.retry, calls.count(), false, limits.recipient.tasks)?;
+        limits.recipient.wall_ms = None;
         if !self.bodies.has(leader.lane.first()) {
             for offer in self.offers.values() {
                 self.bodies.insert(offer.slice.clone());
@@ -163,12 +175,12 @@ impl Redrives {
             let ready = u32::try_from(self.lanes.index().count_all(leader.company)).unwrap_or(u32::MAX);
             limits.capacity.messages = limits.capacity.messages.min(ready.div_ceil(limits.capacity.connections.max(1)));
         }
-        let (mut request, mut call) =
-            choose::gather(calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits)?;
-        request.is_redelivery = true;
-        call.is_redelivery = true;
-        self.selector.start(call, leader.overtakes, &mut self.lanes, &mut self.retry, calls);
-        Some(request)
+        let mut plan = Plan::new(calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, None)?;
+        if let Plan::Call { request, call, .. } = &mut plan {
+            request.is_redelivery = true;
+            call.is_redelivery = true;
+        }
+        plan.carry_out(&mut self.selector, &mut self.lanes, &mut self.bodies, &mut self.retry, calls)
     }
 
     /// Makes a call of a letter that a worker is running, because the partition's previous owner has redriven it.
@@ -213,6 +225,7 @@ impl Redrives {
         self.lanes.set_limit(ordinary.rules().limit);
         let is_outdated = !self.has_rules_of(ordinary);
         if self.lanes.revision() != self.settled.1 || now >= self.expiry || is_outdated {
+            self.fail_unserved();
             self.collect_results();
             self.withdraw(|offer| offer.until <= now || is_outdated);
         }
@@ -293,6 +306,21 @@ impl Redrives {
         Some(offer)
     }
 
+    /// The command would otherwise wait for as long as a topic is paused or has no worker.
+    fn fail_unserved(&mut self) {
+        if self.lanes.index().topics().is_empty() {
+            return;
+        }
+        let error = |(id, lane): (LaneId, &Lane)| {
+            let topic = lane.topic.as_ref()?;
+            let why = self.lanes.roster().why_unserved(topic.id)?;
+            lane.flight.is_none().then(|| (id, why.describe(&topic.name)))
+        };
+        for (id, error) in self.lanes.iter().filter_map(error).collect::<Vec<_>>() {
+            self.lanes.update(id, |lane| poison::condemn(lane, lane.first() + 1, &error));
+        }
+    }
+
     /// A message has failed if it was given up as poison, and was accepted if it has left its lane.
     fn collect_results(&mut self) {
         let now = self.lanes.rules().now;
@@ -337,7 +365,7 @@ impl Redrives {
 
 /// An empty set with the same names and clock, in which nothing expires or is given up.
 fn lanes_like(ordinary: &Lanes) -> Lanes {
-    Lanes::new(ordinary.rules().afresh(), Mark::default())
+    ordinary.emptied(ordinary.rules().afresh(), Mark::default())
 }
 
 fn untried(reason: &str) -> Result<(), Unaccepted> {

@@ -18,6 +18,7 @@ use crate::lanes::{Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, key_o
 use crate::read::{Fate, Floor, overflow};
 use crate::record::{self, Census, KeyPage, Record};
 use crate::redrive::{Redrives, Unaccepted};
+use crate::tasks::{TopicId, Unserved};
 
 /// Where one message stands.
 #[derive(Debug)]
@@ -32,6 +33,8 @@ pub struct MessageReport {
     pub paced_until: Option<Instant>,
     /// The oldest running job of its parallel key, if that is at its limit.
     pub awaited_job: Option<MessageId>,
+    /// Its topic, or that of the message that it is ordered after, if that topic is not being sent.
+    pub unserved: Option<(Unserved, Box<[u8]>)>,
 }
 
 /// The unfinished messages in a page of a key's lanes.
@@ -173,8 +176,11 @@ impl<'a> Details<'a> {
         };
         let main = key.map(|key| lanes.rules().lane_of_key(key));
         let sent = main.and_then(|main| lanes.get(main).and_then(|lane| lane.sent).max(self.pacer?.sent(main)));
+        let awaited = lane.and_then(|lane| lane.topic.as_ref()).map(|topic| &*topic.name);
+        let mut topics = message.map(|message| message.topic).into_iter().chain(awaited);
         MessageReport {
             is_finished,
+            unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
             awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
             place_in_lane: lane.and_then(|lane| place_in_lane(lane, id)),
             obstacle: lane.and_then(|lane| Obstacle::of(lane, self.retry, now)),
@@ -262,6 +268,12 @@ impl<'a> Details<'a> {
         blocked.or_else(oldest).map(|(_, lane)| id_of(lane.first()))
     }
 
+    /// The first few topics that no worker has, and for which jobs are waiting.
+    pub fn unknown_tasks(&self) -> Vec<Box<[u8]>> {
+        let listed = self.room.lanes.index().topics().listed(self.room.lanes.roster());
+        listed.filter(|waiting| waiting.pool.has_lanes()).map(|waiting| waiting.topic.name.clone()).collect()
+    }
+
     /// The result of an offered message, if it has one.
     pub fn redriven(&self, id: MessageId) -> Option<Result<(), Unaccepted>> {
         self.redrives?.results().get(id).cloned()
@@ -288,7 +300,7 @@ fn is_waiting(lane: &Lane) -> bool {
 fn place_in_lane(lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {
     let backlog = &lane.backlog;
     let at = ordinal(id);
-    if lane.class.is_ready() || !backlog.may_hold(at) {
+    if (lane.class.is_ready() && lane.topic.is_none()) || !backlog.may_hold(at) {
         return None;
     } else if lane.kind.is_loose() || lane.first() == at {
         return Some((id, 0));

@@ -9,6 +9,8 @@ const PER_TIMESTAMP: usize = 3;
 
 pub(super) struct Stored {
     pub(super) key: u32,
+    /// The topic of a message that has a real key.
+    pub(super) task: u8,
     /// The narrow filter excludes it, so it may never be delivered.
     pub(super) is_optional: bool,
     /// It is an occurrence of its key's schedule.
@@ -18,6 +20,12 @@ pub(super) struct Stored {
     pub(super) may_repeat: bool,
     /// When it was last declined, the earliest time for its next call, and its attempts.
     pub(super) declined: Option<(Instant, Instant, u32)>,
+}
+
+impl Stored {
+    pub(super) fn topic(&self) -> Vec<u8> {
+        if self.key >= TOPIC { self.key.to_be_bytes().into() } else { vec![self.task] }
+    }
 }
 
 pub(super) fn id_of(number: usize) -> MessageId {
@@ -37,8 +45,9 @@ pub(super) fn read(log: &[Stored], first: usize, limit: usize, messages: usize, 
     for number in wanted.clone() {
         let text = log[number].key.to_be_bytes();
         let invented = (log[number].key >= TOPIC).then(|| format!("hq-any-{number}"));
-        let (topic, key): (&[u8], &[u8]) = invented.as_ref().map_or((b"t", &text), |key| (&text, key.as_bytes()));
-        batch.push(topic, b"v", &[("hq-key", key), ("hq-name", &text)][..=usize::from(log[number].is_named)]);
+        let key = invented.as_ref().map_or(&text[..], String::as_bytes);
+        let headers = [("hq-key", key), ("hq-name", &text), ("hq-due", b"")];
+        batch.push(&log[number].topic(), b"v", if log[number].is_named { &headers } else { &headers[..1] });
     }
     let slices = batch.seal(0, || id_of(wanted.next().unwrap())).into_iter().collect();
     let end = Position { id: id_of(last), number: None };

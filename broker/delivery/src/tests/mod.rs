@@ -9,6 +9,8 @@ mod parallel;
 mod random;
 mod record;
 mod redrives;
+mod tasks;
+mod workers;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -62,7 +64,8 @@ impl Fixture {
     }
 
     fn complete(&mut self, call: CallId, reply: Reply) {
-        self.delivery.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX }, self.now);
+        self.delivery
+            .handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX, task: TaskPolicy::default() }, self.now);
     }
 
     fn checkpoint(&self) -> MessageId {
@@ -93,7 +96,7 @@ impl Fixture {
             let has_work = self.delivery.needs(Need::Call { can_read });
             let capacity =
                 Capacity { messages: 1000, brief_messages: 1000, bytes: 1 << 20, connections: 4, ..Capacity::SMALLEST };
-            let action = self.delivery.poll(Demand::Call { capacity, can_read }, self.now);
+            let action = self.delivery.poll(Demand::Call { capacity, can_read, recipient: Recipient::default() }, self.now);
             assert_eq!(action.is_some(), has_work);
             match action? {
                 Action::Read(count) => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::{self, Stored, TOPIC, id_of, number};
+use super::workers::Workers;
 use super::*;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -26,6 +27,10 @@ pub(super) struct Model {
     /// When the table last failed.
     unwritable_until: Option<Instant>,
     pub(super) connections: u32,
+    pub(super) workers: Workers,
+    /// The topic of each new message that has a real key, by its number.
+    pub(super) task_of: fn(usize) -> u8,
+    pub(super) skipped: BTreeMap<usize, Stale>,
     pub(super) call_bytes: usize,
     pub(super) call_messages: u32,
     /// How long a message of a key takes.
@@ -62,6 +67,7 @@ impl Model {
         let mut disk = Disk::new(now);
         let unused = Stored {
             key: u32::MAX,
+            task: 0,
             is_optional: false,
             is_named: false,
             put: now,
@@ -83,6 +89,9 @@ impl Model {
             next_write: now + SECOND,
             unwritable_until: None,
             connections,
+            workers: Workers::default(),
+            task_of: |_| 0,
+            skipped: BTreeMap::new(),
             call_bytes: 1 << 17,
             call_messages: 1000,
             call_time: Box::new(|_| MILLISECOND),
@@ -109,6 +118,7 @@ impl Model {
             let is_named = self.log.len().is_multiple_of(self.named_every);
             self.log.push(Stored {
                 key,
+                task: (self.task_of)(self.log.len()),
                 is_optional,
                 is_named,
                 put: self.now,
@@ -197,6 +207,7 @@ impl Model {
     fn start(&mut self) {
         self.calls.clear();
         self.redeliveries.clear();
+        self.workers.running.clear();
         self.delivery.replace(self.disk.start(&self.options, self.is_narrow.into(), self.now));
         self.delivery.memory = self.memory;
         self.disk.keep(&mut self.delivery, self.now);
@@ -354,6 +365,7 @@ impl Model {
 
     pub(super) fn run(&mut self, millis: u32) {
         let end = self.now + MILLISECOND * millis;
+        self.handle(Event::Roster(self.workers.roster()));
         while self.now < end {
             self.handle(Event::KeyInterval(self.interval));
             while (self.calls.len() < self.connections as usize && self.start_call()) || self.read_ahead() || self.store_letters()
@@ -449,11 +461,24 @@ impl Model {
         };
         for _ in 0..1_000_000 {
             self.keep();
-            let has_work = self.delivery.needs(Need::Call { can_read: self.has_unread() });
-            let action = self.delivery.poll(Demand::Call { capacity, can_read: self.has_unread() }, self.now);
-            assert_eq!(action.is_some(), has_work);
+            let can_read = self.has_unread();
+            let wanted = self.delivery.wanted(can_read);
+            let Some((worker, recipient)) = self.workers.free(wanted.as_ref()) else { return false };
+            let action = self.delivery.poll(Demand::Call { capacity, can_read, recipient }, self.now);
+            assert_eq!(action.is_some(), wanted.is_some_and(|wanted| wanted.includes(recipient.tasks)));
             match action {
                 None => return false,
+                Some(Action::Again) => self.observe(),
+                Some(Action::Search(from)) => {
+                    let chunk = self.chunk(number(from.predecessor()) + 1, self.log.len() - 1, 100);
+                    self.handle(Event::Searched(chunk));
+                }
+                Some(Action::Skipped { ids, why, .. }) => {
+                    for number in number(*ids.start())..=number(*ids.end()) {
+                        self.unfinished.remove(&(self.log[number].key, number));
+                        self.skipped.insert(number, why);
+                    }
+                }
                 Some(Action::Read(count)) => self.read(count),
                 Some(Action::Reload(ids, bytes)) => {
                     let chunk = self.chunk_of(&ids, bytes);
@@ -461,6 +486,7 @@ impl Model {
                     self.observe();
                 }
                 Some(Action::Send(request)) => {
+                    self.workers.begin(worker, &request);
                     self.send(&request);
                     return true;
                 }
@@ -507,6 +533,30 @@ impl Model {
     /// Whether the message is in order with the others of its key for which this holds.
     fn is_ordered(&self, number: usize) -> bool {
         self.limit_of(self.log[number].key) == 1 || (self.log[number].is_named && self.options.ordering == Ordering::Key)
+    }
+
+    /// Runs until only those messages are left whose topic is not served, or that are ordered after one.
+    pub(super) fn drain_served(&mut self) {
+        let roster = self.workers.roster().unwrap_or_default();
+        let is_unserved = |message: &Stored| roster.why_unserved(TopicId::of(&message.topic())).is_some();
+        for _ in 0..100 {
+            self.run(200_000);
+            // After a crash, a finished message can hold its key again.
+            let repeated = (0..self.log.len()).filter(|number| self.log[*number].may_repeat && self.is_ordered(*number));
+            let mut held: BTreeSet<_> =
+                repeated.map(|number| &self.log[number]).filter(|m| is_unserved(m)).map(|m| m.key).collect();
+            let mut is_ready = |&(key, number): &(u32, usize)| {
+                let is_unserved = is_unserved(&self.log[number]);
+                if is_unserved && self.is_ordered(number) {
+                    held.insert(key);
+                }
+                !(is_unserved || (self.is_ordered(number) && held.contains(&key)))
+            };
+            if self.options.ordering == Ordering::Partition || !self.unfinished.iter().any(&mut is_ready) {
+                return;
+            }
+        }
+        panic!("a message that a worker could run is not sent");
     }
 
     fn check_limits(&self, numbers: &[usize]) {
@@ -585,6 +635,7 @@ impl Model {
             let wait = if let Reply::Deferred(wait) = reply { wait } else { Duration::ZERO };
             message.declined = Some((self.now, self.now + wait, attempts));
         }
-        self.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX });
+        let task = self.workers.running.remove(&call).map(|(_, task)| task).unwrap_or_default();
+        self.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX, task });
     }
 }

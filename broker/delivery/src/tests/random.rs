@@ -47,10 +47,14 @@ fn disturb(model: &mut Model, times: u32) {
     }
 }
 
-fn recover(model: &mut Model) {
+fn heal(model: &mut Model) {
     model.interval = None;
     model.regroup_steps = usize::MAX;
     model.declines = Box::new(|_| None);
+}
+
+fn recover(model: &mut Model) {
+    heal(model);
     model.drain();
 }
 
@@ -137,6 +141,35 @@ fn nothing_is_forgotten_in_parallel_lanes() {
             }
             disturb(&mut model, 1);
         }
+        recover(&mut model);
+    }
+}
+
+/// The model also fails if a worker gets a job of another task, or of a paused one.
+#[test]
+fn nothing_is_forgotten_or_held_up_among_workers_with_different_tasks() {
+    let some_tasks = || (0..4).filter(|_| fastrand::bool()).collect::<Vec<u8>>();
+    for seed in seeds(6) {
+        let mut model = model(if seed % 4 == 3 { seed } else { 2 * seed });
+        model.optional_every = usize::MAX;
+        model.named_every = fastrand::usize(2..30);
+        model.task_of = |_| fastrand::u8(..4);
+        for round in 0..20 {
+            match round % 4 {
+                0 => model.workers.set(&[(&some_tasks(), 2), (&some_tasks(), 3)]),
+                1 => model.workers.paused = some_tasks().into_iter().take(1).collect(),
+                2 if fastrand::bool() => model.set_parallelism(Parallelism::new(fastrand::u32(1..4), true)),
+                2 => _ = model.crash_beside_workers(),
+                _ => model.give_back(),
+            }
+            model.put((0..fastrand::u32(..100)).map(|_| [0, TOPIC][fastrand::usize(..2)] + fastrand::u32(..4)));
+            disturb(&mut model, 1);
+            if round % 5 == 4 {
+                heal(&mut model);
+                model.drain_served();
+            }
+        }
+        model.workers = Default::default();
         recover(&mut model);
     }
 }

@@ -1,0 +1,112 @@
+//! Decides by its topic whether a message goes to the endpoint that has asked for a call.
+//!
+//! All messages of a call have the same policy, so that one time limit and one "last attempt" apply to it.
+
+use std::sync::Arc;
+
+use hqueue_protocol::stored::StoredMessage;
+use hqueue_storage::delayed::{HEADER, Handle};
+
+use super::missed::Schedule;
+use crate::ids::{Ordinal, Run, ordinal};
+use crate::lanes::{Bodies, Kind, LaneId, Lanes, detach};
+use crate::tasks::{Recipient, Roster, TaskPolicy, Topic, TopicId};
+
+/// What is to be done with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    Send(TaskPolicy),
+    /// The same, unless a later occurrence of this schedule is waiting.
+    SendIfLatest(TaskPolicy, Schedule),
+    /// The topic is paused, or is not one of this worker's.
+    Wait(TopicId),
+    Expired,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Screen<'a> {
+    roster: &'a Roster,
+    recipient: Recipient<'a>,
+}
+
+impl<'a> Screen<'a> {
+    /// Returns `None` if every message is sent, under the subscriber's options.
+    #[inline]
+    pub fn new(lanes: &'a Lanes, recipient: Recipient<'a>) -> Option<Self> {
+        let roster = lanes.roster();
+        (recipient.tasks.is_some() || !roster.paused.is_empty()).then_some(Self { roster, recipient })
+    }
+
+    /// The finding for a run's first message, and how many in a row have it. It is `None` if that body is not in memory.
+    pub fn examine(self, run: Run, bodies: &Bodies) -> Option<(Finding, u32)> {
+        let slice = bodies.get(run.first)?;
+        let messages = slice.messages().flatten().skip_while(|message| ordinal(message.id) < run.first);
+        let mut previous = None;
+        let mut findings = messages.take(run.count as usize).map(|message| {
+            let by_topic = match previous {
+                Some((topic, finding)) if topic == message.topic => finding,
+                _ => self.by_topic(TopicId::of(message.topic)),
+            };
+            previous = Some((message.topic, by_topic));
+            if let Finding::Send(policy) = by_topic { self.by_age(&message, policy) } else { by_topic }
+        });
+        let first = findings.next()?;
+        let others = findings.take_while(|finding| *finding == first).count();
+        Some((first, 1 + u32::try_from(others).ok()?))
+    }
+
+    fn by_topic(self, topic: TopicId) -> Finding {
+        match self.recipient.tasks.map(|tasks| tasks.get(&topic)) {
+            _ if self.roster.paused.contains(&topic) => Finding::Wait(topic),
+            Some(None) => Finding::Wait(topic),
+            Some(Some(policy)) => Finding::Send(*policy),
+            None => Finding::Send(TaskPolicy::default()),
+        }
+    }
+
+    fn by_age(self, message: &StoredMessage<'_>, policy: TaskPolicy) -> Finding {
+        let Some(wall_ms) = self.recipient.wall_ms else { return Finding::Send(policy) };
+        let age_ms = || u128::try_from(wall_ms.saturating_sub(due_ms(message))).unwrap_or(0);
+        if self.recipient.replayed.is_some_and(|replayed| (replayed.from..=replayed.at).contains(&message.id.timestamp)) {
+            Finding::Send(policy)
+        } else if policy.expires.is_some_and(|expires| age_ms() > expires.as_millis()) {
+            Finding::Expired
+        } else if policy.skips_missed
+            && let Some(schedule) = Schedule::of(message)
+        {
+            Finding::SendIfLatest(policy, schedule)
+        } else {
+            Finding::Send(policy)
+        }
+    }
+}
+
+/// A delayed message gets its id when it is released, which is late if the broker was down.
+fn due_ms(message: &StoredMessage<'_>) -> i64 {
+    let handle = |stamp| str::from_utf8(stamp).ok()?.split_once('.')?.0.parse::<Handle>().ok();
+    message.header(HEADER).and_then(handle).map_or(message.id.timestamp, |handle| handle.due_ms())
+}
+
+/// Makes the first messages of a lane wait for their topic. Those of a parallel key or a loose lane wait alone.
+pub fn await_topic(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId, run: Run, topic: TopicId) -> Option<()> {
+    let topic = match lanes.index().topics().get(topic) {
+        Some(pool) => Arc::clone(&pool.topic),
+        None => topic_of(run.first, bodies)?,
+    };
+    if lanes.roster().why_unserved(topic.id).is_some() {
+        bodies.take(run.first, run.count, usize::MAX);
+    }
+    let lane = lanes.get(id)?;
+    let waiting = if lane.kind == Kind::Parallel && lane.key.is_some() {
+        detach::detach(lanes, id, run.end(), false).first()?.0
+    } else {
+        detach::split(lanes, id, run.end());
+        id
+    };
+    lanes.update(waiting, |lane| lane.topic = Some(topic))
+}
+
+fn topic_of(id: Ordinal, bodies: &Bodies) -> Option<Arc<Topic>> {
+    let slice = bodies.get(id)?;
+    slice.messages().flatten().find(|message| ordinal(message.id) == id).map(|message| Topic::new(message.topic))
+}

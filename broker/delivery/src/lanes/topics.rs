@@ -1,0 +1,149 @@
+//! The ready lanes that wait for a worker with their topic.
+//!
+//! A lane does not know its messages' topics until an endpoint turns out not to take its first one. It then moves to that topic's pool,
+//! which only the endpoints that take the topic choose from. So it costs the others nothing, and pausing a topic or attaching a worker
+//! changes no lane.
+//!
+//! A group can have members in several pools. The common pool counts its calls and keeps its pace, and the others follow that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::class::Class;
+use super::groups::GroupEvent;
+use super::naming::{Group, LaneId};
+use super::pool::{Pool, Slot};
+use crate::tasks::{Roster, Topic, TopicId};
+
+/// `status` names this many topics that are not served, so their first lanes stay in memory.
+const LISTED: usize = 20;
+/// An endpoint that takes every topic drains this many pools at a time, which bounds the time to choose a call.
+const MAX_DRAINED: usize = 1024;
+/// The memory of a pool without lanes: two tables of counts, its topic and the first nodes of its trees.
+const POOL_BYTES: usize = 1024;
+/// A topic's pool has no limit of its own.
+const NO_LIMIT: u32 = u32::MAX;
+
+#[derive(Debug)]
+pub struct TopicPool {
+    pub topic: Arc<Topic>,
+    pub pool: Pool,
+    /// For each class with lanes that are only in the record: the stored order and the name at which they may begin.
+    pub absent: BTreeMap<Class, (u64, LaneId)>,
+}
+
+#[derive(Debug, Default)]
+pub struct TopicPools {
+    pools: BTreeMap<TopicId, Box<TopicPool>>,
+    /// The pools in which each group has members or parked lanes.
+    followers: BTreeSet<(Group, TopicId)>,
+}
+
+impl TopicPools {
+    pub fn is_empty(&self) -> bool {
+        self.pools.is_empty()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.pools.len() * POOL_BYTES + self.followers.len() * super::parking::GROUP_BYTES
+    }
+
+    pub fn get(&self, topic: TopicId) -> Option<&TopicPool> {
+        self.pools.get(&topic).map(|pool| &**pool)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &TopicPool> + Clone {
+        self.pools.values().map(|pool| &**pool)
+    }
+
+    /// The pools that some endpoint chooses from.
+    pub fn served<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a TopicPool> + Clone {
+        // Producers choose the topics, so there can be far more pools than tasks.
+        let (tasks, visited) = match &roster.known {
+            Some(known) if known.len() < self.pools.len() => (Some(known), 0),
+            Some(_) => (None, self.pools.len()),
+            None => (None, MAX_DRAINED + roster.paused.len()),
+        };
+        let pools = tasks.into_iter().flatten().filter_map(|topic| self.get(*topic)).chain(self.iter().take(visited));
+        pools.filter(|pool| roster.why_unserved(pool.topic.id).is_none())
+    }
+
+    /// The first few pools whose topic no worker has.
+    pub fn listed<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a TopicPool> + Clone {
+        let is_unknown = |pool: &&TopicPool| roster.why_unserved(pool.topic.id) == Some(crate::tasks::Unserved::NoWorker);
+        self.iter().filter(is_unknown).take(if roster.known.is_some() { LISTED } else { 0 })
+    }
+
+    // `limit` is the most calls of a parallel key.
+
+    /// Adds or removes a lane.
+    pub(super) fn file(&mut self, topic: &Arc<Topic>, (id, slot): (LaneId, Slot), is_filed: bool, common: &mut Pool, limit: u32) {
+        self.open(topic).pool.file(id, slot, is_filed, NO_LIMIT);
+        if slot.is_member {
+            self.review(topic.id, Group::of(id), common, limit);
+        }
+        self.close_if_empty(topic.id);
+    }
+
+    /// Applies an event about a group's parked lanes.
+    pub(super) fn note(&mut self, topic: TopicId, group: Group, event: GroupEvent, common: &mut Pool, limit: u32) {
+        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        pool.pool.note(group, event, NO_LIMIT);
+        self.review(topic, group, common, limit);
+        self.close_if_empty(topic);
+    }
+
+    /// Sets where the absent lanes of a class begin.
+    pub(super) fn set_absent(&mut self, topic: TopicId, class: Class, from: Option<(u64, LaneId)>) {
+        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        match from {
+            Some(from) => pool.absent.insert(class, from),
+            None => pool.absent.remove(&class),
+        };
+        self.close_if_empty(topic);
+    }
+
+    /// Passes on a change of a group's calls or pace.
+    pub(super) fn follow(&mut self, group: Group, common: &Pool) {
+        let Some(groups) = common.groups() else { return };
+        for (_, topic) in self.followers.range((group, TopicId(0))..=(group, TopicId(u64::MAX))) {
+            if let Some(pool) = self.pools.get_mut(topic) {
+                pool.pool.note(group, groups.to_follow(group), NO_LIMIT);
+                // Only the common pool looks up a key's pace.
+                while pool.pool.take_new_key().is_some() {}
+            }
+        }
+    }
+
+    pub(super) fn follow_all(&mut self, common: &Pool) {
+        let groups: BTreeSet<Group> = self.followers.iter().map(|(group, _)| *group).collect();
+        for group in groups {
+            self.follow(group, common);
+        }
+    }
+
+    fn open(&mut self, topic: &Arc<Topic>) -> &mut TopicPool {
+        let new = || Box::new(TopicPool { topic: Arc::clone(topic), pool: Pool::default(), absent: BTreeMap::new() });
+        self.pools.entry(topic.id).or_insert_with(new)
+    }
+
+    fn close_if_empty(&mut self, topic: TopicId) {
+        if self.get(topic).is_some_and(|pool| pool.pool.is_empty() && pool.absent.is_empty()) {
+            self.pools.remove(&topic);
+        }
+    }
+
+    /// Makes a pool follow a group for as long as it has lanes of it.
+    fn review(&mut self, topic: TopicId, group: Group, common: &mut Pool, limit: u32) {
+        let Some(pool) = self.pools.get_mut(&topic) else { return };
+        if pool.pool.groups().is_some_and(|groups| groups.has_lanes(group)) {
+            if self.followers.insert((group, topic)) {
+                common.note(group, GroupEvent::FollowerAdded, limit);
+                self.follow(group, common);
+            }
+        } else if self.followers.remove(&(group, topic)) {
+            pool.pool.note(group, GroupEvent::Followed { calls: 0, is_closed: false }, NO_LIMIT);
+            common.note(group, GroupEvent::FollowerRemoved, limit);
+        }
+    }
+}

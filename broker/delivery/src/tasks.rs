@@ -1,0 +1,127 @@
+//! Which workers run which topics, and under what policy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::Replayed;
+use siphasher::sip::SipHasher13;
+
+/// A hash of a topic. It is the same in every release, because the record sorts rows by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicId(pub(crate) u64);
+
+/// A topic that lanes wait for.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Topic {
+    pub id: TopicId,
+    pub name: Box<[u8]>,
+}
+
+/// What a task replaces of its subscriber's options. `TTask` in the IDL describes the fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TaskPolicy {
+    pub attempts: Option<u32>,
+    pub retry_min: Option<Duration>,
+    pub retry_max: Option<Duration>,
+    pub timeout: Option<Duration>,
+    pub expires: Option<Duration>,
+    pub skips_missed: bool,
+}
+
+/// The tasks of one worker.
+pub type TaskList = BTreeMap<TopicId, TaskPolicy>;
+
+/// The topics that a subscriber can be sent at the moment.
+#[derive(Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Roster {
+    pub paused: BTreeSet<TopicId>,
+    /// The tasks of all workers together. It is `None` if some endpoint takes every topic.
+    pub known: Option<BTreeSet<TopicId>>,
+}
+
+/// Why the messages of a topic are not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Unserved {
+    Paused,
+    NoWorker,
+}
+
+/// The endpoint that a call is for.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Recipient<'a> {
+    /// `None` if it takes every topic.
+    pub tasks: Option<&'a TaskList>,
+    /// The time since 1970, unless the clock is doubted. Without it, no job is skipped.
+    pub wall_ms: Option<i64>,
+    /// These messages are not skipped either.
+    pub replayed: Option<Replayed>,
+}
+
+/// The endpoints that a partition has work for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wanted {
+    #[default]
+    Any,
+    /// Those that take one of these topics.
+    Topics(Vec<TopicId>),
+}
+
+/// Why a task's policy has finished a job without running it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stale {
+    Expired,
+    /// A later occurrence of its schedule is waiting.
+    Missed,
+}
+
+impl TopicId {
+    pub fn of(topic: &[u8]) -> Self {
+        Self(SipHasher13::new().hash(topic))
+    }
+}
+
+impl Topic {
+    pub fn new(name: &[u8]) -> Arc<Self> {
+        Arc::new(Self { id: TopicId::of(name), name: name.into() })
+    }
+}
+
+impl Roster {
+    pub fn why_unserved(&self, topic: TopicId) -> Option<Unserved> {
+        if self.paused.contains(&topic) {
+            Some(Unserved::Paused)
+        } else if self.known.as_ref().is_some_and(|known| !known.contains(&topic)) {
+            Some(Unserved::NoWorker)
+        } else {
+            None
+        }
+    }
+}
+
+impl Unserved {
+    /// Says in a few words what is wrong with this topic.
+    pub fn describe(self, topic: &[u8]) -> String {
+        let topic = hqueue_protocol::text::escaped(topic);
+        match self {
+            Self::Paused => format!("topic {topic} is paused"),
+            Self::NoWorker => format!("unknown task {topic}, which no running worker has"),
+        }
+    }
+}
+
+impl Wanted {
+    /// Whether an endpoint with these tasks is among them.
+    pub fn includes(&self, tasks: Option<&TaskList>) -> bool {
+        match (self, tasks) {
+            (Self::Topics(topics), Some(tasks)) => topics.iter().any(|topic| tasks.contains_key(topic)),
+            _ => true,
+        }
+    }
+}
