@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Unserved;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
@@ -85,6 +86,8 @@ pub(super) enum Reason {
     DeadLetterQueue,
     Blocked,
     NoEndpoint,
+    /// Its topic, or that of a message before it, is paused or has no worker.
+    Topic(Unserved),
     EndpointAway,
     Failing,
     Retrying,
@@ -234,6 +237,7 @@ fn waiting(facts: &Facts, standing: &Standing) -> Wait {
     let behind = facts.first.filter(|first| *first < facts.id);
     by_order(facts)
         .or_else(|| by_poison(facts, standing.obstacle.as_ref()?))
+        .or_else(|| by_topic(facts, standing))
         .or_else(|| by_endpoint(facts, standing))
         .or_else(|| by_failure(facts, standing, behind))
         .unwrap_or_else(|| by_others(facts, standing, behind))
@@ -255,6 +259,12 @@ fn by_poison(facts: &Facts, obstacle: &Obstacle) -> Option<Wait> {
         MessageState::DeadLettering => Some(Wait::because_of(obstacle, Reason::DeadLetterQueue, facts.id)),
         _ => None,
     }
+}
+
+fn by_topic(facts: &Facts, standing: &Standing) -> Option<Wait> {
+    let (why, _) = standing.unserved.as_ref()?;
+    let behind = standing.place_in_lane.map(|(first, _)| first).filter(|first| *first < facts.id);
+    Some(Wait { behind, ..Wait::for_all(Reason::Topic(*why)) })
 }
 
 fn by_endpoint(facts: &Facts, standing: &Standing) -> Option<Wait> {

@@ -27,6 +27,7 @@ fn standing(checkpoint: i64) -> Standing {
         span_is_full: false,
         calls_are_full: false,
         pace: None,
+        unserved: None,
         is_lingering: false,
         calls: Vec::new(),
     }
@@ -305,6 +306,7 @@ fn any(random: &mut fastrand::Rng) -> Facts {
         span_is_full: maybe(random, 5),
         calls_are_full: !calls.is_empty(),
         pace: maybe(random, 8).then(|| Duration::from_millis(5)),
+        unserved: None,
         is_lingering: maybe(random, 8),
         calls,
         ..standing(checkpoint)

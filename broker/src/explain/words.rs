@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hqueue_delivery::{Stale, Unserved};
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TCallDetails, TMessageID, TMessageStanding};
 use hqueue_protocol::id::MessageId;
@@ -84,7 +85,8 @@ impl Reason {
     const fn name(self) -> &'static str {
         match self {
             Self::Disabled => "disabled",
-            Self::Paused => "paused",
+            Self::Paused | Self::Topic(Unserved::Paused) => "paused",
+            Self::Topic(_) => "no_worker",
             Self::Held => "held",
             Self::Broken => "broken",
             Self::Changing => "changing",
@@ -240,6 +242,10 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
         Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
         Verdict::LetterRemoved(letter) => removed(letter),
         Verdict::PassedOver { at, by: Mover::Hand } => format!("skipped at {at}: the checkpoint was moved by hand"),
+        Verdict::PassedOver { at, by: Mover::Task(Stale::Missed) } => {
+            format!("skipped at {at}: a later occurrence of its schedule was waiting")
+        }
+        Verdict::PassedOver { at, by: Mover::Task(_) } => format!("skipped at {at}: it was older than its task's expires"),
         Verdict::PassedOver { at, .. } => format!("skipped by a seek at {at}"),
         Verdict::BelowCheckpoint => finished_without_details(facts),
         Verdict::BeforeStart => "before the start: it was put before the subscription began".to_owned(),
@@ -270,7 +276,7 @@ fn finished_without_details(facts: &Facts) -> String {
     } else if facts.gone.is_some() {
         ", or it was removed before delivery"
     } else if facts.letters_away.is_none() {
-        "; it left no dead letter, so it was delivered unless a seek or an earlier filter skipped it"
+        "; it left no dead letter, so it was delivered unless a seek, an earlier filter or its task's policy skipped it"
     } else {
         ""
     };
@@ -309,6 +315,7 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
     let again = soon(wait.wait, "retrying");
     let endpoint = wait.endpoint.as_deref().unwrap_or_default();
+    let topic = facts.standing.as_ref().and_then(|standing| standing.unserved.as_ref()).map_or(&[][..], |(_, topic)| topic);
     let scope = if wait.key.is_some() { "key" } else { "partition" };
     let mut text = match (wait.reason, wait.behind) {
         (Reason::Disabled, _) => "waits: its queue is disabled".to_owned(),
@@ -323,6 +330,8 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
             format!("waits behind {id}, which blocks the {scope} after {tries}; use resume to retry")
         }
         (Reason::NoEndpoint, _) => "waits: the subscription has no endpoint for this partition".to_owned(),
+        (Reason::Topic(why), None) => format!("waits: {}", why.describe(topic)),
+        (Reason::Topic(why), Some(id)) => format!("waits behind {id}: {}", why.describe(topic)),
         (Reason::EndpointAway, _) => format!("waits: {endpoint} does not answer"),
         (Reason::Failing, None) => format!("waits: the subscriber fails on every message; {tries} so far, {again}"),
         (Reason::Failing, Some(id)) => {

@@ -80,6 +80,7 @@ pub(super) fn assemble(
     };
     Arc::new(WorkerContext {
         filter: filter.into(),
+        roster: None.into(),
         store: Arc::clone(&queue.store),
         waiters: Arc::downgrade(&queue.waiters),
         footprint: Arc::clone(&broker.footprint),

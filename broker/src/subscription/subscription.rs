@@ -49,6 +49,7 @@ impl Subscription {
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
         let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls, (queue.uid, name.into())));
         let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
+        context.update_roster();
         Self {
             endpoints: EndpointSet::new(Arc::clone(&context.dispatcher)),
             queue,
@@ -94,6 +95,7 @@ impl Subscription {
         if is_changed {
             let parallelism = self.context.parallelism();
             self.endpoints.reconfigure(options.clone());
+            self.update_roster();
             for worker in &self.workers() {
                 worker.reconfigure(former.ordering, parallelism);
             }
@@ -155,6 +157,7 @@ impl Subscription {
     fn add_worker(&self, worker: &Arc<SubscriptionWorker>) {
         worker.set_has_workers(self.has_workers());
         self.workers.write().insert(worker.partition(), Arc::clone(worker));
+        worker.follow_roster();
         self.queue.waiters.add_worker(worker.partition(), worker, &self.filter(), &*self.queue.store);
         worker.wake();
     }
@@ -277,10 +280,19 @@ impl Subscription {
 
     pub fn set_endpoints(&self, specs: Vec<(EndpointSpec, Takes)>) {
         if self.endpoints.set(specs) {
+            self.update_roster();
             let has_workers = self.has_workers();
             for worker in self.workers() {
                 worker.set_has_workers(has_workers);
                 worker.handle(Event::EndpointsChanged);
+            }
+        }
+    }
+
+    fn update_roster(&self) {
+        if self.context.update_roster() {
+            for worker in self.workers() {
+                worker.follow_roster();
             }
         }
     }

@@ -1,10 +1,11 @@
 //! The conditions that `status` spells out because they need an operator.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{MessageState, Obstacle};
+use hqueue_delivery::{MessageState, Obstacle, Unserved};
 use hqueue_metadata::{GiveUpAfter, SubscriptionConfig};
 use hqueue_protocol::duration;
 use hqueue_protocol::text::{escaped, trim};
@@ -20,6 +21,9 @@ const UNCOUNTED_FAILURES: u32 = 2;
 
 /// A request that has been open this long is named if it holds up others. Few working receivers are slower.
 const HANGING_AFTER: Duration = Duration::from_secs(5);
+
+/// More unknown tasks than this would push the other warnings off the screen.
+const LISTED_TASKS: usize = 20;
 
 /// Precedes the quoted key in a warning. No quotation mark may follow the key.
 const BEFORE_KEY: &str = " of key ";
@@ -115,7 +119,12 @@ pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitio
         of_records(partitions),
         of_expired(partitions),
     ];
-    lines.into_iter().flatten().chain(of_damage(reporter, partitions)).collect()
+    lines.into_iter().flatten().chain(of_unknown_tasks(partitions)).chain(of_damage(reporter, partitions)).collect()
+}
+
+fn of_unknown_tasks(partitions: &[(i16, Summary)]) -> impl Iterator<Item = String> {
+    let topics: BTreeSet<_> = partitions.iter().flat_map(|(_, summary)| &summary.unknown_tasks).collect();
+    topics.into_iter().take(LISTED_TASKS).map(|topic| format!("jobs wait for {}", Unserved::NoWorker.describe(topic)))
 }
 
 /// A wait that ends after its message has expired, as when a receiver puts a Unix time into `Retry-After`.

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{CallId, Request, Suspicion};
+use hqueue_delivery::{CallId, Request, Suspicion, TaskList, TaskPolicy, TopicId};
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
@@ -22,11 +23,13 @@ pub struct Batch {
     pub suspicion: Suspicion,
     /// Its messages were finished before. Only its source acts on that.
     pub is_redelivery: bool,
+    /// The policy of all its messages, if its worker has named its tasks.
+    pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
     /// Once the bodies are freed: each message whose topic differs from that of the one before it.
-    topics: Vec<(MessageId, Box<str>)>,
+    topics: Vec<(MessageId, Box<str>, TopicId)>,
 }
 
 impl Batch {
@@ -45,6 +48,7 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            task: None,
             exchange: Exchange::default(),
             bodies,
             ids: Vec::new(),
@@ -64,11 +68,26 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            task: None,
             exchange: Exchange::default(),
             bodies: None,
             ids: ids.to_vec(),
             topics: Vec::new(),
         }
+    }
+
+    /// Takes its policy from the tasks of the worker that gets it, or has named it.
+    pub fn look_up_task(&mut self, tasks: &TaskList) {
+        self.task = self.first_topic_id().and_then(|topic| tasks.get(&topic).copied());
+    }
+
+    /// Its task's number of attempts, toward which every error and timeout counts.
+    pub fn own_attempts(&self) -> Option<u32> {
+        self.task?.attempts
+    }
+
+    pub fn is_last_attempt(&self, options: &SubscriptionConfig) -> bool {
+        self.attempts.saturating_add(1) >= self.own_attempts().unwrap_or(options.max_attempts)
     }
 
     /// Removes all but the first `count` messages, and frees all bodies.
@@ -110,12 +129,21 @@ impl Batch {
 
     /// Sets the topic of this message and the later ones.
     pub fn note_topic(&mut self, from: MessageId, topic: &[u8]) {
-        self.topics.push((from, listed_topic(topic).into()));
+        self.topics.push((from, listed_topic(topic).into(), TopicId::of(topic)));
     }
 
     /// The topic of the first message. This frees the bodies.
     pub fn first_topic(&mut self) -> Option<Box<str>> {
         self.free_bodies();
-        self.topics.iter().rfind(|(from, _)| *from <= self.first).map(|(_, topic)| topic.clone())
+        self.noted_topic().map(|(_, topic, _)| topic.clone())
+    }
+
+    pub fn first_topic_id(&self) -> Option<TopicId> {
+        let first = self.slices().first().and_then(|slice| slice.messages().flatten().next());
+        first.map(|message| TopicId::of(message.topic)).or_else(|| self.noted_topic().map(|(.., id)| *id))
+    }
+
+    fn noted_topic(&self) -> Option<&(MessageId, Box<str>, TopicId)> {
+        self.topics.iter().rfind(|(from, ..)| *from <= self.first)
     }
 }

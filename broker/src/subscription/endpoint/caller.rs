@@ -51,11 +51,13 @@ impl<'a, 'f> Caller<'a, 'f> {
                 && gate.is_open(partition)
                 && endpoint.scheduler().health.takes_calls(Instant::now())
         };
+        let batch = &*self.flight.batch;
         let call = Outgoing {
-            bodies: self.flight.batch.share(),
+            bodies: batch.share(),
             partition,
-            messages: self.flight.batch.messages,
-            attempt: self.flight.batch.attempts.saturating_add(1),
+            messages: batch.messages,
+            attempt: batch.attempts.saturating_add(1),
+            is_last_attempt: batch.task.map(|_| batch.is_redelivery || batch.is_last_attempt(&self.flight.context.options())),
             may_continue: &may_continue,
             may_free: false.into(),
             acknowledged: 0.into(),

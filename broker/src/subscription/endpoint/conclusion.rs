@@ -58,6 +58,7 @@ async fn inquire<'a>(
 ) -> Option<Claim<'a>> {
     let may_count = match outcome {
         Outcome::Lost(_) => batch.suspicion.is_kept_apart(),
+        _ if batch.own_attempts().is_some() => false,
         _ => matches!(outcome, Outcome::Failed(_) | Outcome::Overrun(_) | Outcome::Doubtful { .. }),
     };
     let inquiry = context.inquiry.as_ref()?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::Event;
+use hqueue_delivery::{Event, Wanted};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::connections::Connection;
@@ -24,9 +24,9 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// Adds a source to the ready queue of its endpoint, unless it has none or is suspended. The caller then has to release its own
     /// lock and [`dispatch`](Self::dispatch).
-    pub fn enqueue(&self, source: Arc<dyn Source>) -> Option<Arc<Endpoint>> {
+    pub fn enqueue(&self, source: Arc<dyn Source>, wanted: &Wanted) -> Option<Arc<Endpoint>> {
         let SenderContext { gate, group, reporter, .. } = &self.context;
-        let endpoint = gate.is_open(source.partition()).then(|| group.enqueue(source))?;
+        let endpoint = gate.is_open(source.partition()).then(|| group.enqueue(source, wanted))?;
         match &endpoint {
             None => reporter.trouble.on_unreachable("the subscriber has no endpoint"),
             // Its next ping may be an hour away.

@@ -3,10 +3,10 @@
 //!
 //! Sources are only called after the lock is released.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{Event, Reply};
+use hqueue_delivery::{Event, Reply, TopicId, Wanted};
 use hqueue_metadata::SubscriptionOptions;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -221,22 +221,37 @@ impl EndpointGroup {
     }
 
     /// Adds a source to the ready queue of its endpoint, which the caller then has to dispatch.
-    pub(super) fn enqueue(&self, source: Arc<dyn Source>) -> Option<Arc<Endpoint>> {
+    pub(super) fn enqueue(&self, source: Arc<dyn Source>, wanted: &Wanted) -> Option<Arc<Endpoint>> {
         // Under the lock, so that the endpoint cannot be removed in between.
         let Inner { routes, shared, .. } = &mut *self.inner.lock();
-        let endpoint = routes.of(source.partition())?;
-        if endpoint.is_sharing() {
-            shared.ready.push(source);
+        let route = routes.of(source.partition())?;
+        let suitable = if route.is_among(wanted) { Some(route) } else { routes.among(wanted, source.partition()).next() };
+        let endpoint = suitable.unwrap_or(route);
+        // If the workers with its tasks are bound to other partitions, it stays in the shared queue until they or its work change.
+        if endpoint.is_sharing() || suitable.is_none() {
+            shared.push(source, wanted);
         } else {
             endpoint.scheduler().ready.push(source);
         }
         Some(Arc::clone(endpoint))
     }
 
-    /// Lets the workers share their partitions, if the ordering allows it. The caller then has to reroute.
+    /// Takes a source out of its ready queue. Returns false if a sender has its turn.
+    pub fn withdraw(&self, source: &Arc<dyn Source>) -> bool {
+        let Inner { routes, shared, .. } = &mut *self.inner.lock();
+        shared.ready.remove(source) || routes.endpoints().any(|endpoint| endpoint.scheduler().ready.remove(source))
+    }
+
+    /// See [`Routes::known_tasks`].
+    pub fn known_tasks(&self) -> Option<BTreeSet<TopicId>> {
+        self.inner.lock().routes.known_tasks()
+    }
+
+    /// Lets the workers share their partitions, if the ordering allows it or their tasks require it. The caller then has to reroute.
     pub(super) fn share(&self, is_allowed: bool) {
-        let inner = self.inner.lock();
-        let is_sharing = is_allowed && inner.routes.workers().count() > 1;
+        let mut inner = self.inner.lock();
+        inner.shared.is_mixed = inner.routes.have_different_tasks();
+        let is_sharing = (is_allowed || inner.shared.is_mixed) && inner.routes.workers().count() > 1;
         for (endpoint, _) in inner.routes.workers() {
             endpoint.is_sharing.store(is_sharing, std::sync::atomic::Ordering::Relaxed);
             endpoint.scheduler().shared = Shared::default();
@@ -291,14 +306,17 @@ impl EndpointGroup {
         }
         let reply = self.judge(endpoint, place.0, active, &batch, outcome);
         endpoint.scheduler().end_task();
-        if Arc::clone(source).complete(batch, outcome, reply) {
+        // A task that has asked for its dead letters must not suspend those of the others.
+        let is_in_streak = batch.own_attempts().is_none();
+        if Arc::clone(source).complete(batch, outcome, reply) && is_in_streak {
             self.with_streak(|streak| streak.on_dead_letter(place));
         }
     }
 
     fn judge(&self, endpoint: &Arc<Endpoint>, partition: i16, active: &ActiveCall, batch: &Batch, outcome: &Outcome) -> Reply {
         let mut inner = self.inner.lock();
-        let has_substitute = !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, endpoint);
+        let has_substitute =
+            !matches!(outcome, Outcome::Consumed(_)) && inner.routes.has_substitute(partition, batch.first_topic_id(), endpoint);
         let scheduler = &mut *endpoint.scheduler();
         scheduler.end_call(active, outcome, endpoint.hosts());
         let case = Case {
@@ -309,6 +327,7 @@ impl EndpointGroup {
             suspicion: batch.suspicion,
             was_apart: active.is_apart,
             has_substitute,
+            always_counts: batch.own_attempts().is_some(),
             waiting: scheduler.ready.len(),
         };
         let reply = judge(case, &mut scheduler.health, &mut inner.streak, Instant::now());

@@ -34,6 +34,16 @@ impl ReadyQueue {
         self.0.pop_front()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<dyn Source>> {
+        self.0.iter()
+    }
+
+    /// Returns whether it was queued.
+    pub fn remove(&mut self, source: &Arc<dyn Source>) -> bool {
+        let index = self.0.iter().position(|other| Arc::ptr_eq(other, source));
+        index.and_then(|index| self.0.remove(index)).is_some()
+    }
+
     /// Removes all but the first `count` sources.
     pub fn split_off(&mut self, count: u32) -> Self {
         Self(self.0.split_off(self.len().min(count as usize)))

@@ -1,6 +1,9 @@
 //! Maps a subscription's partitions to its endpoints.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use hqueue_delivery::{TopicId, Wanted};
 
 use super::server::Endpoint;
 use super::spread;
@@ -24,10 +27,35 @@ impl Routes {
         self.endpoints.iter().filter(|(endpoint, _)| endpoint.worker.is_some())
     }
 
-    /// Whether a healthy endpoint other than this one accepts the partition.
-    pub fn has_substitute(&self, partition: i16, endpoint: &Arc<Endpoint>) -> bool {
-        let is_other = |other: &Arc<Endpoint>| !Arc::ptr_eq(other, endpoint) && other.state() == State::Healthy;
-        self.endpoints.iter().any(|(other, takes)| accepts(takes, partition) && is_other(other))
+    /// The wanted endpoints that accept the partition.
+    pub fn among<'a>(&'a self, wanted: &Wanted, partition: i16) -> impl Iterator<Item = &'a Arc<Endpoint>> {
+        let suitable =
+            self.endpoints.iter().filter(move |(endpoint, takes)| accepts(takes, partition) && endpoint.is_among(wanted));
+        suitable.map(|(endpoint, _)| endpoint)
+    }
+
+    /// Whether a healthy endpoint other than this one accepts the partition and the topic.
+    pub fn has_substitute(&self, partition: i16, topic: Option<TopicId>, endpoint: &Arc<Endpoint>) -> bool {
+        let wanted = Wanted::Topics(topic.into_iter().collect());
+        self.among(&wanted, partition).any(|other| !Arc::ptr_eq(other, endpoint) && other.state() == State::Healthy)
+    }
+
+    /// The tasks of all endpoints together. It is `None` if one of them takes every topic, or if there is none.
+    pub fn known_tasks(&self) -> Option<BTreeSet<TopicId>> {
+        let mut known = BTreeSet::new();
+        for endpoint in self.endpoints() {
+            known.extend(endpoint.tasks()?.keys());
+        }
+        (!self.endpoints.is_empty()).then_some(known)
+    }
+
+    /// Whether some worker lacks a topic that another takes.
+    pub fn have_different_tasks(&self) -> bool {
+        let lists = || self.workers().map(|(endpoint, _)| endpoint.tasks());
+        lists().zip(lists().skip(1)).any(|pair| match pair {
+            (Some(one), Some(other)) => !one.keys().eq(other.keys()),
+            (one, other) => one.is_some() != other.is_some(),
+        })
     }
 
     /// Replaces the endpoints, keeping those whose spec is unchanged. Returns the removed ones, or `None` if nothing changed.

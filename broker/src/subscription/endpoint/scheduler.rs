@@ -61,6 +61,8 @@ pub struct Shared {
     pub waiting: u32,
     /// The slots of all workers, per ready source.
     pub slots: u32,
+    /// The partition that it was last given.
+    pub last_partition: i16,
 }
 
 #[derive(Debug)]

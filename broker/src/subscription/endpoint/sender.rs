@@ -43,8 +43,11 @@ impl MessageSender<'_> {
             endpoint.scheduler().end_task();
             return source.end_turn();
         };
+        if let Some(tasks) = endpoint.tasks() {
+            batch.look_up_task(tasks);
+        }
         let is_suspect = batch.suspicion.is_kept_apart() && endpoint.has_quarantine;
-        let is_last_attempt = batch.attempts.saturating_add(1) >= settings.options.max_attempts;
+        let is_last_attempt = batch.is_last_attempt(&settings.options);
         let is_alone = is_last_attempt && batch.suspicion.has_crashed_apart();
         let entered = if is_suspect {
             Box::pin(Quarantine::enter(node_name(reporter, endpoint), is_alone, metadata.coordinator(), scope)).await
@@ -129,7 +132,8 @@ async fn prepare(
         capacity.bytes = wide.bytes();
         let max_bytes = memory.max_bytes();
         let allowed = Capacity { bytes: capacity.bytes.min(max_bytes), ..capacity };
-        let batch = Arc::clone(source).next_batch(allowed, Arc::clone(&endpoint.address), memory).await?;
+        let batch =
+            Arc::clone(source).next_batch(allowed, Arc::clone(&endpoint.address), endpoint.tasks().cloned(), memory).await?;
         context.turn.set_batch_bytes(batch.bytes);
         if batch.bytes > max_bytes {
             Arc::clone(source).cancel(batch, None);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use hqueue_delivery::{TaskList, Wanted};
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::client::Deadline;
 use parking_lot::{Mutex, MutexGuard};
@@ -101,6 +102,15 @@ impl Endpoint {
         scheduler.connections.shrink_to(0);
         *self.connector.lock() = connector;
         self.retry_now.notify_waiters();
+    }
+
+    /// `None` if it takes every topic.
+    pub(super) fn tasks(&self) -> Option<&Arc<TaskList>> {
+        self.worker.as_ref()?.tasks()
+    }
+
+    pub(super) fn is_among(&self, wanted: &Wanted) -> bool {
+        wanted.includes(self.tasks().map(|tasks| &**tasks))
     }
 
     pub(super) fn is_sharing(&self) -> bool {

@@ -1,14 +1,18 @@
 //! Under key ordering or none, several workers take their partitions from one queue.
 //!
-//! A source is passed to a worker only when that worker has a free slot, so it never waits behind a long job.
+//! A source is passed to a worker only when that worker has a free slot, so it never waits behind a long job. If the workers
+//! have different tasks, they share the queue under any ordering, and a source goes only to those that it has work for.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hqueue_delivery::Wanted;
 use tokio::time::Instant;
 
 use super::ready::ReadyQueue;
 use super::routes::{Routes, accepts};
 use super::server::Endpoint;
+use super::source::Source;
 use crate::subscription::health::State;
 use crate::subscription::transport::Takes;
 
@@ -19,6 +23,10 @@ pub static IGNORES_WORKERS: std::sync::OnceLock<()> = std::sync::OnceLock::new()
 #[derive(Debug, Default)]
 pub struct SharedQueue {
     pub ready: ReadyQueue,
+    /// The workers have different tasks.
+    pub is_mixed: bool,
+    /// The partitions that had work for only some workers when they were last queued.
+    wanted: BTreeMap<i16, Wanted>,
     /// Workers that are equally busy take turns, starting with this one.
     next: usize,
 }
@@ -32,6 +40,14 @@ struct Candidate<'a> {
 }
 
 impl SharedQueue {
+    pub fn push(&mut self, source: Arc<dyn Source>, wanted: &Wanted) {
+        match wanted {
+            Wanted::Any => self.wanted.remove(&source.partition()),
+            _ => self.wanted.insert(source.partition(), wanted.clone()),
+        };
+        self.ready.push(source);
+    }
+
     /// Passes sources to the least busy workers that have free slots. Returns those workers, which the caller has to dispatch.
     /// `changed` is the worker whose slots may have changed.
     pub fn assign(&mut self, routes: &Routes, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
@@ -49,6 +65,8 @@ impl SharedQueue {
             };
             worker.busy += 1;
             let mut scheduler = worker.endpoint.scheduler();
+            let source = if self.is_mixed { self.in_rotation(source, worker, scheduler.shared.last_partition) } else { source };
+            scheduler.shared.last_partition = source.partition();
             scheduler.ready.push(source);
             scheduler.shared.slots = slots;
             assigned.push(Arc::clone(worker.endpoint));
@@ -58,11 +76,26 @@ impl SharedQueue {
         assigned
     }
 
+    fn suits(&self, worker: &Candidate<'_>, partition: i16) -> bool {
+        accepts(worker.takes, partition) && self.wanted.get(&partition).is_none_or(|wanted| worker.endpoint.is_among(wanted))
+    }
+
+    /// Exchanges a source for the one whose partition comes next for this worker. A partition that other workers keep taking
+    /// from is always at the back of the queue, so a busy worker would otherwise never get to it.
+    fn in_rotation(&mut self, source: Arc<dyn Source>, worker: &Candidate<'_>, last: i16) -> Arc<dyn Source> {
+        let suitable = self.ready.iter().filter(|other| self.suits(worker, other.partition())).chain([&source]);
+        let next = suitable.min_by_key(|other| (other.partition() <= last, other.partition())).unwrap_or(&source).clone();
+        if self.ready.remove(&next) {
+            self.ready.push(source);
+        }
+        next
+    }
+
     /// The healthiest worker with a free slot. One that is down is chosen only if all are.
     fn choose<'a, 'b>(&mut self, workers: &'a mut [Candidate<'b>], partition: i16) -> Option<&'a mut Candidate<'b>> {
-        let best = workers.iter().filter(|worker| accepts(worker.takes, partition)).map(|worker| worker.state).min()?;
+        let best = workers.iter().filter(|worker| self.suits(worker, partition)).map(|worker| worker.state).min()?;
         let is_free = |worker: &Candidate<'_>| {
-            worker.busy < worker.slots && worker.state <= best.max(State::Suspect) && accepts(worker.takes, partition)
+            worker.busy < worker.slots && worker.state <= best.max(State::Suspect) && self.suits(worker, partition)
         };
         let free = workers.iter_mut().enumerate().filter(|(_, worker)| is_free(worker));
         let (index, worker) =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Reply, Unadopted};
+use hqueue_delivery::{Capacity, Event, Reply, TaskList, Unadopted};
 use hqueue_protocol::id::MessageId;
 
 use super::batch::Batch;
@@ -17,11 +17,12 @@ use crate::time::Moment;
 pub trait Source: Debug + Send + Sync {
     fn partition(&self) -> i16;
 
-    /// Requires the turn.
+    /// Requires the turn. With `tasks`, the batch has only jobs of those.
     fn next_batch(
         self: Arc<Self>,
         capacity: Capacity,
         endpoint: Arc<str>,
+        tasks: Option<Arc<TaskList>>,
         memory: TransitPermit,
     ) -> BoxFuture<'static, Option<Batch>>;
 

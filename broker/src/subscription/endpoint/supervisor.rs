@@ -7,7 +7,7 @@
 //! | The worker is silent or out of reach | is lost after `--worker-timeout`, or when `--max-run-time` has passed |
 //! | The worker leaves before the job has ended | is given back |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
-//! | `--max-run-time` passes | is cancelled |
+//! | `--max-run-time` or its task's timeout passes | is cancelled |
 
 use std::time::Duration;
 
@@ -39,6 +39,7 @@ impl Supervisor<'_> {
         let mut dispatched = since;
         let mut unwanted_since = None;
         self.0.batch.free_bodies();
+        self.look_up_task(&job);
         self.note(&job);
         loop {
             match timeout(CHECK_INTERVAL, job.report(self.0.batch.messages)).await {
@@ -57,19 +58,20 @@ impl Supervisor<'_> {
                 Ok(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await {
                     Ok((found, named_age)) => {
                         job = found;
+                        self.look_up_task(&job);
                         age = age.max(named_age.saturating_sub(since.elapsed()));
                     }
                     Err(outcome) => break (outcome, 0),
                 },
                 Err(_) => {}
             }
-            let limit = context.options().run_time_limit();
+            let (limit, setting) = self.time_limit();
             if age.saturating_add(since.elapsed()) >= limit {
                 if context.options().relaxes_key_order() {
                     job.handle.cancel(HUNG_AFTER).await;
                 }
                 let limit = duration::format(limit);
-                break (Outcome::Overrun(format!("{} did not finish within {limit} (--max-run-time)", endpoint.address)), 0);
+                break (Outcome::Overrun(format!("{} did not finish within {limit} ({setting})", endpoint.address)), 0);
             }
             if !self.is_unwanted() {
                 unwanted_since = None;
@@ -84,6 +86,23 @@ impl Supervisor<'_> {
                 dispatched = Instant::now();
                 (self.0.dispatch)();
             }
+        }
+    }
+
+    /// The policy of an adopted job is known once its worker has named it.
+    fn look_up_task(&mut self, job: &Job) {
+        if let Some(tasks) = job.handle.link().tasks() {
+            self.0.batch.look_up_task(tasks);
+        }
+    }
+
+    /// The longest run time, and the setting that it comes from.
+    fn time_limit(&self) -> (Duration, &'static str) {
+        let limit = self.0.context.options().run_time_limit();
+        match self.0.batch.task.and_then(|task| task.timeout) {
+            // Until the worker has said which job of a push is slow, their time together is no sign of a timeout.
+            Some(timeout) if self.0.batch.messages == 1 || timeout > limit => (timeout, "the task's timeout"),
+            _ => (limit, "--max-run-time"),
         }
     }
 
@@ -108,7 +127,7 @@ impl Supervisor<'_> {
             }
             Ending::OutOfReach { since } => {
                 let options = self.0.context.options();
-                let time_left = options.run_time_limit().saturating_sub(age).min(options.worker_timeout()).max(JOB_GRACE);
+                let time_left = self.time_limit().0.saturating_sub(age).min(options.worker_timeout()).max(JOB_GRACE);
                 (since + options.worker_timeout()).min(Instant::now() + time_left)
             }
         };

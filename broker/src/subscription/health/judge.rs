@@ -22,8 +22,10 @@ pub struct Case<'a> {
     pub suspicion: Suspicion,
     /// No other message that is suspected of crashing the consumer was running there.
     pub was_apart: bool,
-    /// Another endpoint is healthy and can take the partition.
+    /// Another endpoint is healthy and can take the first message.
     pub has_substitute: bool,
+    /// Its task has attempts of its own, toward which every error and timeout counts.
+    pub always_counts: bool,
     /// The length of the endpoint's ready queue.
     pub waiting: usize,
 }
@@ -87,7 +89,13 @@ impl Judge<'_> {
 
     fn has_failed(&mut self) -> Reply {
         self.health.on_error(self.case.trial, self.case.first, self.has_evidence, self.now);
-        if self.is_excused() { self.blame_endpoint() } else { self.blame_message(true) }
+        if self.case.always_counts {
+            self.failure(true)
+        } else if self.is_excused() {
+            self.blame_endpoint()
+        } else {
+            self.blame_message(true)
+        }
     }
 
     fn is_in_doubt(&mut self, doubt: Doubt, overlapped: bool) -> Reply {

@@ -48,7 +48,17 @@ impl Fixture {
     fn end(&mut self, trial: Trial, message: i64, since: Option<Instant>, outcome: &Outcome) -> Reply {
         let Self { losses, was_apart, has_substitute, .. } = *self;
         let suspicion = Suspicion { failures: 1, since, losses };
-        let case = Case { trial, outcome, messages: 1, first: place(message), suspicion, was_apart, has_substitute, waiting: 0 };
+        let case = Case {
+            trial,
+            outcome,
+            messages: 1,
+            first: place(message),
+            suspicion,
+            was_apart,
+            has_substitute,
+            always_counts: false,
+            waiting: 0,
+        };
         let now = self.tick();
         judge(case, &mut self.health, &mut self.streak, now)
     }

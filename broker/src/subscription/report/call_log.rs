@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use hqueue_delivery::Stale;
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 
@@ -78,6 +79,8 @@ pub enum Mover {
     Commit,
     /// Somebody wrote the checkpoint's node.
     Hand,
+    /// A task's policy has skipped these jobs, whether or not the checkpoint could follow.
+    Task(Stale),
 }
 
 impl CallLog {

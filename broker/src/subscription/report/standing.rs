@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::Obstacle;
+use hqueue_delivery::{Obstacle, Unserved};
 use hqueue_protocol::id::MessageId;
 
 use crate::time::Moment;
@@ -48,6 +48,8 @@ pub struct Standing {
     pub calls_are_full: bool,
     /// The remaining delay imposed by a rate limit.
     pub pace: Option<Duration>,
+    /// A topic that it waits for, and why that is not being sent.
+    pub unserved: Option<(Unserved, Box<[u8]>)>,
     pub is_lingering: bool,
     pub calls: Vec<InFlightCall>,
 }

@@ -32,6 +32,8 @@ pub struct Outgoing<'a> {
     pub messages: u32,
     /// Which attempt this is for the first message, from 1.
     pub attempt: u32,
+    /// Set for a worker that has named its tasks.
+    pub is_last_attempt: Option<bool>,
     /// Whether a sequential transport may start another request.
     pub may_continue: &'a (dyn Fn() -> bool + Sync),
     /// Set by the transport once it has written the bodies, or holds a reservation for those that it has not.

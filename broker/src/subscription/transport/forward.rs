@@ -132,6 +132,7 @@ impl WebhookForwarder {
                 partition: 0,
                 messages,
                 attempt,
+                is_last_attempt: None,
                 may_continue: &|| true,
                 may_free,
                 acknowledged,

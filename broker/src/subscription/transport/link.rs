@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
+use hqueue_delivery::TaskList;
 use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use hqueue_protocol::generated::TRunningJob;
 use parking_lot::Mutex;
@@ -147,6 +148,11 @@ impl Link {
         handle.is_exclusive = true;
         self.exclusive.fetch_add(1, Relaxed);
         Some(handle)
+    }
+
+    /// The tasks of its worker, unless the consumer takes every topic.
+    pub fn tasks(&self) -> Option<&Arc<TaskList>> {
+        self.worker.as_ref()?.tasks.as_ref()
     }
 
     pub fn push(self: &Arc<Self>, push: Push) -> PushHandle {

@@ -135,7 +135,8 @@ impl Pusher {
             let doubt = Doubt { has_timed_out, may_be_too_large: has_timed_out, can_ping: true };
             Outcome::Doubtful { reason, doubt }
         };
-        let mut handle = link.push(Push { queue: Arc::clone(queue), ordering, partition, attempt, is_last_attempt: None, bodies });
+        let is_last_attempt = call.and_then(|call| call.is_last_attempt);
+        let mut handle = link.push(Push { queue: Arc::clone(queue), ordering, partition, attempt, is_last_attempt, bodies });
         let is_job = call.is_some() && link.worker().is_some();
         let mut left = *call_timeout;
         let unread = loop {

@@ -3,10 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use hqueue_delivery::TaskList;
 use hqueue_protocol::client::Deadline;
 use hqueue_protocol::duration;
 use parking_lot::Mutex;
@@ -21,6 +23,8 @@ pub struct Worker {
     pub id: u64,
     /// What all workers of its process have in common. Those of other processes on its host may share it too.
     pub process: String,
+    /// `None` if it takes every topic.
+    pub tasks: Option<Arc<TaskList>>,
     timeout: Mutex<Duration>,
     is_silent: AtomicBool,
 }
@@ -35,7 +39,7 @@ impl Worker {
     }
 
     pub(super) const fn absent(id: u64) -> Self {
-        Self { id, process: String::new(), timeout: Mutex::new(Duration::MAX), is_silent: AtomicBool::new(false) }
+        Self { id, process: String::new(), tasks: None, timeout: Mutex::new(Duration::MAX), is_silent: AtomicBool::new(false) }
     }
 
     /// Sets the silence after which its stream ends.

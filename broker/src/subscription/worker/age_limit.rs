@@ -19,6 +19,10 @@ pub(super) struct AgeLimit {
     replayed: Option<Replayed>,
 }
 
+pub(super) const fn is_doubted(now: &GuardedTime) -> bool {
+    now.latest_ms.saturating_sub(now.earliest_ms) > MAX_DOUBT_MS
+}
+
 impl AgeLimit {
     pub(super) fn new(option: GiveUpAfter, ttl_ms: i64, replayed: Option<Replayed>) -> Option<Self> {
         let age_ms = match option {
@@ -34,7 +38,7 @@ impl AgeLimit {
 
     /// Messages with a lower timestamp are given up.
     pub(super) fn cutoff_ms(self, now: &GuardedTime) -> i64 {
-        if now.latest_ms.saturating_sub(now.earliest_ms) > MAX_DOUBT_MS {
+        if is_doubted(now) {
             return 0;
         }
         // A broker may start with a wrong clock. Only the messages that are about to expire cannot wait for that to be corrected.
@@ -55,12 +59,6 @@ impl AgeLimit {
         let by_age = self.age_ms.map_or(i64::MAX, |age_ms| since.saturating_sub(now.cutoff_ms(age_ms)));
         let left_ms = by_age.min(timestamp.saturating_sub(now.cutoff_ms(self.before_expiry_ms)));
         Duration::from_millis(left_ms.saturating_add(1).max(0).unsigned_abs())
-    }
-
-    /// What to remember of a seek back to this timestamp. An earlier seek that still counts is merged into it.
-    pub(super) fn after_replay(self, from: i64, now: &GuardedTime) -> Option<Replayed> {
-        let from = self.recent_replay(now).map_or(from, |earlier| earlier.from.min(from));
-        self.age_ms.map(|_| Replayed::new(from, now.latest_ms))
     }
 
     fn recent_replay(self, now: &GuardedTime) -> Option<Replayed> {

@@ -122,6 +122,9 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
     if let interval @ Some(_) = context.options().key_interval() {
         delivery.handle(Event::KeyInterval(interval), Instant::now());
     }
+    if let roster @ Some(_) = context.roster.lock().clone() {
+        delivery.handle(Event::Roster(roster), Instant::now());
+    }
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use hqueue_delivery::Parallelism;
+use hqueue_delivery::{Parallelism, Roster, TopicId};
 use hqueue_metadata::{SubscriptionConfig, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::QueueStore;
@@ -33,6 +33,8 @@ pub trait Retention: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct WorkerContext {
     pub filter: Mutex<TopicFilter>,
+    /// `None` if every topic can be sent.
+    pub roster: Mutex<Option<Arc<Roster>>>,
     pub store: Arc<dyn QueueStore>,
     pub waiters: Weak<CommitWaiters>,
     pub footprint: Arc<Footprint>,
@@ -67,6 +69,16 @@ impl WorkerContext {
     pub fn parallelism(&self) -> Parallelism {
         let options = self.options();
         Parallelism::new(options.concurrency_per_key(), options.is_keyless_parallel())
+    }
+
+    /// Derives the roster from the options and the endpoints. Returns true if it has changed.
+    pub fn update_roster(&self) -> bool {
+        let mut current = self.roster.lock();
+        let mut roster = Roster::default();
+        roster.paused = self.options().paused_topics().map(TopicId::of).collect();
+        roster.known = self.group().known_tasks();
+        let roster = (roster != Roster::default()).then(|| Arc::new(roster));
+        std::mem::replace(&mut *current, roster.clone()) != roster
     }
 
     pub fn filter(&self) -> TopicFilter {

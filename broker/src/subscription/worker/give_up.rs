@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, Need};
-use hqueue_metadata::GiveUpAfter;
+use hqueue_metadata::{GiveUpAfter, Replayed};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
@@ -43,15 +43,16 @@ pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState, now: In
     None
 }
 
-/// Makes the age of the messages after this position count from now.
+/// Makes the age of the messages after this position count from now, and keeps their tasks' policies from skipping them.
 pub(super) fn note_replay(context: &WorkerContext, state: &mut WorkerState, position: MessageId) {
-    if let Some(limit) = age_limit(context, state) {
-        let mut past = state.checkpoint.past();
-        past.replayed = limit.after_replay(position.timestamp, &context.store.now());
-        state.checkpoint.set_past(past);
-        state.checkpoint.touch();
-        state.timers.review_give_up();
-    }
+    let mut past = state.checkpoint.past();
+    // An earlier seek still counts while some of its messages are unfinished.
+    let earlier = past.replayed.filter(|earlier| earlier.at >= state.checkpoint.current().id.timestamp);
+    let from = earlier.map_or(position.timestamp, |earlier| earlier.from.min(position.timestamp));
+    past.replayed = Some(Replayed::new(from, context.store.now().latest_ms));
+    state.checkpoint.set_past(past);
+    state.checkpoint.touch();
+    state.timers.review_give_up();
 }
 
 fn age_limit(context: &WorkerContext, state: &WorkerState) -> Option<AgeLimit> {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Capacity, Demand, Event};
+use hqueue_delivery::{Action, Capacity, Demand, Event, Recipient, TaskList};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
+use super::age_limit::is_doubted;
 use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::host::Host;
@@ -19,11 +20,13 @@ use crate::partition::{Hole, MessageScanner, MissingCounts};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::report::What;
+use crate::subscription::report::{Mover, What};
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
 const OWN_READ_BYTES: usize = 256 << 10;
+/// A turn passes over this many jobs that are stale or for other workers, which takes about a millisecond.
+const MAX_STEPS: usize = 512;
 
 /// Access to a worker's messages.
 #[derive(Debug)]
@@ -47,7 +50,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
     }
 
     /// Requires the worker's turn, which has at most one read and one reload.
-    pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
+    pub async fn next_batch(&self, endpoint: Arc<str>, tasks: Option<&TaskList>, memory: TransitPermit) -> Option<Batch> {
         let context = self.worker.context();
         let partition = self.worker.partition();
         if expiry::is_check_due(&mut self.worker.lock()) {
@@ -55,7 +58,10 @@ impl<'a, W: Host> BatchReader<'a, W> {
         }
         let mut has_read = false;
         let mut has_reloaded = false;
-        loop {
+        let mut recipient = Recipient::default();
+        recipient.tasks = tasks;
+        recipient.wall_ms = tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
+        for _ in 0..MAX_STEPS {
             let (action, epoch) = {
                 let mut state = self.worker.lock();
                 let now = Instant::now();
@@ -67,7 +73,17 @@ impl<'a, W: Host> BatchReader<'a, W> {
                 }
                 state.tick(now);
                 let can_read = !has_read && state.can_read(now);
-                match state.delivery.poll(Demand::Call { capacity: self.capacity, can_read }, now)? {
+                recipient.replayed = state.checkpoint.past().replayed;
+                match state.delivery.poll(Demand::Call { capacity: self.capacity, can_read, recipient }, now)? {
+                    Action::Again => continue,
+                    Action::Skipped { ids, count, why } => {
+                        state.discard(Discard::Skipped, count);
+                        context.note(
+                            partition,
+                            What::Moved { by: Mover::Task(why), from: ids.start().predecessor(), to: *ids.end() },
+                        );
+                        continue;
+                    }
                     Action::Send(request) => return state.start_call(request, endpoint, memory),
                     Action::Reload(..) if has_reloaded => return None,
                     action => (action, state.reading.epoch),
@@ -78,6 +94,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
             let result = match action {
                 Action::Read(messages) => self.read(messages, epoch).await,
                 Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
+                Action::Search(from) => Box::pin(self.search(from, epoch)).await,
                 _ => return None,
             };
             if let Err(error) = result {
@@ -85,6 +102,8 @@ impl<'a, W: Host> BatchReader<'a, W> {
                 return None;
             }
         }
+        tokio::task::yield_now().await;
+        None
     }
 
     pub(super) fn on_error(&self, error: &StoreError) {
@@ -172,6 +191,12 @@ impl<'a, W: Host> BatchReader<'a, W> {
             let lost = state.handle(Event::Reloaded { from, chunk }).missing;
             self.report_lost(state, lost, missing, holes);
         });
+        Ok(())
+    }
+
+    async fn search(&self, from: MessageId, epoch: u64) -> Result<(), StoreError> {
+        let scan = self.read_again(from..=MessageId::MAX.predecessor(), self.capacity.bytes).await?;
+        self.if_current(epoch, |state| state.handle(Event::Searched(scan.chunk)));
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Failure, MessageState, Need, Reply, Unadopted};
+use hqueue_delivery::{Capacity, Event, Failure, MessageState, Need, Reply, TaskList, TaskPolicy, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -29,9 +29,10 @@ impl Source for SubscriptionWorker {
         self: Arc<Self>,
         capacity: Capacity,
         endpoint: Arc<str>,
+        tasks: Option<Arc<TaskList>>,
         memory: TransitPermit,
     ) -> BoxFuture<'static, Option<Batch>> {
-        Box::pin(async move { BatchReader::new(&self, capacity).next_batch(endpoint, memory).await })
+        Box::pin(async move { BatchReader::new(&self, capacity).next_batch(endpoint, tasks.as_deref(), memory).await })
     }
 
     fn prefetch(self: Arc<Self>, capacity: Capacity) {
@@ -45,7 +46,7 @@ impl Source for SubscriptionWorker {
     fn cancel(self: Arc<Self>, batch: Batch, rate_limit: Option<Duration>) {
         self.update(|state| {
             state.end_call(batch.call);
-            state.handle(Event::Completed { call: batch.call, reply: Reply::Inconclusive, error: "", time_left: Duration::MAX });
+            state.handle(unsent(&batch, Reply::Inconclusive));
             state.turn = Turn::Queued;
             state.timers.rate_limited_until = rate_limit.map(|wait| Instant::now() + wait);
         });
@@ -54,7 +55,7 @@ impl Source for SubscriptionWorker {
     fn keep_apart(self: Arc<Self>, batch: Batch) {
         self.update(|state| {
             state.end_call(batch.call);
-            state.handle(Event::Completed { call: batch.call, reply: Reply::KeptApart, error: "", time_left: Duration::MAX });
+            state.handle(unsent(&batch, Reply::KeptApart));
         });
     }
 
@@ -119,7 +120,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
-        let Batch { first, call, is_redelivery, .. } = batch;
+        let Batch { first, call, is_redelivery, task, .. } = batch;
         let reporter = &self.context.reporter;
         let partition = self.partition();
         let mut exchange = std::mem::take(&mut batch.exchange);
@@ -139,9 +140,10 @@ impl Source for SubscriptionWorker {
             Reply::Failed(failure) => failure.is_attempt || is_redelivery,
             Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive | Reply::Lost | Reply::KeptApart => false,
         };
-        // Each message has a request of its own, so those after the one that is to blame have not been tried.
+        let is_one_by_one = exchange.single_began.is_some() || (task.is_some() && matches!(outcome, Outcome::Failed(_)));
+        // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
-        let is_rest_untried = exchange.single_began.is_some() && is_blamed && ids.len() > 1;
+        let is_rest_untried = is_one_by_one && is_blamed && ids.len() > 1;
         let (is_dead, is_blocked) = self.update(|state| {
             if is_rest_untried {
                 state.handle(Event::Kept { call, count: 1 });
@@ -151,7 +153,7 @@ impl Source for SubscriptionWorker {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
-            state.handle(Event::Completed { call, reply, error, time_left });
+            state.handle(Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() });
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
             let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
@@ -188,6 +190,10 @@ impl Source for SubscriptionWorker {
     fn notify(self: Arc<Self>, event: Event<'_>) {
         self.handle(event);
     }
+}
+
+fn unsent(batch: &Batch, reply: Reply) -> Event<'static> {
+    Event::Completed { call: batch.call, reply, error: "", time_left: Duration::MAX, task: TaskPolicy::default() }
 }
 
 /// A message that is sent once more has been counted before.

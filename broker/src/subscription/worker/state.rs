@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Need, Obstacle, Phase, Request};
+use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Obstacle, Phase, Request, Wanted};
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
@@ -47,6 +47,8 @@ pub struct Summary {
     /// Set while a damaged record stops the partition.
     pub damage: Option<RecordDamage>,
     pub discards: Discards,
+    /// Topics whose jobs wait because no worker has them.
+    pub unknown_tasks: Vec<Box<[u8]>>,
     /// There are unread messages, and no memory for them until the record is written.
     pub is_memory_full: bool,
     /// A pull consumer has fetched or committed recently.
@@ -60,7 +62,7 @@ pub struct Summary {
 pub(super) enum Discard {
     /// By the TTL or the size limit.
     Expired,
-    /// By a seek, a new filter or a truncation.
+    /// By a seek, a new filter, a truncation or a task's policy.
     Skipped,
 }
 
@@ -83,6 +85,8 @@ pub(super) struct WorkerState {
     /// Of the change that is being made. It is reset when the change is recorded.
     pub(super) urgency: Urgency,
     pub(super) turn: Turn,
+    /// The endpoints that it had work for when it was last queued.
+    pub(super) queued_for: Wanted,
     pub(super) reading: Reading,
     pub(super) timers: Timers,
     pub(super) hold: Hold,
@@ -106,6 +110,7 @@ impl WorkerState {
             delivery,
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
+            queued_for: Wanted::Any,
             reading: Reading::new(filter),
             timers: Timers::new(Instant::now()),
             letters: Letters::default(),
@@ -258,6 +263,7 @@ impl WorkerState {
             record_failure: self.keeping.failure().map(str::to_owned),
             damage: if self.is_stopped() { self.keeping.damage.as_deref().cloned() } else { None },
             discards: self.discards(),
+            unknown_tasks: self.delivery.details().unknown_tasks(),
             is_memory_full: self.reading.has_unread && self.delivery.details().is_cramped(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
             keys: if lists_keys { self.delivery.details().keys(LISTED_KEYS, has_unread, now) } else { Vec::new() },
@@ -277,6 +283,7 @@ impl WorkerState {
             began: self.checkpoint.current().began,
             place_in_lane: message.place_in_lane,
             obstacle: message.obstacle,
+            unserved: message.unserved,
             span_is_full: report.is_span_full && id > report.read_position.id,
             calls_are_full: !report.can_call || message.awaited_job.is_some(),
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
@@ -303,11 +310,15 @@ impl WorkerState {
         self.reading.has_unread && !self.reading.is_reading && !self.is_lingering(now)
     }
 
-    pub(super) fn has_work(&self, now: Instant) -> bool {
-        let can_read = self.can_read(now);
-        self.delivery.needs(Need::Call { can_read })
-            && !self.hold.is_active(now)
-            && self.timers.suspended_until.is_none_or(|until| until <= now)
+    /// The endpoints that it has work for, if there are any.
+    pub(super) fn work(&self, now: Instant) -> Option<Wanted> {
+        let is_suspended = self.hold.is_active(now) || self.timers.suspended_until.is_some_and(|until| until > now);
+        if is_suspended { None } else { self.delivery.wanted(self.can_read(now)) }
+    }
+
+    /// Whether it is queued for only some workers, and so has to watch for work that the others could take.
+    pub(super) fn awaits_some_workers(&self) -> bool {
+        self.turn == Turn::Queued && self.queued_for != Wanted::Any
     }
 
     /// Returns a deadline for which the caller has to start a timer.

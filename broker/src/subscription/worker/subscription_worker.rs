@@ -168,15 +168,23 @@ impl SubscriptionWorker {
         if let Some(jobs) = state.hold.begin_search() {
             self.context.scope.spawn_until_stop(adoption::search(Arc::clone(self), jobs));
         }
+        if state.awaits_some_workers()
+            && state.work(now).as_ref() != Some(&state.queued_for)
+            && self.context.group().withdraw(&(Arc::clone(self) as _))
+        {
+            state.turn = Turn::Idle;
+        }
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
-            if state.has_work(now) {
-                endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);
+            state.turn = Turn::Idle;
+            if let Some(wanted) = state.work(now) {
+                endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _, &wanted);
                 state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
-            } else {
-                let expiry = expiry::deadline(&self.context, &state, now);
-                deadline = state.arm_timer(expiry, now);
-                state.turn = Turn::Idle;
+                state.queued_for = wanted;
             }
+        }
+        if (state.turn == Turn::Idle || state.awaits_some_workers()) && !state.is_closed {
+            let expiry = expiry::deadline(&self.context, &state, now);
+            deadline = state.arm_timer(expiry, now);
         }
         if let check @ Some(_) = give_up::schedule(self, &mut state, now) {
             deadline = state.timers.arm(&[check], now).or(deadline);
@@ -255,6 +263,13 @@ impl SubscriptionWorker {
             state.handle(Event::Reconfigured(&options, parallelism));
             state.handle(Event::KeyInterval(self.context.options().key_interval()));
         });
+    }
+
+    /// Applies the subscription's current paused topics and tasks. A resting worker gets them when it wakes.
+    pub fn follow_roster(self: &Arc<Self>) {
+        if !self.is_resting() {
+            self.update(|state| state.handle(Event::Roster(self.context.roster.lock().clone())));
+        }
     }
 
     /// While a consumer is a worker, the checkpoint tells the next owner to wait for running jobs.

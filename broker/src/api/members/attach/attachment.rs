@@ -14,7 +14,7 @@ use super::share::Share;
 use super::{AttachContext, HEARTBEAT};
 use crate::catalog::{Change, Queue};
 use crate::cluster::Lease;
-use crate::memory::ConsumerMemory;
+use crate::memory::{ConsumerMemory, Reservation};
 use crate::refusal::Refusal;
 use crate::subscription::{ConsumerName, EndpointSpec, Link};
 
@@ -39,6 +39,7 @@ pub(super) struct Attachment {
     pub(super) lease: Lease,
     pub(super) metadata_session: i64,
     pub(super) _memory: ConsumerMemory,
+    pub(super) _task_memory: Option<Reservation>,
 }
 
 /// How many pushes a consumer should run at a time, unless its application has chosen that.

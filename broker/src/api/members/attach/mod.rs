@@ -2,6 +2,7 @@
 
 mod attachment;
 mod share;
+mod task_list;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -72,6 +73,8 @@ impl Attachments {
         let named_jobs = self.enrollment.retained.named_jobs(tenant);
         let link = link_for(&mut args.registration, &args.consumer_id, session.peer().ip(), named_jobs)?;
         let is_worker = link.worker().map(|_| true);
+        let tasks = link.tasks().map(|tasks| tasks.len());
+        let task_memory = tasks.map(|tasks| self.enrollment.retained.task_list(tenant, tasks)).transpose()?;
         let request = TRegistration {
             address: Some(session.peer().to_string()),
             transport: None,
@@ -112,6 +115,7 @@ impl Attachments {
             lease,
             metadata_session,
             _memory: memory,
+            _task_memory: task_memory,
         };
         // A task of its own, so that the znodes are removed even if this call is cancelled.
         let (ready, registered) = oneshot::channel();
@@ -119,16 +123,34 @@ impl Attachments {
         let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
         session.upgrade(stream);
         let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
-        Ok(TAttached::new(address, owners, heartbeat_ms, queue.uid.to_string(), enrolled.warnings, connections, is_worker, None))
+        Ok(TAttached::new(
+            address,
+            owners,
+            heartbeat_ms,
+            queue.uid.to_string(),
+            enrolled.warnings,
+            connections,
+            is_worker,
+            tasks.map(|_| true),
+        ))
     }
 }
 
-/// Takes a worker's id and jobs out of the request, which is kept for as long as the stream.
+/// Takes a worker's jobs and tasks out of the request, which is kept for as long as the stream.
 fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory: Reservation) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
-    let Some(id) = &request.worker_i_d else { return Ok(Link::default()) };
+    let tasks = request.tasks.take();
+    let Some(id) = &request.worker_i_d else {
+        // The default of some generated code is an empty list.
+        let has_tasks = tasks.is_some_and(|tasks| !tasks.is_empty());
+        return if has_tasks { Err(Refusal::invalid("a list of tasks needs a worker id")) } else { Ok(Link::default()) };
+    };
     if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Err(Refusal::invalid(format!("invalid worker id: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
     }
-    Ok(Link::for_worker(Worker::new(id, consumer_id, host), running, memory))
+    let mut worker = Worker::new(id, consumer_id, host);
+    // For the same reason, an empty list counts only for a consumer that says it runs tasks.
+    let tasks = tasks.filter(|tasks| !tasks.is_empty() || request.runs_tasks == Some(true));
+    worker.tasks = tasks.map(task_list::parse).transpose()?.map(Arc::new);
+    Ok(Link::for_worker(worker, running, memory))
 }
