@@ -286,8 +286,8 @@ impl Lane {
         let (class, due) = self.class_under(rules);
         self.is_parked &= class.is_ready();
         let is_just_loaded = self.class == Class::PARKED && self.topic.is_some() && class.is_ready();
-        self.is_changed |=
-            class != self.class && !self.is_parked && !is_just_loaded && !(class.is_ranked() && self.class.is_ranked());
+        let is_same = class == self.class || (class.is_ranked() && self.class.is_ranked());
+        self.is_changed |= !(is_same || self.is_parked || is_just_loaded);
         self.class = class;
         self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
         self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);
