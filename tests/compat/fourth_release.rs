@@ -57,7 +57,10 @@ fn resume(opened: &Opened<'_>, queue: &str, receiver: &Receiver) {
 
 pub(crate) fn wait_for_lag(opened: &Opened<'_>, queue: &str, lag: usize) {
     wait(&format!("the lag of {queue} is {lag}"), 4 * PATIENCE, || {
-        opened.admin(&["status", queue])[0]["subscriptions"][0]["lag_messages"] == lag
+        let status = opened.admin(&["status", queue]).remove(0);
+        let subscription = &status["subscriptions"][0];
+        // The lag of a subscriber that is still opening its partitions is 0, but not exact.
+        subscription["lag_messages"] == lag && (lag > 0 || subscription.get("lag_exact").is_none())
     });
 }
 

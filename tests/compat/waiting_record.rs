@@ -13,7 +13,9 @@ fn a_backup_with_records_of_format_1_delivers_exactly_what_was_waiting() {
     let lag = |opened: &Opened<'_>, subscriber: &str| {
         let status = opened.admin(&["status", "orders"]).remove(0);
         let subscriptions = status["subscriptions"].as_array().unwrap();
-        subscriptions.iter().find(|subscription| subscription["name"] == subscriber).unwrap()["lag_messages"].clone()
+        // A broker that has just started may not list the subscriber yet, or leave out some of its partitions.
+        let exact = subscriptions.iter().find(|each| each["name"] == subscriber && each.get("lag_exact").is_none());
+        exact.map(|subscription| subscription["lag_messages"].clone()).unwrap_or_default()
     };
 
     let mut early = Opened::start(dir.path(), offset, Setup::default(), &[]);

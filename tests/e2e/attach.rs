@@ -84,7 +84,7 @@ fn a_message_that_crashes_its_consumer_is_dead_lettered_alone() {
             pushes.iter().for_each(|push| stream.answer(push));
             stream.write(&TConsumerFrame::default());
         }
-        broker.subscription("q", "s").lag() == 0
+        broker.subscription("q", "s").has_no_lag()
     });
     assert_eq!(values(&letters(&broker, "q", "s")), ["poison"]);
 }

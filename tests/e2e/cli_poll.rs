@@ -88,7 +88,7 @@ fn the_command_waits_at_all_partitions_at_once() {
         assert_eq!(follower.json()["partition"], partition);
         println!("printed {:?} after the put", put.elapsed());
         assert!(put.elapsed() < Duration::from_secs(20));
-        wait("what was printed is committed", PATIENCE, || broker.subscription("q", "p").lag() == 0);
+        wait("what was printed is committed", PATIENCE, || broker.subscription("q", "p").has_no_lag());
         wait("it leaves nothing", PATIENCE, || connections(&broker) <= open);
     }
     assert!(poll(&broker, &[]).is_empty());

@@ -293,7 +293,7 @@ fn kills_lose_no_letter_and_make_none_twice() {
             break;
         }
         let calls = consumer.call_count() + random.usize(1..40);
-        wait("some calls", PATIENCE, || consumer.call_count() >= calls || broker.subscription("q", "s").lag() == 0);
+        wait("some calls", PATIENCE, || consumer.call_count() >= calls || broker.subscription("q", "s").has_no_lag());
         broker.kill();
         broker.restart();
     }

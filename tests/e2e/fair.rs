@@ -89,7 +89,7 @@ fn a_partition_moves_when_its_call_has_ended() {
         first.answer_all();
         wait("all is done", PATIENCE, || {
             live();
-            broker.subscription(&queue, "s").lag() == 0
+            broker.subscription(&queue, "s").has_no_lag()
         });
         let mut all = first.accepted();
         all.extend(second.accepted());

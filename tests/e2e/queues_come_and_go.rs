@@ -109,7 +109,7 @@ fn an_emptied_queue_goes_on() {
     wait("they wait", PATIENCE, || broker.subscription("q", "s").lag() == 100);
     broker.admin().truncate_queue("q".into()).unwrap();
     assert!(broker.scan("q", 0).is_empty() && broker.scan("q", 1).is_empty());
-    wait("nothing waits", PATIENCE, || broker.subscription("q", "s").lag() == 0);
+    broker.wait_for_no_lag("q", "s");
     broker.kill();
     broker.restart();
     assert!(broker.scan("q", 0).is_empty(), "a restart brings nothing back");

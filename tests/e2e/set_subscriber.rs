@@ -33,7 +33,7 @@ fn set_subscriber_changes_the_batch_size_under_load() {
     more(&broker);
     for size in ["1", "9", "2"] {
         let before = consumer.count();
-        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").lag() == 0);
+        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").has_no_lag());
         broker.run(&["set_subscriber", "q", "s", "--batch-messages", size]).text();
         // What was under way when the command returned may still come: a call for each partition.
         let after = consumer.call_count() + 2;
@@ -201,7 +201,7 @@ fn set_subscriber_changes_the_ordering() {
         broker.put("q", 0, &numbers(put..put + 200));
         put += 200;
         let before = consumer.count();
-        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").lag() == 0);
+        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").has_no_lag());
         broker.run(&["set_subscriber", "q", "s", "--ordering", ordering, "--calls", "3"]).text();
     }
     broker.wait_for_no_lag("q", "s");

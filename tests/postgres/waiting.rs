@@ -122,7 +122,7 @@ fn a_truncation_counts_what_was_waiting_or_unread() {
     broker.run(&["truncate_queue", "q", "--yes"]).text();
     wait_until_even(&brokers, "q");
     wait("they are counted", PATIENCE, || broker.subscription("q", "s").0.total_skipped == Some(8));
-    wait("nothing is left", PATIENCE, || broker.subscription("q", "s").0.lag_messages == Some(0));
+    broker.wait_for_no_lag("q", "s");
     let status = broker.subscription("q", "s").0;
     assert_eq!((status.total_skipped, status.total_expired), (Some(8), Some(0)));
 }

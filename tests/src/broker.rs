@@ -458,11 +458,7 @@ impl Broker {
     /// If it does not.
     #[track_caller]
     pub fn wait_for_no_lag(&self, queue: &str, name: &str) {
-        wait_for("the subscription has finished everything", PATIENCE * 2, || {
-            // An inexact lag leaves out partitions that are offline or have no worker yet.
-            let subscription = self.subscription(queue, name);
-            (subscription.lag() == 0 && subscription.0.lag_exact == Some(true)).then_some(())
-        });
+        wait("the subscription has finished everything", PATIENCE * 2, || self.subscription(queue, name).has_no_lag());
     }
 
     /// What `/metrics` says.

@@ -14,6 +14,12 @@ impl Subscription {
         self.0.lag_messages.expect("a lag")
     }
 
+    /// An inexact lag of 0 does not count, since it leaves out partitions that are offline or have no worker yet.
+    #[must_use]
+    pub fn has_no_lag(&self) -> bool {
+        self.lag() == 0 && self.0.lag_exact == Some(true)
+    }
+
     #[must_use]
     pub fn state(&self) -> &str {
         self.0.state.as_deref().expect("a state")

@@ -146,8 +146,9 @@ class Broker(testing.Broker):
         return self.rows("status", "q")[0]["subscriptions"][0]
 
     def wait_until_consumed(self, subscriber: str = "s") -> None:
+        """The lag of a subscriber that is still opening its partitions is 0 too, but not exact."""
         with self.connect() as client:
-            wait("no lag", lambda: client.queue("q").lag(subscriber).messages == 0)
+            wait("no lag", lambda: (lag := client.queue("q").lag(subscriber)).exact and lag.messages == 0)
 
     def close(self):
         print("the broker logged last:", *(self.directory / "log").read_text().splitlines()[-30:], sep="\n")

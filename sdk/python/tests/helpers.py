@@ -41,9 +41,18 @@ def subscription(broker):
     return rows(broker, "status", "q")[0]["subscriptions"][0]
 
 
+def wait_until_consumed(broker, queue="q"):
+    """The lag of a subscriber that is still opening its partitions is 0 too, but not exact."""
+
+    def lags():
+        return {(each["lag_messages"], each.get("lag_exact", True)) for each in rows(broker, "status", queue)[0]["subscriptions"]}
+
+    wait(lambda: lags() == {(0, True)})
+
+
 def dead_letters(broker):
     """Later messages wait only briefly for a dead letter to be stored, but the lag includes it."""
-    wait(lambda: subscription(broker)["lag_messages"] == 0)
+    wait_until_consumed(broker)
     return [row["value"] for row in rows(broker, "dlq", "list", "q", "s")]
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
-from helpers import TIMEOUT, rows, wait
+from helpers import TIMEOUT, rows, wait, wait_until_consumed
 from postgres import Postgres
 
 import hqueue_sdk
@@ -191,7 +191,7 @@ def test_the_manual(hqueue_broker, tmp_path):
     project = Project(tmp_path, django6(), hqueue_broker)
     project.shell(enqueue + keyed)
     with project.manage("hqueue_worker", "--queue", "mail") as worker:
-        wait(lambda: [each["lag_messages"] for each in rows(hqueue_broker, "status", "shop-mail")[0]["subscriptions"]] == [0])
+        wait_until_consumed(hqueue_broker, "shop-mail")
         worker.terminate()
         assert "Welcome, ann@example.com: attempt 1" in output_of(worker)
     assert len(rows(hqueue_broker, "delayed", "list", "shop-mail")) == 1

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, rows, wait
+from helpers import TIMEOUT, rows, wait, wait_until_consumed
 
 import hqueue_sdk
 
@@ -31,7 +31,7 @@ def run(code, broker, queue, tmp_path):
         try:
             if re.search(r"(?<!asyncio)\.run\(", code):
                 wait(lambda: catches_sigterm(process))
-                wait(lambda: {each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]} == {0})
+                wait_until_consumed(broker, queue)
                 process.terminate()
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:

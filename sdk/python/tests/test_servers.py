@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, freeze, rows, values, wait
+from helpers import TIMEOUT, freeze, rows, values, wait, wait_until_consumed
 
 import hqueue_sdk
 from hqueue_sdk.testing import Broker
@@ -90,7 +90,7 @@ def test_a_server_survives_a_broker_restart_and_sigterm(
         wait(are_attached)
         wait(lambda: order() == "ACTIVE")
         wait(lambda: set(consumed()) == set(sent))
-        wait(lambda: rows(broker, "status", "orders")[0]["subscriptions"][0]["lag_messages"] == 0)
+        wait_until_consumed(broker, "orders")
 
         freeze(broker)
         for _ in range(10):
