@@ -38,8 +38,8 @@ def test_a_named_job_is_replaced_kept_and_cancelled(broker: Broker, serve: Serve
 
 
 def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, own: Own) -> None:
-    def losing_the_reply(call: str) -> str:
-        proxy.lose_reply_to = b"lost"
+    def losing_the_reply(call: str, marker: bytes = b"lost") -> str:
+        proxy.lose_reply_to = marker
         web.send([call])
         event, *_ = web.outcome()
         assert proxy.lose_reply_to is None
@@ -53,7 +53,7 @@ def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, own: Ow
     assert len(broker.values()) == 1
     assert losing_the_reply(f"enqueue mail later name=lost delay={HOUR}") == "return"
     assert len(broker.rows("delayed", "list", "q")) == 1
-    assert losing_the_reply("cancel lost") == "return"
+    assert losing_the_reply("cancel lost", b"cancelNamed") == "return"
     assert pending(broker) == {}
     # The release of this job frees its name, so a repeat could store a second one.
     assert losing_the_reply("enqueue mail soon name=lost delay=1") == "raise"

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import time
 from collections import Counter
 from pathlib import Path
 
@@ -56,8 +55,8 @@ def test_a_task_has_its_own_attempts_and_backoff(broker: Broker, serve: Serve) -
     def is_due_much_later() -> bool:
         with broker.connect() as client:
             [job] = client.queue("q").scan(topics="slow")
-            due = client.queue("q").explain(job.partition, job.id)["tasks"].time
-        return due is not None and due.timestamp() > time.time() + 600
+            seconds = client.queue("q").explain(job.partition, job.id)["tasks"].wait_seconds
+        return seconds is not None and seconds > 600
 
     worker = serve(broker.url, "quick,attempts=20,retry-min=10,retry-max=20", f"slow,retry-min={HOUR}").work()
     worker.enqueue("slow a/fail", "quick b" + "/fail" * 19)
