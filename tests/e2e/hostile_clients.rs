@@ -156,7 +156,8 @@ fn silent_peers_cost_little() {
     let rounds = healthy.rounds();
     wait("the healthy client goes on", PATIENCE, || healthy.rounds() > rounds + 50);
     let now = broker.figures();
-    assert_eq!(now.threads, before.threads, "no thread for a connection");
+    // A thread that was needed only at the start may have ended.
+    assert!(now.threads <= before.threads, "no thread for a connection: {} before, {} now", before.threads, now.threads);
     assert!(now.rss_bytes.saturating_sub(before.rss_bytes) < MEMORY_BOUND);
     if scale() > 1 {
         wait("their deadlines close them", Duration::from_secs(60), || broker.figures().descriptors <= before.descriptors + 2);
