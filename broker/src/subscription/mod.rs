@@ -53,7 +53,7 @@ mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 #[cfg(test)]
-pub use endpoint::IGNORES_WORKERS;
+pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS};
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};

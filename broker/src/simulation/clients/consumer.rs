@@ -104,8 +104,9 @@ impl<H> ConsumerWith<H> {
         // Unlike the default value, an empty struct has no field set.
         let unset: TRegistration = decode(&[0]);
         let (subscriber, worker_i_d) = (Some("s".into()), running.is_some().then(|| id.to_owned()));
+        let runs_tasks = tasks.is_some().then_some(true);
         let registration =
-            TRegistration { subscriber, worker_i_d, running, tasks, connections: Some(threads.to_string()), ..unset };
+            TRegistration { subscriber, worker_i_d, running, tasks, runs_tasks, connections: Some(threads.to_string()), ..unset };
         stream
             .call::<Attach>(&AttachArgs { queue_name: self.queue.into(), registration, consumer_id: id.to_owned() })
             .await

@@ -209,8 +209,10 @@ impl Ledger {
         for job in self.unfinished.values().filter(|job| is_long_ago(job.ready_since)) {
             let takes_job = |slots: &Slots| slots.count > 0 && slots.tasks.policy(job.label).is_some();
             let mut takers = (0..self.workers.len()).filter(|worker| takes_job(&self.workers[*worker]));
-            // An ordered partition may wait for the worker that it is assigned to.
-            let may_wait = self.limits.ordering == Ordering::Partition && !takers.clone().all(|worker| is_free(&worker));
+            // If the workers have the same tasks, an ordered partition waits for the one that it is assigned to.
+            let is_assigned = self.limits.ordering == Ordering::Partition
+                && self.workers.iter().all(|slots| slots.count == 0 || takes_job(slots));
+            let may_wait = is_assigned && !takers.clone().all(|worker| is_free(&worker));
             if !may_wait && let Some(worker) = takers.find(is_free) {
                 self.violation.get_or_insert(Violation::FreeSlot { worker, ready: job.label });
             }
@@ -224,12 +226,12 @@ impl Ledger {
             let is_near_crash = self.crashed_at.is_some_and(|at| (run.began..run.began + UNRECORDED).contains(&at));
             let mut ordered = self.limits.ordering.groups(run.label).filter(|group| self.limits.of(*group) == 1);
             run.may_overtake |= ordered.any(|group| is_near_crash || self.former_limits.of(group) > 1);
-            if !run.is_cancelled(&self.history) {
+            if run.may_overtake {
+                self.attempts.abandon(*run);
+            } else if !run.is_cancelled(&self.history) {
                 if run.times_out() && run.ends <= now && self.paused_until < run.decided() && self.workers[run.worker].count > 0 {
                     self.violation.get_or_insert(Violation::NotCancelled(run.label));
                 }
-            } else if run.may_overtake {
-                self.attempts.abandon(*run);
             } else if !run.times_out() || now < run.decided() {
                 self.violation.get_or_insert(Violation::Cancelled(run.label));
             }

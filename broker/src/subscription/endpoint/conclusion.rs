@@ -10,6 +10,10 @@ use super::server::Endpoint;
 use super::source::Source;
 use crate::subscription::outcome::Outcome;
 
+/// A planted fault for the simulation: a failure is judged as if its task had one more attempt.
+#[cfg(test)]
+pub static ADDS_AN_ATTEMPT: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
 /// `acknowledged` messages were consumed before a failure.
 pub async fn conclude(
     context: &SenderContext,
@@ -20,6 +24,10 @@ pub async fn conclude(
     outcome: &Outcome,
     acknowledged: u32,
 ) {
+    #[cfg(test)]
+    if let Some(task) = batch.task.as_mut().filter(|_| ADDS_AN_ATTEMPT.get().is_some()) {
+        task.attempts = task.attempts.map(|attempts| attempts + 1);
+    }
     let group = &context.group;
     let partition = source.partition();
     context.reporter.counters.record_call(outcome, active.trial.started.elapsed());

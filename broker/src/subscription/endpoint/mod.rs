@@ -42,6 +42,8 @@ mod supervisor;
 
 pub use adoption::await_workers;
 pub use batch::Batch;
+#[cfg(test)]
+pub use conclusion::ADDS_AN_ATTEMPT;
 pub use context::{SenderContext, Settings};
 pub use dispatcher::Dispatcher;
 pub use group::EndpointGroup;
@@ -50,5 +52,5 @@ pub use reservations::Reservations;
 pub use server::Endpoint;
 pub use set::EndpointSet;
 #[cfg(test)]
-pub use sharing::IGNORES_WORKERS;
+pub use sharing::{IGNORES_TASKS, IGNORES_WORKERS};
 pub use source::Source;

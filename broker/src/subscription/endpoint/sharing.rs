@@ -19,6 +19,9 @@ use crate::subscription::transport::Takes;
 /// A planted fault for the simulation: only the first worker gets sources.
 #[cfg(test)]
 pub static IGNORES_WORKERS: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+/// Another one: a source that has work for only some workers goes to none of them.
+#[cfg(test)]
+pub static IGNORES_TASKS: std::sync::OnceLock<()> = std::sync::OnceLock::new();
 
 #[derive(Debug, Default)]
 pub struct SharedQueue {
@@ -43,6 +46,8 @@ impl SharedQueue {
     pub fn push(&mut self, source: Arc<dyn Source>, wanted: &Wanted) {
         match wanted {
             Wanted::Any => self.wanted.remove(&source.partition()),
+            #[cfg(test)]
+            _ if IGNORES_TASKS.get().is_some() => self.wanted.insert(source.partition(), Wanted::Topics(Vec::new())),
             _ => self.wanted.insert(source.partition(), wanted.clone()),
         };
         self.ready.push(source);
