@@ -19,7 +19,7 @@ use crate::values;
 ///
 /// Running messages come first, the oldest at the top, with their worker and age. They are followed by the messages that have failed or
 /// were deferred, in the order in which they are due. MESSAGES counts the call, or the message and those ordered after it. Messages
-/// that have not been tried yet are only counted, as the lag in `status`.
+/// that have not been tried yet are only counted, as the lag in `status`. A paused or unknown task shows its oldest job in each partition.
 #[derive(Args, Debug)]
 pub(crate) struct Jobs {
     #[arg(value_parser = values::queue)]

@@ -17,8 +17,8 @@ use crate::values;
 
 /// Dead-letter the message that blocks a partition, or the whole backlog of a key.
 ///
-/// With --partition, it takes the oldest message that has failed or is waiting for a retry, and fails if there is none. No other message
-/// is skipped or replayed. `dlq redrive` delivers skipped messages again.
+/// With --partition, it takes the oldest message that has failed, is waiting for a retry or is of an unknown task, and fails if there is
+/// none. No other message is skipped or replayed. `dlq redrive` delivers skipped messages again.
 #[derive(Args, Debug)]
 pub(crate) struct Skip {
     #[arg(value_parser = values::queue)]

@@ -198,6 +198,9 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
     for report in subscriptions.iter().filter(|report| !report.paused_topics.is_empty()) {
         writeln!(out, "paused topics of {}: {}", report.status.name, super::topic_list(&report.paused_topics))?;
     }
+    for report in subscriptions.iter().filter(|report| report.total_skipped > 0) {
+        writeln!(out, "skipped for {} by commands or task policies: {}", report.status.name, report.total_skipped)?;
+    }
     write_keys(out, subscriptions)?;
     trouble::write(out, problems)
 }

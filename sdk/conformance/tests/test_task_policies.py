@@ -94,6 +94,7 @@ def test_expired_jobs_and_missed_occurrences_are_skipped(broker: Broker, serve: 
         assert Counter(worker.finish().values("begin")) == {"fresh": 1, "latest": 1, "each": stored()["each"]}
         skipped = stored().total() - len(worker.said("begin"))
     wait("the count", lambda: broker.subscription().get("total_skipped") == skipped)
+    assert f"task policies: {skipped}\n" in broker.run("status", "q")
     assert worker.logged("ignores") == []
 
 

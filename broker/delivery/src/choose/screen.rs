@@ -3,14 +3,19 @@
 //! All messages of a call have the same policy, so that one time limit and one "last attempt" apply to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::delayed::{HEADER, Handle};
 
 use super::missed::Schedule;
 use crate::ids::{Ordinal, Run, ordinal};
-use crate::lanes::{Bodies, Kind, LaneId, Lanes, detach};
+use crate::lanes::{Bodies, Cause, Kind, LaneId, Lanes, Wait, Wake, detach};
 use crate::tasks::{Recipient, Roster, TaskPolicy, Topic, TopicId};
+
+/// A lane whose topic gets no pool waits for the next worker to attach. Those that attach just after a restart end no wait, so it is
+/// also examined again after this long.
+const WITHOUT_POOL: Duration = Duration::from_secs(300);
 
 /// What is to be done with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +108,11 @@ pub fn await_topic(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId, run: Run,
         detach::split(lanes, id, run.end());
         id
     };
-    lanes.update(waiting, |lane| lane.topic = Some(topic))
+    if lanes.index().topics().has_room_for(topic.id, lanes.roster()) {
+        return lanes.update(waiting, |lane| lane.topic = Some(topic));
+    }
+    let wait = Wait::new(lanes.rules().now + WITHOUT_POOL, Wake::default().with(Cause::NewEndpoint, true));
+    lanes.update(waiting, |lane| lane.setback().wait = Some(wait))
 }
 
 fn topic_of(id: Ordinal, bodies: &Bodies) -> Option<Arc<Topic>> {

@@ -36,7 +36,7 @@ pub struct Rules {
     /// The ordering by which the lanes of this generation were formed.
     pub ordering: Ordering,
     pub sorting: Sorting,
-    /// Some lane has been of a kind that 0.1.3 does not know.
+    /// Some lane has been of a kind that 0.1.3 does not know, or has waited for a topic.
     pub has_parallel: bool,
     /// The most calls of a parallel key.
     pub limit: u32,

@@ -16,7 +16,7 @@ use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
 use crate::ids::{Mark, Ordinal};
-use crate::tasks::{Roster, TopicId};
+use crate::tasks::{Roster, TopicId, Unserved};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
 const MIN_CAPACITY: usize = 3;
@@ -60,6 +60,12 @@ impl Lanes {
     #[inline]
     pub fn roster(&self) -> &Roster {
         self.roster.as_deref().unwrap_or(&EVERY_TOPIC)
+    }
+
+    /// The topic that a lane waits for, if that is not being sent, and why.
+    pub fn unserved<'a>(&self, lane: &'a Lane) -> Option<(Unserved, &'a [u8])> {
+        let topic = lane.topic.as_ref()?;
+        Some((self.roster().why_unserved(topic.id)?, &topic.name))
     }
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
@@ -378,6 +384,7 @@ impl Lanes {
         if lane.first() < self.rules.given_up_below {
             lane.give_up(&self.rules);
         }
+        self.rules.has_parallel |= lane.topic.is_some() && self.rules.ordering == Ordering::Key;
         lane.classify(&self.rules);
         if (lane.class.is_timed() || lane.trouble().is_some())
             && let Some(head) = lane.backlog.front().front()

@@ -13,12 +13,12 @@ use super::class::Class;
 use super::groups::GroupEvent;
 use super::naming::{Group, LaneId};
 use super::pool::{Pool, Slot};
-use crate::tasks::{Roster, Topic, TopicId};
+use crate::tasks::{Roster, Topic, TopicId, Unserved};
 
-/// `status` names this many topics that are not served, so their first lanes stay in memory.
+/// `status` and `jobs` name this many unknown topics and as many paused ones, so their first lanes stay in memory.
 const LISTED: usize = 20;
-/// An endpoint that takes every topic drains this many pools at a time, which bounds the time to choose a call.
-const MAX_DRAINED: usize = 1024;
+/// Producers choose the topics, so only this many that no worker has get a pool. That takes a quarter of a megabyte.
+const MAX_UNKNOWN: usize = 256;
 /// The memory of a pool without lanes: two tables of counts, its topic and the first nodes of its trees.
 const POOL_BYTES: usize = 1024;
 /// A topic's pool has no limit of its own.
@@ -56,22 +56,21 @@ impl TopicPools {
         self.pools.values().map(|pool| &**pool)
     }
 
-    /// The pools that some endpoint chooses from.
-    pub fn served<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a TopicPool> + Clone {
-        // Producers choose the topics, so there can be far more pools than tasks.
-        let (tasks, visited) = match &roster.known {
-            Some(known) if known.len() < self.pools.len() => (Some(known), 0),
-            Some(_) => (None, self.pools.len()),
-            None => (None, MAX_DRAINED + roster.paused.len()),
-        };
-        let pools = tasks.into_iter().flatten().filter_map(|topic| self.get(*topic)).chain(self.iter().take(visited));
-        pools.filter(|pool| roster.why_unserved(pool.topic.id).is_none())
+    pub fn has_room_for(&self, topic: TopicId, roster: &Roster) -> bool {
+        let named = roster.paused.len() + roster.known.as_ref().map_or(0, BTreeSet::len);
+        self.pools.len() < named + MAX_UNKNOWN
+            || self.pools.contains_key(&topic)
+            || roster.why_unserved(topic) != Some(Unserved::NoWorker)
     }
 
-    /// The first few pools whose topic no worker has.
-    pub fn listed<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a TopicPool> + Clone {
-        let is_unknown = |pool: &&TopicPool| roster.why_unserved(pool.topic.id) == Some(crate::tasks::Unserved::NoWorker);
-        self.iter().filter(is_unknown).take(if roster.known.is_some() { LISTED } else { 0 })
+    /// The pools that some endpoint chooses from.
+    pub fn served<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a TopicPool> + Clone {
+        self.iter().filter(|pool| roster.why_unserved(pool.topic.id).is_none())
+    }
+
+    /// The first few pools that are not served for this reason.
+    pub fn listed<'a>(&'a self, roster: &'a Roster, why: Unserved) -> impl Iterator<Item = &'a TopicPool> + Clone {
+        self.iter().filter(move |pool| roster.why_unserved(pool.topic.id) == Some(why)).take(LISTED)
     }
 
     // `limit` is the most calls of a parallel key.

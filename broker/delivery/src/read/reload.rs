@@ -52,7 +52,7 @@ pub fn restore(
         }
     }
     let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::RANKED).is_empty());
-    let is_served = |lane: &Lane| lane.topic_id().is_none_or(|topic| lanes.roster().why_unserved(topic).is_none());
+    let is_served = |lane: &Lane| lanes.unserved(lane).is_none();
     let is_wanted = |((id, _), slice): &Part| {
         let lane = match id {
             Some(id) => lanes.get(*id),

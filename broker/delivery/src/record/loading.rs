@@ -16,7 +16,7 @@ use super::snapshot::PIECE_RUNS;
 use super::state::Record;
 use crate::ids::{Ordinal, ordinal};
 use crate::lanes::{Cause, Class, Classes, Group, GroupEvent, Groups, LANE_BYTES, Lane, LaneId, Lanes, RUN_BYTES, TopicPool};
-use crate::tasks::TopicId;
+use crate::tasks::{TopicId, Unserved};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
@@ -158,7 +158,8 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
 /// allowance by which each is sized.
 pub(super) fn loaded_pools(lanes: &Lanes, allowance: usize) -> (impl Iterator<Item = &TopicPool>, usize) {
     let topics = lanes.index().topics();
-    let pools = topics.served(lanes.roster()).chain(topics.listed(lanes.roster()));
+    let listed = |why| topics.listed(lanes.roster(), why);
+    let pools = topics.served(lanes.roster()).chain(listed(Unserved::NoWorker)).chain(listed(Unserved::Paused));
     (pools.clone(), allowance / pools.count().max(1))
 }
 

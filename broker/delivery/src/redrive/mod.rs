@@ -312,9 +312,8 @@ impl Redrives {
             return;
         }
         let error = |(id, lane): (LaneId, &Lane)| {
-            let topic = lane.topic.as_ref()?;
-            let why = self.lanes.roster().why_unserved(topic.id)?;
-            lane.flight.is_none().then(|| (id, why.describe(&topic.name)))
+            let (why, topic) = self.lanes.unserved(lane)?;
+            lane.flight.is_none().then(|| (id, why.describe(topic)))
         };
         for (id, error) in self.lanes.iter().filter_map(error).collect::<Vec<_>>() {
             self.lanes.update(id, |lane| poison::condemn(lane, lane.first() + 1, &error));

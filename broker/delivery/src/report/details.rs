@@ -1,5 +1,6 @@
 //! Questions about single messages, keys and positions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hqueue_metadata::{Ordering, Progress};
@@ -182,7 +183,7 @@ impl<'a> Details<'a> {
             is_finished,
             unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
             awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
-            place_in_lane: lane.and_then(|lane| place_in_lane(lane, id)),
+            place_in_lane: lane.and_then(|lane| place_in_lane(lanes, lane, id)),
             obstacle: lane.and_then(|lane| Obstacle::of(lane, self.retry, now)),
             paced_until: sent.zip(lanes.rules().interval).map(|(sent, interval)| sent + interval).filter(|until| *until > now),
         }
@@ -237,19 +238,30 @@ impl<'a> Details<'a> {
     }
 
     /// The first `count` obstacles of each class that are not in a call, each with the number of messages in its lane, and whether
-    /// further ones are only in the record.
+    /// there are further ones.
     pub fn due_next(&self, count: usize, now: Instant) -> (Vec<(Obstacle, u64)>, bool) {
         let Room { lanes, record, .. } = self.room;
         let listed = |(_, lane): (_, &Lane)| Some((Obstacle::of(lane, self.retry, now)?, lane.backlog.count()));
         let waiting = Classes::SET_BACK.without(Classes::RETRIES);
         let waiting = waiting.iter().flat_map(|class| lanes.filed(class, 0).filter_map(listed).take(count));
         // Most ready lanes of a group are not filed under their class.
-        let due = lanes.by_place(0).filter(|(_, lane)| Classes::RETRIES.has(lane.class) && lane.flight.is_none());
+        let ready = || lanes.by_place(0).filter(|(_, lane)| lane.class.is_ready() && lane.flight.is_none());
+        let due = ready().filter(|(_, lane)| Classes::RETRIES.has(lane.class) && lanes.unserved(lane).is_none());
+        let mut obstacles: Vec<_> = due.filter_map(listed).take(count).chain(waiting).collect();
         let absent = record.map(|record| record.absent().classes()).unwrap_or_default();
-        (
-            due.filter_map(listed).take(count).chain(waiting).collect(),
-            !absent.and(Classes::SET_BACK.with(Class::PARKED)).is_empty(),
-        )
+        let mut has_more = !absent.and(Classes::SET_BACK.with(Class::PARKED)).is_empty();
+        // A paused backlog must not push the retries off the list, so each topic shows only its oldest lane.
+        let mut topics = BTreeSet::new();
+        for (_, lane) in ready() {
+            match lanes.unserved(lane) {
+                Some((why, topic)) if topics.insert(topic) => {
+                    obstacles.push((Obstacle::of_topic(lane, why, topic), lane.backlog.count()))
+                }
+                Some(_) => has_more = true,
+                None => {}
+            }
+        }
+        (obstacles, has_more)
     }
 
     /// The oldest message that has been read and is neither finished nor in its first attempt, or an id just before it.
@@ -258,19 +270,21 @@ impl<'a> Details<'a> {
         Some(id_of(oldest).max(self.floor.checkpoint().id))
     }
 
-    /// The message that `skip` applies to: the oldest one that has led an unsuccessful call. The `expected` message takes precedence
-    /// if it is blocked.
+    /// The message that `skip` applies to: the oldest one that has led an unsuccessful call, or whose task no worker has. The
+    /// `expected` message takes precedence if it is blocked or its topic is not being sent.
     pub fn skippable(&self, expected: Option<MessageId>) -> Option<MessageId> {
         let lanes = self.room.lanes;
-        let blocked = expected.and_then(|id| lanes.at(ordinal(id))).filter(|(_, lane)| lane.class == Class::BLOCKED);
+        let is_stuck = |lane: &Lane| lane.class == Class::BLOCKED || lanes.unserved(lane).is_some();
+        let has_failed = |lane: &Lane| lane.trouble().is_some() || matches!(lanes.unserved(lane), Some((Unserved::NoWorker, _)));
+        let blocked = expected.and_then(|id| lanes.at(ordinal(id))).filter(|(_, lane)| is_stuck(lane));
         let is_aside = |lane: &Lane| lane.class == Class::DEAD && lane.kind == Kind::Loose;
-        let oldest = || lanes.by_place(0).find(|(_, lane)| lane.trouble().is_some() && !is_aside(lane));
+        let oldest = || lanes.by_place(0).find(|(_, lane)| has_failed(lane) && !is_aside(lane));
         blocked.or_else(oldest).map(|(_, lane)| id_of(lane.first()))
     }
 
     /// The first few topics that no worker has, and for which jobs are waiting.
     pub fn unknown_tasks(&self) -> Vec<Box<[u8]>> {
-        let listed = self.room.lanes.index().topics().listed(self.room.lanes.roster());
+        let listed = self.room.lanes.index().topics().listed(self.room.lanes.roster(), Unserved::NoWorker);
         listed.filter(|waiting| waiting.pool.has_lanes()).map(|waiting| waiting.topic.name.clone()).collect()
     }
 
@@ -297,10 +311,10 @@ fn is_waiting(lane: &Lane) -> bool {
     Classes::woken_by(Cause::Resume).has(lane.class) && lane.setback.is_some()
 }
 
-fn place_in_lane(lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {
+fn place_in_lane(lanes: &Lanes, lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {
     let backlog = &lane.backlog;
     let at = ordinal(id);
-    if (lane.class.is_ready() && lane.topic.is_none()) || !backlog.may_hold(at) {
+    if (lane.class.is_ready() && lanes.unserved(lane).is_none()) || !backlog.may_hold(at) {
         return None;
     } else if lane.kind.is_loose() || lane.first() == at {
         return Some((id, 0));

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::fail::RetryState;
 use crate::ids::id_of;
 use crate::lanes::{Class, History, Lane};
+use crate::tasks::Unserved;
 
 /// The delivery state of an unfinished message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +39,7 @@ pub struct Obstacle {
     pub wait: Option<Duration>,
     /// Its key, under key ordering.
     pub key: Option<Box<[u8]>>,
-    /// The error after which it was blocked.
+    /// The error after which it was blocked, or why its topic is not sent.
     pub cause: Option<Box<str>>,
 }
 
@@ -64,6 +65,23 @@ impl Obstacle {
         let obstacle = Self::without_text(lane, retry, now)?;
         let cause = lane.setback.as_ref().filter(|setback| setback.is_blocked).map(|setback| setback.error.clone());
         Some(Self { key: listed_key(lane).map(Box::from), cause, ..obstacle })
+    }
+
+    /// The first message of a ready lane whose topic is not being sent.
+    pub(super) fn of_topic(lane: &Lane, why: Unserved, topic: &[u8]) -> Self {
+        let trouble = lane.trouble().unwrap_or_default();
+        Self {
+            id: id_of(lane.first()),
+            state: MessageState::Ready,
+            attempts: trouble.attempts,
+            uncounted: trouble.uncounted,
+            is_deferred: true,
+            is_postponed: false,
+            is_kept_apart: trouble.suspicion.is_kept_apart(),
+            wait: None,
+            key: listed_key(lane).map(Box::from),
+            cause: Some(why.describe(topic).into()),
+        }
     }
 
     /// Leaves out the key and the cause, which would take an allocation for each of thousands of lanes.

@@ -161,3 +161,33 @@ fn a_redrive_goes_to_a_worker_with_its_task_and_fails_if_there_is_none() {
     let results = [1, 2, 3].map(|number| model.delivery.details().redriven(id_of(number)).unwrap());
     assert_eq!(results, [Ok(()), failed(Unserved::Paused, 2), failed(Unserved::NoWorker, 3)]);
 }
+
+#[test]
+fn any_number_of_unknown_topics_fits_in_memory() {
+    let mut model = Model::new(4);
+    model.memory = 1 << 20;
+    model.workers.set(&[(&[0], 4)]);
+    model.put((TOPIC + 1..TOPIC + 4000).chain([TOPIC]));
+    model.run(3000);
+    assert_eq!((model.longest_wait(TOPIC..=TOPIC), model.delivery.details().unknown_tasks().len()), (1, 20));
+    model.workers = Default::default();
+    model.handle(Event::EndpointsChanged);
+    model.run(3000);
+    assert_eq!(model.delivery.report().unfinished, 0);
+    assert!(model.most_memory < 2 * model.memory, "{}", model.most_memory);
+}
+
+#[test]
+fn a_job_of_an_unknown_task_is_listed_and_can_be_skipped() {
+    let mut model = Model::new(4);
+    model.workers.set(&[(&[0], 4)]);
+    model.task_of = |number| u8::from(number == 1);
+    model.put([7, 7]);
+    model.run(10);
+    let (listed, _) = model.delivery.details().due_next(10, model.now);
+    assert!(matches!(&listed[..], [(job, 2)] if job.cause.as_ref().unwrap().starts_with("unknown task")), "{listed:?}");
+    model.allow_commands();
+    model.handle(Event::Skip(model.delivery.details().skippable(None).unwrap()));
+    model.drain();
+    assert_eq!((model.letters.len(), model.sent_calls), (1, 1));
+}
