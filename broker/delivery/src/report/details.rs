@@ -152,6 +152,11 @@ impl<'a> Details<'a> {
         }
     }
 
+    /// The attempts that a message has used, if its lane is in memory.
+    pub fn attempts_of(&self, id: MessageId) -> u32 {
+        self.room.lanes.at(ordinal(id)).and_then(|(_, lane)| lane.trouble()).map_or(0, |trouble| trouble.attempts)
+    }
+
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".
     pub fn message(&self, id: MessageId, message: Option<&StoredMessage<'_>>, is_loaded: bool, now: Instant) -> MessageReport {
         let Room { lanes, record, cursor, .. } = self.room;

@@ -34,7 +34,7 @@ pub async fn adopt(
     let Some(ownership) = gate.ownership.enter_call(named.partition) else { return };
     let age = named.age.saturating_add(named.named_at.elapsed());
     let began = Moment(Moment::now().0.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0));
-    let mut batch = match Arc::clone(&source).adopt(named.ids, Arc::clone(&endpoint.address), began).await {
+    let mut batch = match Arc::clone(&source).adopt(named.ids, named.attempt, Arc::clone(&endpoint.address), began).await {
         Ok(batch) => batch,
         Err(Unadopted::NotYet) if named.named_at.elapsed() < PATIENCE || gate.is_leaving(named.partition) => return,
         Err(_) if dispatcher.context.options().relaxes_key_order() => {
@@ -86,7 +86,8 @@ pub async fn await_workers(
     let is_absent = |worker| !attached.of_worker(worker, &reporter.queue, &reporter.name).iter().any(|link| link.is_responsive());
     for (worker, ids) in jobs.iter().filter(|(worker, _)| is_absent(**worker)) {
         for id in ids {
-            let job = NamedJob { id: -1, partition, ids: [*id].into(), named_at: Instant::now(), age: Duration::ZERO };
+            let job =
+                NamedJob { id: -1, partition, ids: [*id].into(), named_at: Instant::now(), age: Duration::ZERO, attempt: 0 };
             let link = Arc::new(Link::absent(*worker, job.clone(), since));
             let endpoint = context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0));
             adopt(dispatcher, &endpoint, &link, Arc::clone(source), job).await;

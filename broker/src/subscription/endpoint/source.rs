@@ -47,10 +47,11 @@ pub trait Source: Debug + Send + Sync {
     /// Takes back all but the first `count` messages of a call in flight.
     fn keep(self: Arc<Self>, batch: &mut Batch, count: u32);
 
-    /// Starts a call for messages that a worker already holds. It does not need the turn.
+    /// Starts a call for messages that a worker already holds. `attempt` is that of their push, or 0. It does not need the turn.
     fn adopt(
         self: Arc<Self>,
         ids: Arc<[MessageId]>,
+        attempt: u32,
         endpoint: Arc<str>,
         began: Moment,
     ) -> BoxFuture<'static, Result<Batch, Unadopted>>;

@@ -66,11 +66,13 @@ pub struct NamedJob {
     pub named_at: Instant,
     /// How long it had run by then.
     pub age: Duration,
+    /// As in its push, or 0 if that is not known.
+    pub attempt: u32,
 }
 
 impl NamedJob {
     pub(super) fn empty() -> Self {
-        Self { id: 0, partition: 0, ids: Arc::default(), named_at: Instant::now(), age: Duration::ZERO }
+        Self { id: 0, partition: 0, ids: Arc::default(), named_at: Instant::now(), age: Duration::ZERO, attempt: 0 }
     }
 
     pub(super) fn from_wire(job: TRunningJob) -> Self {
@@ -81,6 +83,7 @@ impl NamedJob {
             ids: ids.map(|id| MessageId::new(id.timestamp.unwrap_or(0), id.sequence_i_d.unwrap_or(0))).collect(),
             named_at: Instant::now(),
             age: Duration::from_millis(job.running_ms.unwrap_or(0).max(0).unsigned_abs()),
+            attempt: job.attempt.unwrap_or(0).max(0).unsigned_abs(),
         }
     }
 
@@ -226,6 +229,7 @@ fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
             // An empty struct takes one byte of the frame, and must not cost more memory than that.
             (3, Kind::List) => read_structs(frame, at, read_id, |id| ids.extend(id))?,
             (4, Kind::I64) => job.age = Duration::from_millis(binary::read_i64(frame, at)?.max(0).unsigned_abs()),
+            (5, Kind::I32) => job.attempt = binary::read_i32(frame, at)?.max(0).unsigned_abs(),
             (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
         }
     }

@@ -45,11 +45,12 @@ impl<W: Host> Drop for Exclusive<'_, W> {
 pub(super) async fn adopt(
     worker: &Arc<impl Host>,
     ids: &[MessageId],
+    attempt: u32,
     endpoint: Arc<str>,
     began: Moment,
 ) -> Result<Batch, Unadopted> {
     let topic = topic_of_first(&**worker, ids).await;
-    let mut batch = match (start_call(worker, ids, Arc::clone(&endpoint), began).await, ids) {
+    let mut batch = match (start_call(worker, ids, attempt, Arc::clone(&endpoint), began).await, ids) {
         // A job that runs for long is alone in its call.
         (Err(Unadopted::Never), &[id]) => start_redriven_call(worker, id, endpoint, began).await?,
         (result, _) => result?,
@@ -76,13 +77,23 @@ async fn fetch(worker: &impl Host, id: MessageId) -> Result<StoredSlice, Unadopt
     }
 }
 
-async fn start_call(worker: &Arc<impl Host>, ids: &[MessageId], endpoint: Arc<str>, began: Moment) -> Result<Batch, Unadopted> {
+async fn start_call(
+    worker: &Arc<impl Host>,
+    ids: &[MessageId],
+    attempt: u32,
+    endpoint: Arc<str>,
+    began: Moment,
+) -> Result<Batch, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
     let _exclusive = Exclusive::new(worker);
     let reader = BatchReader::without_sender(worker);
     let mut keeper = Keeper::new(worker).await;
     // The keeper or the next sender reports a store error.
     keeper.load(Rows::Of { ids, message: None }).await.ok_or(Unadopted::NotYet)?;
+    // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
+    if ids.first().is_some_and(|first| (1..=worker.lock().delivery.details().attempts_of(*first)).contains(&attempt)) {
+        return Err(Unadopted::Never);
+    }
     let mut fetched = None;
     loop {
         let (step, epoch) = {

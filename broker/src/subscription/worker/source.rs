@@ -108,10 +108,11 @@ impl Source for SubscriptionWorker {
     fn adopt(
         self: Arc<Self>,
         ids: Arc<[MessageId]>,
+        attempt: u32,
         endpoint: Arc<str>,
         began: Moment,
     ) -> BoxFuture<'static, Result<Batch, Unadopted>> {
-        Box::pin(async move { adopt(&self, &ids, endpoint, began).await })
+        Box::pin(async move { adopt(&self, &ids, attempt, endpoint, began).await })
     }
 
     fn is_obsolete(&self, batch: &Batch) -> bool {
@@ -123,6 +124,11 @@ impl Source for SubscriptionWorker {
         let Batch { first, call, is_redelivery, task, .. } = batch;
         let reporter = &self.context.reporter;
         let partition = self.partition();
+        // A worker with tasks stops at the first failure. The rest still become suspects, which an outage throttles, unless the count
+        // of attempts has to be exact.
+        let is_exact = task.is_some()
+            && matches!(outcome, Outcome::Failed(_))
+            && (is_redelivery || batch.own_attempts().is_some() || batch.is_last_attempt(&self.context.options()));
         let mut exchange = std::mem::take(&mut batch.exchange);
         match outcome {
             Outcome::Consumed(count) => count_delivered(&self, &batch, *count),
@@ -140,7 +146,7 @@ impl Source for SubscriptionWorker {
             Reply::Failed(failure) => failure.is_attempt || is_redelivery,
             Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive | Reply::Lost | Reply::KeptApart => false,
         };
-        let is_one_by_one = exchange.single_began.is_some() || (task.is_some() && matches!(outcome, Outcome::Failed(_)));
+        let is_one_by_one = exchange.single_began.is_some() || is_exact;
         // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
         let is_rest_untried = is_one_by_one && is_blamed && ids.len() > 1;
