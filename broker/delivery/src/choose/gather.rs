@@ -11,7 +11,7 @@ use super::selector::Leader;
 use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, RANK_GAP};
+use crate::lanes::{Bodies, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, Pool, RANK_GAP};
 use crate::tasks::{Recipient, TaskPolicy};
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
@@ -84,17 +84,18 @@ pub fn gather(
 ) -> Option<(Request, OpenCall)> {
     let CallLimits { capacity, window, mut detachable, .. } = limits;
     let mut messages = batch_limit(leader, lanes, retry, limits);
+    let pools = lanes.pools_for(limits.recipient.tasks);
     let mut max_lanes = messages as usize;
     if lanes.rules().ordering == Ordering::Key {
         // A call locks its keys, so leave enough keys and messages for the other connections.
         let index = lanes.index();
         let running =
             index.tally().lanes_in_flight - index.tally().detached_in_flight + index.groups().map_or(0, Groups::running);
-        let keys = lanes.pool_of(leader.lane).files().count_all(leader.company) + running;
+        let keys = pools.iter().map(|pool| pool.files().count_all(leader.company)).sum::<usize>() + running;
         messages = messages.min(window.div_ceil(shares(capacity)));
         max_lanes = keys.div_ceil(shares(capacity) as usize).min(messages as usize).div_ceil(capacity.parts as usize);
     }
-    let mut members = members(leader, lanes, max_lanes, messages, limits);
+    let mut members = members(leader, lanes, &pools, max_lanes, messages, limits);
     let mut firsts = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at)));
     let mut next = Merge { current: firsts.next(), others: firsts.collect() };
     let trouble = leader.lane.trouble().unwrap_or_default();
@@ -168,6 +169,7 @@ fn shares_of_group(id: LaneId, lanes: &Lanes, capacity: Capacity) -> u32 {
 fn members<'a>(
     leader: Leader<'a>,
     lanes: &'a Lanes,
+    pools: &[&'a Pool],
     max_lanes: usize,
     messages: u32,
     limits: CallLimits<'_>,
@@ -180,8 +182,10 @@ fn members<'a>(
     let others = if is_charged_now(leader.lane) { 0 } else { max_lanes.saturating_sub(1) };
     let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
     for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
-        let later = lanes.filed_beside(leader.lane, class, leader.lane.order + 1).take(others + MAX_PASSED);
-        chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
+        for pool in pools {
+            let later = lanes.filed_in(pool, class, leader.lane.order + 1).take(others + MAX_PASSED);
+            chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
+        }
     }
     chosen.sort_unstable_by_key(|(_, lane)| lane.order);
     chosen.truncate(others + 1);

@@ -13,7 +13,6 @@
 //!
 //! The lanes of all pools that the endpoint takes compete as if they were in one.
 
-use smallvec::{SmallVec, smallvec};
 use tokio::time::Instant;
 
 use crate::fail::RetryState;
@@ -51,7 +50,7 @@ impl Selector {
         is_flood: bool,
         tasks: Option<&TaskList>,
     ) -> Option<Leader<'a>> {
-        let pools = pools_for(lanes, tasks);
+        let pools = lanes.pools_for(tasks);
         let mut ready = retry.open_classes(lanes.rules().now).and(classes_of(&pools));
         if self.has_retried && !ready.without(Classes::RETRIES).is_empty() {
             ready = ready.without(Classes::RETRIES);
@@ -121,19 +120,7 @@ pub fn ready_topics<'a>(lanes: &'a Lanes, retry: &RetryState) -> impl Iterator<I
 
 /// When a lane that only the throttle holds back can be sent.
 pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
-    retry.deadline(classes_of(&pools_for(lanes, None)), lanes.rules().now)
-}
-
-/// The pools that an endpoint with these tasks chooses from.
-#[inline]
-fn pools_for<'a>(lanes: &'a Lanes, tasks: Option<&TaskList>) -> SmallVec<[&'a Pool; 4]> {
-    let mut pools = smallvec![lanes.index().common()];
-    if !lanes.index().topics().is_empty() {
-        let served = lanes.index().topics().served(lanes.roster());
-        let taken = served.filter(|waiting| tasks.is_none_or(|tasks| tasks.contains_key(&waiting.topic.id)));
-        pools.extend(taken.map(|waiting| &waiting.pool));
-    }
-    pools
+    retry.deadline(classes_of(&lanes.pools_for(None)), lanes.rules().now)
 }
 
 #[inline]

@@ -229,7 +229,11 @@ impl RetryState {
             Failure { is_crash: true, .. } => REPEATED_LOSSES,
             Failure { is_crash: false, .. } => trouble.suspicion.losses.min(REPEATED_LOSSES),
         };
-        self.miss();
+        // A task with its own attempts is not spared in an outage, so its failures slow nothing down.
+        let may_be_outage = task.attempts.is_none() || !failure.is_attempt;
+        if may_be_outage {
+            self.miss();
+        }
         note_evidence(trouble, failure.has_evidence, now);
         let is_first = trouble.suspicion.failures == 1;
         self.isolate(trouble);
@@ -238,7 +242,7 @@ impl RetryState {
             let until = now + self.outage_delay(u32::MAX);
             self.suspect_batch = 1;
             self.throttle = Some(Throttle { until, call: None });
-        } else if is_first || !(failure.is_attempt || failure.has_evidence) {
+        } else if may_be_outage && (is_first || !(failure.is_attempt || failure.has_evidence)) {
             self.extend_streak(now);
         }
         // A task may set only one of the two limits, which then moves the other.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
+use smallvec::{SmallVec, smallvec};
 use tokio::time::Instant;
 
 use super::class::{Class, Classes, Rules};
@@ -16,7 +17,7 @@ use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
 use crate::ids::{Mark, Ordinal};
-use crate::tasks::{Roster, TopicId, Unserved};
+use crate::tasks::{Roster, TaskList, TopicId, Unserved};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
 const MIN_CAPACITY: usize = 3;
@@ -113,12 +114,24 @@ impl Lanes {
 
     /// The lanes of a class in their order, starting at `from`.
     pub fn filed(&self, class: Class, from: u64) -> impl Iterator<Item = (LaneId, &Lane)> {
-        self.index.filed(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+        self.filed_in(self.index.common(), class, from)
     }
 
-    /// The same for the pool of this lane.
-    pub fn filed_beside(&self, lane: &Lane, class: Class, from: u64) -> impl Iterator<Item = (LaneId, &Lane)> {
-        self.pool_of(lane).files().iter(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+    /// The same for any pool.
+    pub fn filed_in<'a>(&'a self, pool: &'a Pool, class: Class, from: u64) -> impl Iterator<Item = (LaneId, &'a Lane)> {
+        pool.files().iter(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
+    }
+
+    /// The pools that an endpoint with these tasks chooses from.
+    #[inline]
+    pub fn pools_for(&self, tasks: Option<&TaskList>) -> SmallVec<[&Pool; 4]> {
+        let mut pools = smallvec![self.index.common()];
+        if !self.index.topics().is_empty() {
+            let served = self.index.topics().served(self.roster());
+            let taken = served.filter(|waiting| tasks.is_none_or(|tasks| tasks.contains_key(&waiting.topic.id)));
+            pools.extend(taken.map(|waiting| &waiting.pool));
+        }
+        pools
     }
 
     /// The pool of a lane that is filed.

@@ -21,7 +21,8 @@ pub fn range(lanes: &Lanes, (id, head): (LaneId, &Lane), company: Classes, depth
         Some(run.end().min(run.first + (limit - run.start.offset)))
     };
     let is_near = |(_, lane): &(LaneId, &Lane)| lane.backlog.head().start.offset < horizon;
-    let others = company.iter().flat_map(|class| lanes.filed_beside(head, class, head.order).take_while(is_near));
+    let near_in = |pool| company.iter().flat_map(move |class| lanes.filed_in(pool, class, head.order).take_while(is_near));
+    let others = lanes.pools_for(None).into_iter().flat_map(near_in);
     let near = [(id, head)].into_iter().chain(lanes.siblings(id, head).take_while(is_near)).chain(others);
     let end = near.filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
     id_of(first.first)..=id_of(end - 1)

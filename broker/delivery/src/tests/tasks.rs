@@ -191,3 +191,26 @@ fn a_job_of_an_unknown_task_is_listed_and_can_be_skipped() {
     model.drain();
     assert_eq!((model.letters.len(), model.sent_calls), (1, 1));
 }
+
+#[test]
+fn jobs_that_have_waited_for_different_tasks_share_their_calls() {
+    let mut model = Model::new(4);
+    model.workers.set(&[(&[], 4)]);
+    model.task_of = |number| (number % 200).try_into().unwrap();
+    model.put(0..2000);
+    model.run(10);
+    model.workers.set(&[(&Vec::from_iter(0..200), 4)]);
+    model.drain();
+    assert!(model.sent_calls < 100, "{} calls", model.sent_calls);
+}
+
+#[test]
+fn failures_of_a_task_with_its_own_attempts_leave_no_slot_idle() {
+    let retry_min = Some(Duration::from_secs(3600));
+    let mut model = with_policy(Ordering::Key, TaskPolicy { attempts: Some(2), retry_min, ..Default::default() });
+    model.call_messages = 1;
+    model.declines = Box::new(|_| Some(FAILED));
+    model.put(0..4000);
+    model.run(1001);
+    assert_eq!(model.sent_calls, 4000);
+}
