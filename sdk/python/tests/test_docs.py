@@ -21,7 +21,7 @@ def examples(page):
     return [code for code in blocks if "hqueue_sdk" in code and "def application" not in code]
 
 
-def run(code, broker, queue, tmp_path):
+def run(code, broker, queue, tmp_path, logs=""):
     """An example that runs until a signal gets one when it has consumed its queue."""
     file = tmp_path / "example.py"
     file.write_text(code.replace("hqueue://127.0.0.1:9190", broker.url))
@@ -36,7 +36,8 @@ def run(code, broker, queue, tmp_path):
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:
             process.kill()
-    assert (process.returncode, errors) == (0, ""), output
+    assert process.returncode == 0, output + errors
+    assert re.fullmatch(logs, errors, re.DOTALL), errors
     return output
 
 
@@ -48,7 +49,8 @@ def catches_sigterm(process):
 def test_the_readme(hqueue_broker, tmp_path):
     [code] = examples("README.md")
     assert len(code.splitlines()) <= 15
-    assert run(code, hqueue_broker, "jobs", tmp_path).splitlines() == [f"billed order {n}" for n in range(2)]
+    output = run(code, hqueue_broker, "jobs", tmp_path, logs="task bill has failed for good: .*Reject: not approved\n")
+    assert output.splitlines() == [f"billed order {n}" for n in range(2)]
     assert len(rows(hqueue_broker, "dlq", "list", "jobs", "tasks")) == 1
 
 
