@@ -66,10 +66,9 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
     staying.extend(lanes.index().by_place(0).take_while(|(place, _)| Some(*place) == oldest).map(|(_, id)| id));
     let mut evict_last_first = |lanes: &mut Lanes, ids: Vec<LaneId>, may_leave: &dyn Fn(&Lanes, LaneId) -> bool| {
         for id in ids.into_iter().rev().filter(|id| !staying.contains(id)) {
-            if lanes.index().tally().bytes <= target {
-                break;
-            }
-            if may_leave(lanes, id) {
+            // Lanes that no endpoint takes would only keep their memory from those that are being sent.
+            let is_unserved = || lanes.get(id).is_some_and(|lane| lanes.unserved(lane).is_some());
+            if (lanes.index().tally().bytes > target || is_unserved()) && may_leave(lanes, id) {
                 evict_lane(record, lanes, id);
             }
         }

@@ -133,8 +133,9 @@ pub fn queries<'a>(record: &'a Record, lanes: &'a Lanes, allowance: usize, has_r
     let has_given_up = lanes.rules().given_up_below.checked_sub(1).is_some_and(|last| record.may_reach(last));
     // Evicted lanes that wait for their letters must not come back before there is use for them.
     let needs_letters = has_given_up && index.count(Class::DEAD) == 0 && absent.count(Class::FORMER) == 0;
-    // A small record is loaded whole, so that `status` can name every key.
-    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || index.tally().bytes < allowance / 4;
+    // A small record is loaded whole, so that `status` can name every key. Parked lanes come back only when they are needed.
+    let may_fit = index.tally().bytes < allowance / 4 && absent.lanes > absent.count(Class::PARKED);
+    let needs_oldest = !record.knows_oldest(lanes) || needs_letters || may_fit;
     let oldest = if needs_oldest && has_room { absent.oldest } else { None };
     let oldest = oldest.into_iter().map(move |from| Query::scan(*token, Index::Age, from, sizes.page, Purpose::Next(Index::Age)));
     let classes = absent.parts.iter().filter_map(move |(class, part)| {

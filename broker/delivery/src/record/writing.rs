@@ -8,7 +8,7 @@ use super::keys::head_key;
 use super::snapshot::snapshot;
 use super::state::{Record, RecordWrite, passed, unfinished};
 use crate::ids::{Mark, Ordinal};
-use crate::lanes::{Lanes, Rules, Sorting};
+use crate::lanes::{LANE_BYTES, Lanes, Rules, Sorting};
 
 /// The record normally ends at the last message that something has happened to. A restart would take too long to read more than this
 /// many later ones again, so then it covers them too.
@@ -69,12 +69,20 @@ impl WriteRule {
                 (is_lasting && has_changes(lanes, record, extent)).then_some(target)
             }
             Occasion::Final => has_changes(lanes, record, extent).then_some(target),
+            // Deleting their rows frees enough. Storing the new lanes too would fill the memory with finished ones again.
+            Occasion::Memory if has_many_finished(lanes) => Some(target),
             Occasion::Memory => {
                 let is_complete = record.is_some_and(|record| record.end.offset == extent.read.offset);
                 (!is_complete || tally.outdated > 0).then_some(extent.read)
             }
         }
     }
+}
+
+/// Whether lanes that only wait for their rows to be deleted take a quarter of the lanes' memory, which is what an eviction frees.
+fn has_many_finished(lanes: &Lanes) -> bool {
+    let finished = lanes.iter().filter(|(_, lane)| lane.backlog.is_empty() && lane.stored.is_some()).count();
+    finished * LANE_BYTES > lanes.index().tally().bytes / 4
 }
 
 /// Where the record should end.

@@ -214,3 +214,18 @@ fn failures_of_a_task_with_its_own_attempts_leave_no_slot_idle() {
     model.run(1001);
     assert_eq!(model.sent_calls, 4000);
 }
+
+#[test]
+fn jobs_that_pass_a_paused_backlog_are_not_written_to_the_record() {
+    let mut model = with_backlog(SHAPES[1]);
+    model.workers.paused = vec![0];
+    model.connections = 4;
+    model.run(3000);
+    let writes = model.disk.writes;
+    model.task_of = |_| 1;
+    model.call_time = Box::new(|_| Duration::from_millis(1));
+    model.put(BACKLOG..3 * BACKLOG);
+    model.run(2000);
+    assert_eq!(model.delivery.report().unfinished, u64::from(BACKLOG));
+    assert!(model.disk.writes - writes < 8, "{} writes", model.disk.writes - writes);
+}
