@@ -311,7 +311,7 @@ struct TRegistration {
   17: optional bool runsTasks,
   /**
    * The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
-   * the first failure. Absent: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+   * the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
    */
   18: optional list<TTask> tasks
 }
@@ -716,7 +716,7 @@ struct TMessageStanding {
   2: string state,
   /**
    * Why it waits: disabled, paused, held, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
-   * busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
+   * no_worker (has its task), busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
    */
   3: optional string reason,
   /** A human-readable summary. */
@@ -825,7 +825,7 @@ struct TJob {
   7: optional i64 runningMs,
   /** Waiting: when it is due, in milliseconds since 1970. Absent if it is blocked. */
   8: optional i64 dueMs,
-  /** Waiting: retrying (it has failed), deferred (by the subscriber) or blocked (it is out of attempts). New values may be added. */
+  /** Waiting: retrying (it has failed), deferred (by the subscriber, or its task is paused or unknown) or blocked (it is out of attempts). New values may be added. */
   9: optional string reason,
   /** Waiting: the error of its last attempt, if that is still known. */
   10: optional string error,

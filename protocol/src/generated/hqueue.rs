@@ -2093,7 +2093,7 @@ pub struct TRegistration {
   /// overrides both. Ignored without a warning if the subscriber exists, and by brokers up to 0.1.3.
   pub runs_tasks: Option<bool>,
   /// The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
-  /// the first failure. Absent: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
+  /// the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
   pub tasks: Option<Vec<TTask>>,
 }
 
@@ -5157,7 +5157,7 @@ pub struct TMessageStanding {
   /// before delivery. New values may be added.
   pub state: Option<String>,
   /// Why it waits: disabled, paused, held, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
-  /// busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
+  /// no_worker (has its task), busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
   pub reason: Option<String>,
   /// A human-readable summary.
   pub text: Option<String>,
@@ -6125,7 +6125,7 @@ pub struct TJob {
   pub running_ms: Option<i64>,
   /// Waiting: when it is due, in milliseconds since 1970. Absent if it is blocked.
   pub due_ms: Option<i64>,
-  /// Waiting: retrying (it has failed), deferred (by the subscriber) or blocked (it is out of attempts). New values may be added.
+  /// Waiting: retrying (it has failed), deferred (by the subscriber, or its task is paused or unknown) or blocked (it is out of attempts). New values may be added.
   pub reason: Option<String>,
   /// Waiting: the error of its last attempt, if that is still known.
   pub error: Option<String>,
