@@ -118,8 +118,10 @@ def test_the_sdk_stands_in_for_a_broker_that_ignores_the_list(broker: Broker, se
     assert "failed a" in letter["last_error"]
     proxy.cut()
     worker.enqueue("sms c")
-    first, *_ = wait("the deferral", lambda: broker.rows("attempts", "q", "tasks", "--topic", "sms"))
-    assert (first["outcome"], first["error"]) == ("busy", "unknown task sms")
+    # The first push may still go to the connection that was cut, and fail.
+    attempts = ("attempts", "q", "tasks", "--topic", "sms")
+    reasons = wait("the deferral", lambda: {row["error"] for row in broker.rows(*attempts) if row["outcome"] == "busy"})
+    assert reasons == {"unknown task sms"}
     worker.finish()
     assert (worker.attempts("a"), worker.attempts("c")) == ([1, 2, 2], [])
     assert len(worker.logged("ERROR", "limited")) == len(worker.logged("ignores")) == 1
