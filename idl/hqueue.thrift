@@ -110,7 +110,9 @@ enum TErrorReason {
    */
   EARLIER_FAILED = 3,
   /** WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. */
-  OWNER_TOO_OLD = 4
+  OWNER_TOO_OLD = 4,
+  /** OFFLINE, BUSY or FAILED: this request has certainly stored and changed nothing. It says nothing about an earlier try. */
+  NOT_STORED = 5
 }
 
 /** The error that every broker method can throw. */
@@ -164,7 +166,12 @@ struct TPublishRequest {
   /** The previous sequence number is still unacknowledged: fail with BUSY unless it is stored. */
   9: optional bool pipelined,
   /** Store nothing: only report, in duplicate, whether this request was stored before. Requires idempotencyKey. */
-  10: optional bool lookupOnly
+  10: optional bool lookupOnly,
+  /**
+   * In publishMany, the request waits for and fails with only the call's earlier requests that have this flag, its partition and its key.
+   * Without a key it waits for none. Delayed and idempotent requests can then share a write. Ignored by brokers up to 0.1.3.
+   */
+  11: optional bool orderedByKey
 }
 
 struct TPublishResult {

@@ -36,7 +36,7 @@ fn hot_partitions_are_spread() {
         while Instant::now() < until {
             for partition in &hot {
                 let messages = vec![Label { key: 0, number: puts }.message(32_000)];
-                let request = TPublishRequest::new(messages, *partition, None, None, None, None, None, None, None, None);
+                let request = TPublishRequest::new(messages, *partition, None, None, None, None, None, None, None, None, None);
                 client.call::<rpc::Publish>(&rpc::PublishArgs { queue_name: "q".into(), request }).await.unwrap();
                 puts += 1;
             }

@@ -94,7 +94,7 @@ async fn serve_webhook(mut stream: Stream) -> std::io::Result<()> {
 
 async fn put(cluster: &Cluster, partition: i16, status: u16, count: usize) {
     let message = TMessage::new(None, None, b"t".to_vec(), status.to_string().into_bytes(), None);
-    let request = TPublishRequest::new(vec![message; count], partition, None, None, None, None, None, None, None, None);
+    let request = TPublishRequest::new(vec![message; count], partition, None, None, None, None, None, None, None, None, None);
     cluster.call::<rpc::Publish>(rpc::PublishArgs { queue_name: "q".into(), request }).await;
 }
 

@@ -129,11 +129,14 @@ impl TErrorReason {
   pub const EARLIER_FAILED: TErrorReason = TErrorReason(3);
   /// WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored.
   pub const OWNER_TOO_OLD: TErrorReason = TErrorReason(4);
+  /// OFFLINE, BUSY or FAILED: this request has certainly stored and changed nothing. It says nothing about an earlier try.
+  pub const NOT_STORED: TErrorReason = TErrorReason(5);
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NOT_OWNER,
     Self::NO_SESSION,
     Self::EARLIER_FAILED,
     Self::OWNER_TOO_OLD,
+    Self::NOT_STORED,
   ];
 }
 
@@ -155,6 +158,7 @@ impl From<i32> for TErrorReason {
       2 => TErrorReason::NO_SESSION,
       3 => TErrorReason::EARLIER_FAILED,
       4 => TErrorReason::OWNER_TOO_OLD,
+      5 => TErrorReason::NOT_STORED,
       _ => TErrorReason(i)
     }
   }
@@ -929,10 +933,13 @@ pub struct TPublishRequest {
   pub pipelined: Option<bool>,
   /// Store nothing: only report, in duplicate, whether this request was stored before. Requires idempotencyKey.
   pub lookup_only: Option<bool>,
+  /// In publishMany, the request waits for and fails with only the call's earlier requests that have this flag, its partition and its key.
+  /// Without a key it waits for none. Delayed and idempotent requests can then share a write. Ignored by brokers up to 0.1.3.
+  pub ordered_by_key: Option<bool>,
 }
 
 impl TPublishRequest {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(messages: F1, partition_i_d: F2, key: F3, idempotency_key: F4, deliver_at_ms: F5, delay_ms: F6, producer_i_d: F7, sequence_number: F8, pipelined: F9, lookup_only: F10) -> TPublishRequest where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<u8>>>, F8: Into<Option<i64>>, F9: Into<Option<bool>>, F10: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(messages: F1, partition_i_d: F2, key: F3, idempotency_key: F4, deliver_at_ms: F5, delay_ms: F6, producer_i_d: F7, sequence_number: F8, pipelined: F9, lookup_only: F10, ordered_by_key: F11) -> TPublishRequest where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<u8>>>, F8: Into<Option<i64>>, F9: Into<Option<bool>>, F10: Into<Option<bool>>, F11: Into<Option<bool>> {
     TPublishRequest {
       messages: messages.into(),
       partition_i_d: partition_i_d.into(),
@@ -944,6 +951,7 @@ impl TPublishRequest {
       sequence_number: sequence_number.into(),
       pipelined: pipelined.into(),
       lookup_only: lookup_only.into(),
+      ordered_by_key: ordered_by_key.into(),
     }
   }
 }
@@ -961,6 +969,7 @@ impl TSerializable for TPublishRequest {
     let mut f_8: Option<i64> = None;
     let mut f_9: Option<bool> = None;
     let mut f_10: Option<bool> = None;
+    let mut f_11: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1014,6 +1023,10 @@ impl TSerializable for TPublishRequest {
           let val = i_prot.read_bool()?;
           f_10 = Some(val);
         },
+        11 => {
+          let val = i_prot.read_bool()?;
+          f_11 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1032,6 +1045,7 @@ impl TSerializable for TPublishRequest {
       sequence_number: f_8,
       pipelined: f_9,
       lookup_only: f_10,
+      ordered_by_key: f_11,
     };
     Ok(ret)
   }
@@ -1092,6 +1106,11 @@ impl TSerializable for TPublishRequest {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.ordered_by_key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("orderedByKey", TType::Bool, 11))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1110,6 +1129,7 @@ impl Default for TPublishRequest {
       sequence_number: Some(0),
       pipelined: Some(false),
       lookup_only: Some(false),
+      ordered_by_key: Some(false),
     }
   }
 }

@@ -53,7 +53,7 @@ impl Producer {
         self.history.lock().sent.insert(self.last, Instant::now());
         let messages = vec![self.last.message(if fastrand::u8(..100) < self.large_percent { 500_000 } else { 20 })];
         let key = format!("key-{}", self.last.key).into_bytes();
-        (self.last, TPublishRequest::new(messages, None, key, None, None, None, None, None, None, None))
+        (self.last, TPublishRequest::new(messages, None, key, None, None, None, None, None, None, None, None))
     }
 
     async fn put_pipelined(&mut self) {

@@ -148,5 +148,5 @@ pub(super) fn request(label: Label, ordering: Ordering) -> TPublishRequest {
         Key::Invented => (Some(format!("hq-any-{}", label.number).into_bytes()), source.name.and(Some(0))),
     };
     let idempotency_key = label.number.to_string().into_bytes();
-    TPublishRequest::new(vec![message], partition, key, idempotency_key, None, None, None, None, None, None)
+    TPublishRequest::new(vec![message], partition, key, idempotency_key, None, None, None, None, None, None, None)
 }

@@ -96,5 +96,5 @@ impl Application<'_> {
 
 fn request(key: &str, value: &str, delay_ms: Option<i64>) -> TPublishRequest {
     let messages = vec![TMessage::new(None, None, b"t".to_vec(), Vec::from(value), None)];
-    TPublishRequest::new(messages, None, Vec::from(key), None, None, delay_ms, None, None, None, None)
+    TPublishRequest::new(messages, None, Vec::from(key), None, None, delay_ms, None, None, None, None, None)
 }

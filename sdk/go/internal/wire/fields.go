@@ -57,6 +57,7 @@ const (
 	PublishRequestSequenceNumber = 8
 	PublishRequestPipelined      = 9
 	PublishRequestLookupOnly     = 10
+	PublishRequestOrderedByKey   = 11
 )
 
 // TPublishResult

@@ -47,6 +47,7 @@ final class FieldIds {
   static final int PUBLISH_REQUEST_SEQUENCE_NUMBER = 8;
   static final int PUBLISH_REQUEST_PIPELINED = 9;
   static final int PUBLISH_REQUEST_LOOKUP_ONLY = 10;
+  static final int PUBLISH_REQUEST_ORDERED_BY_KEY = 11;
 
   // TPublishResult
   static final int PUBLISH_RESULT_PARTITION_ID = 1;
