@@ -23,6 +23,8 @@ pub struct PublishOptions {
     pub pipelined: bool,
     /// With a naming, which only brokers may combine it with, the put is stored only if its name is pending in the partition.
     pub lookup_only: bool,
+    /// In `publishMany`, the request follows only the call's earlier ones that have this flag, its partition and its key.
+    pub ordered_by_key: bool,
     /// Makes the request one of `publishNamed`. `publishMany` cannot carry it.
     pub naming: Option<Box<Naming>>,
 }
@@ -124,6 +126,9 @@ impl PublishOptions {
         }
         Binary::write_bool_field(out, self.pipelined, 9, 0);
         Binary::write_bool_field(out, self.lookup_only, 10, 0);
+        if self.ordered_by_key {
+            Binary::write_bool_field(out, true, 11, 0);
+        }
         Binary::write_field(out, Kind::List, 1, 0);
         Binary::write_list(out, Kind::Struct, messages);
     }
@@ -142,7 +147,8 @@ impl PublishOptions {
             (8, Kind::I64) => self.sequence = number(at)?.unwrap_or(0),
             (9, Kind::Bool) => self.pipelined = flag(at)?,
             (10, Kind::Bool) => self.lookup_only = flag(at)?,
-            (1..=10, _) => return Err(PutError::ArgumentKind { field: field.id }),
+            (11, Kind::Bool) => self.ordered_by_key = flag(at)?,
+            (1..=11, _) => return Err(PutError::ArgumentKind { field: field.id }),
             _ if field.inline.is_some() => {}
             (_, kind) => skip::<E>(args, at, kind, 2)?,
         }
@@ -245,6 +251,7 @@ mod tests {
             sequence: 8,
             pipelined: true,
             lookup_only: true,
+            ordered_by_key: true,
             naming: None,
         };
         let mut bytes = Vec::new();
