@@ -10,6 +10,7 @@ pytest.register_assert_rewrite("application", "cluster", "service", "support")
 from application import Application, Launch
 from cluster import run_zookeeper
 from parts import needs, select
+from proxy import Proxy
 from service import Serve, Service
 from support import ADAPTERS, Adapter, Broker, Join, Own
 
@@ -52,6 +53,14 @@ def own():
 @pytest.fixture
 def broker(own):
     return own(Broker())
+
+
+@pytest.fixture
+def proxy(broker: Broker, own: Own) -> Proxy:
+    """A proxy that hides the broker's address, so that no client goes around it."""
+    created = own(Proxy(broker.address))
+    created.in_replies[broker.address] = created.address
+    return created
 
 
 @pytest.fixture

@@ -1,14 +1,17 @@
 """A plaintext proxy in front of a broker. It plays a faulty network, a port mapping or an older broker."""
 
 import contextlib
+import re
 import socket
 import threading
+from collections.abc import Callable
 
 CALL_HEADER = b"\x80\x01\x00\x01"
 WORKER_ID = b"\x0b\x00\x0e\x00\x00\x00"
 TASKS = b"\x0f\x00\x12\x0c"
 KNOWS_TASKS = b"\x02\x00\x08\x01"
 ATTACH_REPLY = b"\x80\x01\x00\x02\x00\x00\x00\x06attach"
+PUT_REPLY = re.compile(rb"\x80\x01\x00\x02\x00\x00\x00.publish")
 DETACH = b"\x02\x00\x02\x01\x00"
 """The end of a frame that has `detach` and no later field."""
 
@@ -48,6 +51,9 @@ class Proxy:
         self.drops_replies = False
         self.lose_reply_to: bytes | None = None
         """The next call that contains these bytes takes effect, but its connection closes before the reply."""
+        self.on_put: Callable[[bytes], object] = lambda _: None
+        self.on_put_reply: Callable[[], object] = lambda: None
+        """These run before a call that publishes, or its reply, is passed on."""
         self.in_requests: dict[str, str] = {}
         self.in_replies: dict[str, str] = {}
         """Strings to replace, such as the addresses that a broker names."""
@@ -92,10 +98,14 @@ class Proxy:
                     break
                 if is_reply:
                     self.reply_sizes.append(size)
+                    if PUT_REPLY.match(frame):
+                        self.on_put_reply()
                     if self.hides_tasks and ATTACH_REPLY in frame:
                         frame = hide_field(frame, KNOWS_TASKS)
                 elif method := method_of(frame):
                     self.calls.append((target, method))
+                    if method.startswith("publish"):
+                        self.on_put(frame)
                     if self.hides_workers:
                         frame = hide_field(frame, WORKER_ID)
                     if self.hides_tasks and method == "attach":

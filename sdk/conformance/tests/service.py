@@ -1,6 +1,8 @@
 """Drives an adapter's `tasks` command for the queue `q`, and reads what has become of its jobs."""
 
-from collections.abc import Callable
+import json
+import tempfile
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from support import Adapter, Broker, wait
@@ -27,16 +29,34 @@ class Service(Adapter):
         self._answered += 1
         return first
 
+    def attempt(self, call: str) -> list[str]:
+        self.send([call])
+        return self.outcome()
+
     def call(self, call: str) -> list[str]:
         """Makes a call that must succeed, and returns its results."""
-        self.send([call])
-        event, *words = self.outcome()
+        event, *words = self.attempt(call)
         assert event == "return", f"{call} failed with {words}"
         return words
 
     def enqueue(self, *jobs: str) -> None:
         for job in jobs:
             self.call(f"enqueue {job}")
+
+    def _attempt_with_file(self, call: str, jobs: Iterable[str]) -> list[str]:
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
+            file.writelines(f"{job}\n" for job in jobs)
+            file.flush()
+            return self.attempt(f"{call} {file.name}")
+
+    def many(self, jobs: Iterable[str]) -> list[str]:
+        return self._attempt_with_file("many", jobs)
+
+    def together(self, jobs: Iterable[str]) -> list[list[str]]:
+        """Returns the index and the error of each enqueue that has failed."""
+        earlier = len(self.said("failed"))
+        assert self._attempt_with_file("together", jobs) == ["return"]
+        return self.said("failed")[earlier:]
 
     def work(self, *options: str, concurrency: int = 4) -> "Service":
         self.call(" ".join(["work", str(concurrency), *options]))
@@ -63,3 +83,12 @@ def dead_letters(broker: Broker) -> list[dict[str, Any]]:
 def pending(broker: Broker) -> dict[str, dict[str, Any]]:
     """The delayed jobs and schedules, by name."""
     return {row.get("name", ""): row for row in broker.rows("delayed", "list", "q")}
+
+
+def scripts(broker: Broker) -> list[str]:
+    """The scripts of the stored jobs, in the order of each partition."""
+    return [json.loads(value)["script"] for value in broker.values()]
+
+
+def count_delayed(broker: Broker) -> int:
+    return len(broker.rows("delayed", "list", "q", "--limit", "1000"))

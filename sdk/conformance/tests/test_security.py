@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
+import hqueue_sdk
 import pytest
 from application import Launch
 from service import HOUR, Serve
@@ -150,3 +151,33 @@ def test_tasks_need_only_the_grant_for_their_side(tmp_path: Path, own: Own, serv
     worker.wait_for("done", "a")
     wait("the warning", lambda: worker.logged("produce:q"))
     assert worker.finish().logged("ERROR") == []
+
+
+def test_rotating_a_token_fails_no_enqueue(secured: SimpleNamespace, serve: Serve, tmp_path: Path) -> None:
+    def enqueue_reminders() -> None:
+        # These are due too soon to be repeated after a try that may have been stored.
+        assert web.together(f"mail soon key=k{n} name=index delay=1" for n in range(20)) == []
+
+    def is_accepted(text: str) -> bool:
+        # A connection that has become idle would be replaced before it carries a put.
+        enqueue_reminders()
+        try:
+            with hqueue_sdk.connect(secured.url, tls_ca=secured.ca, token=text) as client:
+                client.queue("q").put("probe", "")
+        except hqueue_sdk.BrokerError:
+            return False
+        return True
+
+    token = tmp_path / "token"
+    token.write_text(secured.token)
+    web = serve(secured.url, "mail", HQUEUE_TLS_CA=secured.ca, HQUEUE_TOKEN_FILE=token)
+    web.enqueue("mail before")
+    rotated = auth("rotate", secured.directory, "shop", "--keep-old")
+    secured.broker.process.send_signal(signal.SIGHUP)
+    wait("the new token", lambda: is_accepted(rotated))
+    token.write_text(rotated)
+    auth("prune", secured.directory, "shop")
+    secured.broker.process.send_signal(signal.SIGHUP)
+    wait("the end of the old token", lambda: not is_accepted(secured.token))
+    enqueue_reminders()
+    web.enqueue("mail after")

@@ -1,11 +1,14 @@
 """What an enqueue stores, also when replies are lost, and that every SDK can run it."""
 
+import hashlib
 import json
 
 import pytest
 from proxy import Proxy
-from service import HOUR, Serve, Service, pending
-from support import ADAPTERS, Broker, Own, wait
+from service import HOUR, Serve, Service, count_delayed, pending, scripts
+from support import ADAPTERS, Broker, Own, partition_of, wait
+
+SEQUENCE_NUMBER = b"\x0a\x00\x08\x00\x00\x00\x00"
 
 
 def test_the_form_of_a_job(broker: Broker, serve: Serve) -> None:
@@ -37,7 +40,7 @@ def test_a_named_job_is_replaced_kept_and_cancelled(broker: Broker, serve: Serve
     wait("the release of a name without a time", broker.values)
 
 
-def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, own: Own) -> None:
+def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     def losing_the_reply(call: str, marker: bytes = b"lost") -> str:
         proxy.lose_reply_to = marker
         web.send([call])
@@ -46,8 +49,6 @@ def test_a_lost_reply_stores_nothing_twice(broker: Broker, serve: Serve, own: Ow
         return event
 
     broker.create_queue("q")
-    proxy = own(Proxy(broker.address))
-    proxy.in_replies[broker.address] = proxy.address
     web = serve(proxy.url, "mail")
     assert losing_the_reply("enqueue mail lost") == "return"
     assert len(broker.values()) == 1
@@ -73,3 +74,73 @@ def test_each_sdk_runs_the_jobs_of_every_other(broker: Broker, own: Own, pytestc
         service.wait_for("done", *expected)
         assert sorted(service.values("begin")) == expected
     assert "unknown task" not in broker.run("attempts", "q", "tasks")
+
+
+def test_ordinary_enqueues_are_numbered_and_use_every_partition(broker: Broker, serve: Serve, proxy: Proxy) -> None:
+    broker.create_queue("q", 2)
+    frames: list[bytes] = []
+    proxy.on_put = frames.append
+    web = serve(proxy.url, "mail")
+    web.enqueue("mail keyed key=acme", *(f"mail alone{n}" for n in range(30)))
+    assert {row["partition"] for row in broker.rows("scan", "q") if "alone" in row["value"]} == {0, 1}
+    assert web.together(f"mail joined{n}" for n in range(20)) == []
+    assert web.many(["mail bulk"]) == ["return", "1"]
+    # A broker refuses a request that has both a number and an idempotency key.
+    assert {SEQUENCE_NUMBER in frame for frame in frames if b"script" in frame} == {True}
+    keys = [row["headers"]["hq-key"] for row in broker.rows("scan", "q")]
+    assert len(keys) == len(set(keys)) == 52
+
+
+def test_an_idempotency_key_makes_one_job_in_any_process(broker: Broker, own: Own, pytestconfig: pytest.Config) -> None:
+    languages = pytestconfig.getoption("language") or list(ADAPTERS)
+    jobs = ["mail Zoë<&> idempotency=order-é", "mail keyed idempotency=second key=acme header=h=v", f"mail later idempotency=third delay={HOUR}"]
+    first, *others = [own(Service(language, ("mail",), {"HQUEUE_CONNECT": broker.url})) for language in [languages[0], *languages]]
+    first.enqueue(*jobs)
+    for web in others:
+        assert [web.call(f"enqueue {job}") for job in jobs] == [["duplicate"]] * 3
+        assert web.many(jobs)[0] == "return"
+        assert web.attempt("enqueue mail other idempotency=order-é") == ["raise", "INVALID"]
+        assert web.attempt("enqueue mail named idempotency=fourth name=n") == ["raise", "CLIENT"]
+    derived = "hq-any-" + hashlib.sha256("order-é".encode()).hexdigest()[:32]
+    places = sorted((row["headers"]["hq-key"], row["partition"]) for row in broker.rows("scan", "q"))
+    assert places == [(key, partition_of(key, 4)) for key in ("acme", derived)]
+    assert count_delayed(broker) == 1
+
+
+def test_a_job_in_a_transaction_is_one_statement(serve: Serve, proxy: Proxy) -> None:
+    web = serve(proxy.url, "mail")
+    web.enqueue(f"mail o'Zoë transaction=fake key=acme header=region=eu delay={HOUR}")
+    [statement] = [" ".join(words) for words in web.said("statement")]
+    assert statement.startswith("SELECT hqueue_outbox.put(")
+    assert [text for text in ("mail", "Zo", "acme", "region") if text in statement] == []
+    parameters = [" ".join(words) for words in web.said("parameter")]
+    assert {"q", "mail", "acme"} <= {*parameters}
+    assert [json.loads(text) for text in parameters if text.startswith("{")] == [{"script": "o'Zoë"}, {"region": "eu"}]
+    assert web.many(["mail a transaction=fake", "mail b transaction=fake"]) == ["return", "2"]
+    for options in ("name=n", f"name=n every={HOUR}", "idempotency=i"):
+        assert web.attempt(f"enqueue mail refused transaction=fake {options}") == ["raise", "CLIENT"]
+    assert len({word for words in web.said("parameter") for word in words if word.startswith("hq-any-")}) == 2
+    assert (len(web.finish().said("statement")), proxy.accepted) == (3, 0)
+
+
+def test_enqueues_follow_a_queue_that_is_altered_or_created_again(broker: Broker, serve: Serve) -> None:
+    def enqueue_some() -> None:
+        values = [f"j{n}" for n in range(8)]
+        web.enqueue(*(f"mail {value} key={value}" for value in values), "mail keyless", f"mail later delay={HOUR}")
+        assert (sorted(scripts(broker)), count_delayed(broker)) == ([*values, "keyless"], 1)
+
+    def uses_a_new_partition() -> bool:
+        web.enqueue("mail moved key=a")
+        return any(row["partition"] == partition_of("a", 8) for row in broker.rows("scan", "q"))
+
+    broker.create_queue("q", 8)
+    web = serve(broker.url, "mail")
+    enqueue_some()
+    broker.drop_queue()
+    broker.create_queue("q", 1)
+    enqueue_some()
+    broker.drop_queue()
+    enqueue_some()
+    broker.run("alter", "q", "--partitions", "8", "--yes")
+    wait("the new partition count", uses_a_new_partition)
+    assert web.finish().logged("dropped") == []
