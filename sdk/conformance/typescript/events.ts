@@ -29,7 +29,7 @@ export function code(error: unknown): string {
 
 export function fatal(error: unknown): void {
   console.error(String(error));
-  say("fatal", code(error));
+  say("fatal", error instanceof HQueueError && error.code === "HUNG" ? "HUNG" : code(error));
   exit(1);
 }
 

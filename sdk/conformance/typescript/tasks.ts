@@ -1,15 +1,24 @@
 // The adapter's `tasks` command.
 
-import { type DeclaredTask, type EnqueueOptions, type TaskContext, Tasks } from "hqueue-sdk";
+import { readFileSync } from "node:fs";
+import { type DeclaredTask, EnqueueManyError, type EnqueueOptions, HQueueError, type Job, type TaskContext, Tasks } from "hqueue-sdk";
 import { code, exit, fatal, headersOf, input, pairs, runScript, say } from "./events";
 
 interface Arguments {
   script?: unknown;
+  number?: unknown;
 }
 
 const logger = {
   warn: (text: string) => console.error(`WARNING ${text}`),
   error: (text: string) => console.error(`ERROR ${text}`),
+};
+
+const fakeTransaction = {
+  async query(text: string, values: (string | null)[]): Promise<void> {
+    say("statement", text.replaceAll(/\s+/g, " "));
+    for (const value of values) if (value !== null) say("parameter", value);
+  },
 };
 
 function optionalNumber(text: string | undefined): number | undefined {
@@ -35,6 +44,7 @@ function declare(tasks: Tasks, declaration: string): DeclaredTask<Arguments> {
     missed: given.missed as "run" | "skip" | undefined,
     everyMs: optionalNumber(given.every),
   };
+  if (words.includes("untyped")) return tasks.task(name, (args: Arguments) => say("number", String(args.number)), options);
   return tasks.task(name, handle, options);
 }
 
@@ -47,17 +57,45 @@ function enqueueOptions(words: string[]): EnqueueOptions {
     everyMs: optionalNumber(given.every),
     ifPending: given["if-pending"] as EnqueueOptions["ifPending"],
     headers: headersOf(words),
+    idempotencyKey: given.idempotency,
+    transaction: given.transaction ? fakeTransaction : undefined,
   };
 }
 
+function linesOf(file: string): string[][] {
+  const lines = readFileSync(file, "utf8").split("\n");
+  return lines.filter(Boolean).map((line) => line.split(" "));
+}
+
+function failure(error: unknown, maybeStored = error instanceof HQueueError && error.maybeStored): string {
+  return maybeStored ? `${code(error)} maybe` : code(error);
+}
+
+function reportFailures(error: unknown): never {
+  if (error instanceof EnqueueManyError) {
+    say("taken", error.taken);
+    for (const each of error.failures) say("failed", each.index, failure(each.error, each.maybeStored));
+  }
+  throw error;
+}
+
 export async function serveTasks(queue: string, declarations: string[]): Promise<void> {
-  const tasks = new Tasks(queue, { logger });
+  const tasks = new Tasks(queue, { logger, timeoutMs: optionalNumber(process.env.RETRY_MS) });
   const declared = Object.fromEntries(declarations.map((each) => declare(tasks, each)).map((task) => [task.name, task]));
+  const enqueue = ([task, script, ...words]: string[]) => declared[task].enqueue({ script }, enqueueOptions(words));
+  function* jobsOf(file: string): Generator<Job> {
+    for (const [task, script, ...words] of linesOf(file)) yield declared[task].job({ script }, enqueueOptions(words));
+  }
   const calls: Record<string, (...words: string[]) => Promise<string | void> | void> = {
-    enqueue: async (task, script, ...words) => void (await declared[task].enqueue({ script }, enqueueOptions(words))),
+    enqueue: async (...words) => ((await enqueue(words)).duplicate ? "duplicate" : undefined),
+    async together(file) {
+      await Promise.all(linesOf(file).map((words, index) => enqueue(words).catch((error) => say("failed", index, failure(error)))));
+    },
+    many: (file) => tasks.enqueueMany(jobsOf(file)).then(String, reportFailures),
     cancel: async (name, key) => String(await tasks.cancel({ name, key })),
     work(concurrency, ...words) {
-      tasks.run({ concurrency: Number(concurrency), options: Object.fromEntries(pairs(words)) }).catch(fatal);
+      const { hung, ...options } = Object.fromEntries(pairs(words));
+      tasks.run({ concurrency: Number(concurrency), options, stopOnHang: hung === "end" }).catch(fatal);
     },
   };
   for await (const [call, ...words] of input()) {
@@ -66,7 +104,7 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
       say("return", ...(result ? [result] : []));
     } catch (error) {
       console.error(String(error));
-      say("raise", code(error));
+      say("raise", call === "enqueue" ? failure(error) : code(error));
     }
   }
   await tasks.close();

@@ -40,7 +40,8 @@ const DEFAULT_CONNECT_TIMEOUT_MS = 5000;
 const DEFAULT_PARTITIONS = 4;
 const DEFAULT_TTL_MS = 7 * 86_400_000;
 
-let sessionOf: (client: Client) => Session;
+/** For the SDK's own use. */
+export let sessionOf: (client: Client) => Session;
 
 /** One client serves a whole process. While it has no worker and nothing to send, it does not keep the process alive. */
 export class Client {

@@ -18,7 +18,7 @@ const BROKER_CODES = [
   "UNAUTHENTICATED",
   "FORBIDDEN",
 ] as const;
-const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", "OWNER_TOO_OLD"] as const;
+const REASONS = ["NOT_OWNER", "NO_SESSION", "EARLIER_FAILED", "OWNER_TOO_OLD", "NOT_STORED"] as const;
 
 /** A broker's error code, or one of the SDK's own. Later versions may add codes. */
 export type ErrorCode =
@@ -95,7 +95,8 @@ export function brokerError(number: number, message: string, reasonNumber = 0): 
   const code = BROKER_CODES[number - 1] ?? "FAILED";
   const reason = REASONS[reasonNumber - 1];
   const isUncertain = code === "OFFLINE" || code === "BUSY" || code === "FAILED";
-  const didNothing = code === "OFFLINE" ? reason === "NOT_OWNER" || reason === "NO_SESSION" : reason === "EARLIER_FAILED";
+  const isTurnedAway = code === "OFFLINE" ? reason === "NOT_OWNER" || reason === "NO_SESSION" : reason === "EARLIER_FAILED";
+  const didNothing = isTurnedAway || reason === "NOT_STORED";
   return new HQueueError(code, message, { reason, retryable: isUncertain || code === "NO_SPACE", maybeStored: isUncertain && !didNothing });
 }
 

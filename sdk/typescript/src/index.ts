@@ -13,8 +13,21 @@ export type { MessageOptions, PutOptions, Receipt } from "./put";
 export type { Queue } from "./queue";
 export type { ScanOptions } from "./scan";
 export type { Explanation, Lag, Schedule, Standing } from "./status";
+export { EnqueueManyError, type JobFailure } from "./tasks/many";
 export type { Recording } from "./tasks/recording";
-export type { DeclaredTask, EnqueueOptions, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./tasks/task";
+export type {
+  DeclaredTask,
+  EnqueueOptions,
+  Job,
+  JobOptions,
+  ScheduleOptions,
+  Task,
+  TaskContext,
+  TaskHandler,
+  TaskHook,
+  TaskOptions,
+  Transaction,
+} from "./tasks/task";
 export { Tasks, type TasksOptions } from "./tasks/tasks";
 export type { WorkerState } from "./worker/mail";
 export type { Handler, HandlerContext } from "./worker/runner";

@@ -8,7 +8,7 @@ import type { CallOptions } from "./net/link";
 import type { ProducerOptions } from "./producer/producer";
 import type { MessageOptions, PutOptions } from "./put";
 import type { ScanOptions } from "./scan";
-import type { EnqueueOptions, ScheduleOptions, TaskOptions } from "./tasks/task";
+import type { EnqueueOptions, JobOptions, ScheduleOptions, TaskOptions } from "./tasks/task";
 import type { TasksOptions } from "./tasks/tasks";
 import type { SubscribeOptions, WorkerOptions } from "./worker/subscription";
 
@@ -19,8 +19,9 @@ const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
 const QUEUE: Names<QueueOptions> = { partitions: true, ttlMs: true };
 const FILTER: Names<FilterOptions> = { topics: true, topicPrefixes: true, match: true, partitions: true };
 const SCHEDULE: Names<ScheduleOptions> = { cron: true, timeZone: true, everyMs: true };
-const WORKER: Names<WorkerOptions> = { concurrency: true, options: true, drainTimeoutMs: true, signal: true };
-const ENQUEUE: Names<EnqueueOptions> = {
+const WORKER: Names<WorkerOptions> = { concurrency: true, options: true, drainTimeoutMs: true, stopOnHang: true, signal: true };
+const PUT = {
+  idempotencyKey: true,
   key: true,
   headers: true,
   delayMs: true,
@@ -28,8 +29,8 @@ const ENQUEUE: Names<EnqueueOptions> = {
   name: true,
   ifPending: true,
   ...SCHEDULE,
-  ...CALL,
-};
+} as const;
+const JOB: Names<JobOptions> = { ...PUT, transaction: true };
 const TASK: Names<TaskOptions<never>> = {
   attempts: true,
   retryMinMs: true,
@@ -57,13 +58,15 @@ const KNOWN = {
   Tasks: { ...QUEUE, client: true, timeoutMs: true, around: true, logger: true } satisfies Names<TasksOptions>,
   cancel: CALL,
   close: CALL,
-  enqueue: ENQUEUE,
+  enqueue: { ...JOB, ...CALL } satisfies Names<EnqueueOptions>,
+  enqueueMany: CALL,
   ensureQueue: { ...QUEUE, ...CALL },
   explain: CALL,
   flush: CALL,
+  job: JOB,
   lag: CALL,
   producer: { retryForMs: true, bufferBytes: true } satisfies Names<ProducerOptions>,
-  put: { ...ENQUEUE, partition: true, idempotencyKey: true } satisfies Names<PutOptions>,
+  put: { ...PUT, partition: true, ...CALL } satisfies Names<PutOptions>,
   run: WORKER,
   scan: { ...FILTER, start: true, stop: true, skipDamaged: true, ...CALL } satisfies Names<ScanOptions>,
   schedules: CALL,

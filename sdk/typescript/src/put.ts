@@ -6,7 +6,7 @@ import * as F from "./fields";
 import { decodeId } from "./id";
 import { type Data, encodeMessage } from "./message";
 import type { CallOptions } from "./net/link";
-import { MAX_PAYLOAD_BYTES } from "./wire/framing";
+import { decodeError, MAX_PAYLOAD_BYTES } from "./wire/framing";
 import type { Struct } from "./wire/reader";
 import { Writer } from "./wire/writer";
 
@@ -39,6 +39,7 @@ export interface PutOptions extends MessageOptions {
 
 /** Says where a message is stored. `Queue.explain` takes it, and so does `Queue.cancel` if it has a handle. */
 export interface Receipt {
+  /** It is -1 for a job in a transaction, which has no id or handle either. */
   readonly partition: number;
   /** A delayed message has no id until it is due. */
   readonly id?: string | undefined;
@@ -87,7 +88,28 @@ export function encodePut(queue: string, topic: string, value: Data, options: Pu
   return { method: "publishNamed", args: checkSize(args.finish()), isRepeatable: false };
 }
 
-function dueTime({ delayMs, deliverAt, name, cron, everyMs }: PutOptions): { delayMs?: number; deliverAtMs?: number } {
+export function encodeCancel(queue: string, name: string, key: Data): Buffer {
+  return new Writer()
+    .data(F.CANCEL_NAMED_ARGS_QUEUE_NAME, queue)
+    .data(F.CANCEL_NAMED_ARGS_NAME, checkText("name", name))
+    .data(F.CANCEL_NAMED_ARGS_KEY, checkData("key", key))
+    .finish();
+}
+
+/** Returns the arguments of `publishMany`. */
+export function encodeMany(queue: string, requests: Buffer[]): Buffer {
+  return new Writer().data(F.PUBLISH_MANY_ARGS_QUEUE_NAME, queue).structs(F.PUBLISH_MANY_ARGS_REQUESTS, requests).finish();
+}
+
+/** Returns the TPublishResult or the error of one request of `publishMany`. */
+export function decodeOutcome(outcome: Struct | undefined): Struct | HQueueError {
+  const error = outcome?.struct(F.PUBLISH_OUTCOME_ERROR);
+  if (error) return decodeError(error);
+  const result = outcome?.struct(F.PUBLISH_OUTCOME_RESULT);
+  return result ?? new HQueueError("INTERNAL", "the broker's reply lacks the outcome of a request", { maybeStored: true });
+}
+
+export function dueTime({ delayMs, deliverAt, name, cron, everyMs }: PutOptions): { delayMs?: number; deliverAtMs?: number } {
   if (delayMs !== undefined && deliverAt !== undefined) throw new TypeError("delayMs and deliverAt cannot be combined");
   // Zero means "absent" on the wire. A name would be refused, and an interval would start one period later.
   const least = name === undefined ? 0 : 1;
@@ -97,7 +119,7 @@ function dueTime({ delayMs, deliverAt, name, cron, everyMs }: PutOptions): { del
   return { deliverAtMs: Math.max(least, deliverAt.getTime()) };
 }
 
-function encodeNaming(options: PutOptions): Buffer | undefined {
+export function encodeNaming(options: PutOptions): Buffer | undefined {
   const { name, ifPending, cron, timeZone, everyMs } = options;
   if (name === undefined) {
     if ((ifPending ?? cron ?? timeZone ?? everyMs) !== undefined) throw new TypeError("ifPending, cron, timeZone and everyMs need a name");

@@ -1,6 +1,6 @@
 // The operations on one queue.
 
-import { checkData, checkPartition, checkText } from "./check";
+import { checkPartition, checkText } from "./check";
 import { hasCode, HQueueError } from "./errors";
 import * as F from "./fields";
 import { encodeId } from "./id";
@@ -8,7 +8,7 @@ import type { Data, Message } from "./message";
 import { type CallOptions, Link } from "./net/link";
 import { checkOptions } from "./options";
 import { BatchingProducer, type Producer, type ProducerOptions } from "./producer/producer";
-import { decodeReceipt, encodePut, type PutOptions, type Receipt } from "./put";
+import { decodeReceipt, encodeCancel, encodePut, type PutOptions, type Receipt } from "./put";
 import { Scan, type ScanOptions } from "./scan";
 import type { Session } from "./session";
 import { decodeExplanation, decodeLag, decodeSchedule, type Explanation, type Lag, type Schedule } from "./status";
@@ -63,11 +63,8 @@ export class SessionQueue implements Queue {
   async cancel(put: { handle?: string | undefined; name?: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
     checkOptions("cancel", options);
     if (put.name !== undefined) {
-      const args = new Writer()
-        .data(F.CANCEL_NAMED_ARGS_QUEUE_NAME, this.name)
-        .data(F.CANCEL_NAMED_ARGS_NAME, checkText("name", put.name))
-        .data(F.CANCEL_NAMED_ARGS_KEY, checkData("key", put.key ?? ""));
-      return (await this.#session.puts.call("cancelNamed", args.finish(), false, options)).bool(RESULT);
+      const args = encodeCancel(this.name, put.name, put.key ?? "");
+      return (await this.#session.puts.call("cancelNamed", args, false, options)).bool(RESULT);
     }
     if (!put.handle) throw new TypeError("cancel takes { name, key }, { handle }, or the receipt of a delayed put");
     const args = new Writer().data(F.CANCEL_DELAYED_ARGS_QUEUE_NAME, this.name).data(F.CANCEL_DELAYED_ARGS_HANDLE, put.handle);

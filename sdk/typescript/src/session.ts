@@ -5,7 +5,8 @@ import { HQueueError } from "./errors";
 import type { Log } from "./log";
 import { Brokers, type Settings } from "./net/brokers";
 import { type CallOptions, Link } from "./net/link";
-import { afterTimeout } from "./time";
+import { Pending } from "./pending";
+import { abortable, afterTimeout } from "./time";
 
 interface OpenWorker {
   close(): Promise<void>;
@@ -25,6 +26,9 @@ export class Session {
   readonly puts: Link;
   /** Replies arrive in order, so other calls, which may be slow, stay off the connection of the puts. */
   readonly queries: Link;
+  /** For the batches of jobs whose partition is failing. */
+  readonly retries: Link;
+  readonly enqueues = new Pending();
   readonly scans = new Set<Link>();
   readonly workers = new Set<OpenWorker>();
   readonly producers = new Set<OpenProducer>();
@@ -37,6 +41,7 @@ export class Session {
     this.brokers = new Brokers(settings);
     this.log = log;
     this.puts = new Link(this.brokers);
+    this.retries = new Link(this.brokers);
     this.queries = new Link(this.brokers);
   }
 
@@ -78,7 +83,9 @@ export class Session {
     this.#isClosed = true;
     for (const producer of this.producers) producer.forgetSeen();
     const flushed = await Promise.allSettled([...this.producers].map((producer) => producer.close({ signal, timeoutMs })));
-    for (const link of [this.puts, this.queries, ...this.scans]) link.close();
+    // An enqueue reports its own failure.
+    await Promise.allSettled([abortable(this.enqueues.settled(), signal)]);
+    for (const link of [this.puts, this.retries, this.queries, ...this.scans]) link.close();
     const failure = [...drained, ...flushed].find((outcome) => outcome.status === "rejected");
     if (failure) throw signal.aborted ? signal.reason : failure.reason;
   }

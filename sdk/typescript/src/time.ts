@@ -1,6 +1,6 @@
 // Clocks, timers and waits.
 
-/** Milliseconds on a monotonic clock that all threads share. */
+/** Milliseconds on a monotonic clock. On Bun and Deno, each thread counts from its own start. */
 export function now(): number {
   const [seconds, nanoseconds] = process.hrtime();
   return seconds * 1e3 + nanoseconds / 1e6;
@@ -51,9 +51,12 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   }
 }
 
+/** Bounds how long a client takes to notice that a broker is back. */
+export const MAX_BACKOFF_MS = 1000;
+
 /** The pause after a number of failures in a row: from 100 ms up to 1 s, with jitter so that clients do not return together. */
 export function backoffMs(failures: number): number {
-  return Math.min(100 * 2 ** (failures - 1) * (1 + Math.random() / 4), 1000);
+  return Math.min(100 * 2 ** (failures - 1) * (1 + Math.random() / 4), MAX_BACKOFF_MS);
 }
 
 /** Keeps a promise that the application may ignore from becoming an unhandled rejection. */

@@ -79,6 +79,11 @@ describe("applications", { concurrency: true }, () => {
     assert.equal((await events.lag("counter")).messages, 0);
   });
 
+  test("a worker runs its jobs although its threads have different clocks", async (t) => {
+    const broker = await Broker.start(t);
+    assert.equal(await broker.node(await compile("late")).succeeds(), "ran\n");
+  });
+
   test("a careless application sends its messages, has no unhandled rejection, and exits", async (t) => {
     const broker = await Broker.start(t);
     const program = broker.node(await compile("careless"));

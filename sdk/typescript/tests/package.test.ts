@@ -13,7 +13,7 @@ async function install(t: TestContext): Promise<string> {
   const tarball = (await npm("pack", PACKAGE)).trim();
   await npm("install", "--no-audit", "--no-fund", `./${tarball}`);
   mkdirSync(join(project, "node_modules/@types"));
-  for (const name of ["express", "@types/express", "@types/node"]) {
+  for (const name of ["express", "@types/express", "@types/node", "@types/pg"]) {
     symlinkSync(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
   }
   return project;
@@ -42,7 +42,18 @@ import("hqueue-sdk").then((imported) => {
 test("the package works outside the checkout", async (t) => {
   const project = await install(t);
   const examples = saveExamples(project);
-  assert.deepEqual(examples, ["tasks.ts", "server.ts", "tasks.test.ts", "put.ts", "produce.ts", "worker.ts", "scan.ts", "orders.test.ts"]);
+  assert.deepEqual(examples, [
+    "tasks.ts",
+    "server.ts",
+    "newsletter.ts",
+    "checkout.ts",
+    "tasks.test.ts",
+    "put.ts",
+    "produce.ts",
+    "worker.ts",
+    "scan.ts",
+    "orders.test.ts",
+  ]);
   writeFileSync(join(project, "both-ways.cts"), BOTH_WAYS);
   const flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022", "--lib", "es2022"];
   await run(join(PACKAGE, "node_modules/.bin/tsc"), [...flags, ...examples, "both-ways.cts"], project);
@@ -50,7 +61,7 @@ test("the package works outside the checkout", async (t) => {
   const start = (file: string, env?: Record<string, string>) => broker.node(join(project, file), env);
 
   await t.test("import and require give the same classes", async () => {
-    assert.equal(await start("both-ways.cjs").succeeds(), "true Busy Client HQueueError Reject Tasks connect\n");
+    assert.equal(await start("both-ways.cjs").succeeds(), "true Busy Client EnqueueManyError HQueueError Reject Tasks connect\n");
   });
 
   await t.test("the manual's examples of messages", async () => {
@@ -76,6 +87,8 @@ test("the package works outside the checkout", async (t) => {
     await until("the health check", async () => (await ask("/health").catch(() => undefined))?.ok);
     assert.equal((await ask("/accounts/ann@example.com", "POST")).status, 201);
     await server.prints("Welcome to ann@example.com, attempt 1");
+    assert.equal(await start("newsletter.js").succeeds(), "2\n");
+    await server.prints("News to bob@example.com");
     server.process.kill("SIGTERM");
     await server.succeeds();
     assert.equal(server.errors, "");

@@ -228,7 +228,9 @@ test("closing a client is bounded by its timeout, or by the options of the call"
   broker.program.process.kill("SIGSTOP");
   // Until its threads have handled the signal, the broker can still answer.
   const threads = `/proc/${broker.program.process.pid}/task`;
-  await until("the freeze", () => readdirSync(threads).every((id) => readFileSync(`${threads}/${id}/status`, "utf8").includes("(stopped)")));
+  await until("the freeze", () =>
+    readdirSync(threads).every((id) => readFileSync(`${threads}/${id}/status`, "utf8").includes("(stopped)")),
+  );
   const cases = [
     [100, {}, { code: "TIMEOUT" }],
     [HOUR_MS, { timeoutMs: 100 }, { code: "TIMEOUT" }],
@@ -250,7 +252,7 @@ test("an option that a call does not have is refused", async () => {
     [(options) => queue.producer().send("t", "", options), { delayMs: 1 }, /send has no option delayMs/],
     [(options) => queue.put("t", "", options), { delay: 1 }, /put has no option delay\. It takes: .*delayMs/],
     [(options) => queue.subscribe("s", () => undefined, options), { timeoutMs: 1 }, /subscribe has no option timeoutMs/],
-    [(options) => job.enqueue(undefined, options), { idempotencyKey: "i" }, /enqueue has no option idempotencyKey/],
+    [(options) => job.enqueue(undefined, options), { partition: 0 }, /enqueue has no option partition/],
     [(options) => job.enqueue(undefined, options), { key: null }, /key of enqueue is null/],
     [(options) => new Busy("x", options), 60_000, /must be an object.*retryAfterMs/],
     [(options) => new Client(options), { tls: { ca: "ca.pem" } }, /tls has no option ca/],

@@ -2,7 +2,7 @@
 
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type SecureContext, TLSSocket } from "node:tls";
-import { describe, HQueueError, withMaybeStored } from "../errors";
+import { describe, hasCode, HQueueError, withMaybeStored } from "../errors";
 import { afterTimeout, now } from "../time";
 import { callHeader, decodeReply, frameHeader, Frames } from "../wire/framing";
 import type { Struct } from "../wire/reader";
@@ -16,12 +16,29 @@ const CHECK_MS = 100;
 const SLOW_MS = 500;
 /** Bounds how long a call that nobody waits for can delay the exit. */
 const NOTIFY_MS = 2000;
+/** Longer than a broker takes to refuse a put for a dead owner, and short enough for a retry within a web request. */
+const SILENT_MS = 3000;
+/** Node does not show how much of a write has arrived, so a large call gets the time that it takes at 4 Mbit/s. */
+const SLOW_BYTES_PER_MS = 500;
+/** After this many UNAUTHENTICATED replies in a row, a broker up to 0.1.3 closes the connection without starting a later call. */
+const MAX_REFUSALS = 3;
 
-interface Call {
+/** How much silence a repeatable call accepts. It doubles with each timeout, so that a slow broker still succeeds. */
+export function patienceMs(timeouts: number): number {
+  return SILENT_MS * 2 ** timeouts;
+}
+
+export interface CallLimits {
+  /** If it is aborted before the call's turn, the call is not sent. */
+  signal?: AbortSignal | undefined;
+  /** The call times out after this much silence, which may be infinite. Without it, waiting for the call does not count as silence. */
+  patienceMs?: number | undefined;
+}
+
+interface Call extends CallLimits {
   method: string;
   args: Buffer;
   deadline: number;
-  signal: AbortSignal | undefined;
   sequence: number;
   sentAt: number;
   resolve(reply: Struct): void;
@@ -39,11 +56,17 @@ export class Connection {
   lastHeard = now();
   /** Called repeatedly while a call is overdue. */
   onSlow: (() => void) | undefined;
+  readonly closed: Promise<void>;
+  #onClosed: (() => void) | undefined;
   readonly #socket: Socket;
   readonly #frames = new Frames();
   #unsent: Call[] = [];
   readonly #inFlight: Call[] = [];
   #sequence = 0;
+  /** For how long this process has been running and waiting for a reply without receiving anything. */
+  #silentMs = 0;
+  #checkedAt = 0;
+  #refusals = 0;
   #isConnected = false;
   #isRetired = false;
   #isFlushScheduled = false;
@@ -57,6 +80,7 @@ export class Connection {
   constructor(address: string, secureContext: SecureContext | undefined) {
     const { host, port } = splitAddress(address);
     this.address = address;
+    this.closed = new Promise((resolve) => (this.#onClosed = resolve));
     this.#socket = secureContext
       ? connectTls({ host, port, secureContext, rejectUnauthorized: true, ...(!isIP(host) && { servername: host }) })
       : connectTcp({ host, port });
@@ -78,12 +102,11 @@ export class Connection {
     return this.#inFlight.length === 0 && this.#unsent.length === 0;
   }
 
-  /** A call whose signal is aborted before its turn is not sent. */
-  call(method: string, args: Buffer, deadline: number, signal?: AbortSignal): Promise<Struct> {
+  call(method: string, args: Buffer, deadline: number, { signal, patienceMs }: CallLimits = {}): Promise<Struct> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
       if (this.isIdle) this.#socket.ref();
-      this.#unsent.push({ method, args, deadline, signal, sequence: 0, sentAt: 0, resolve, reject });
+      this.#unsent.push({ method, args, deadline, signal, patienceMs, sequence: 0, sentAt: 0, resolve, reject });
       this.#scheduleCheck();
       this.#scheduleFlush();
     });
@@ -116,8 +139,10 @@ export class Connection {
     clearTimeout(this.#timer);
     this.#socket.destroy();
     // With TLS 1.3, a broker refuses a client certificate after the first call was sent, but does not read that call.
-    for (const call of this.#inFlight.splice(0)) call.reject(withMaybeStored(error, error.code !== "CERTIFICATE"));
+    const mayHaveStarted = error.code !== "CERTIFICATE" && this.#refusals < MAX_REFUSALS;
+    for (const call of this.#inFlight.splice(0)) call.reject(withMaybeStored(error, mayHaveStarted));
     for (const call of this.#unsent.splice(0)) call.reject(error);
+    this.#onClosed?.();
     this.#listener?.closed(error);
   }
 
@@ -166,6 +191,7 @@ export class Connection {
 
   #receive(chunk: Buffer): void {
     this.lastHeard = now();
+    this.#silentMs = 0;
     this.#guarded(() => this.#frames.add(chunk, (body) => this.#onFrame(body)));
     if (this.#unsent.length > 0) this.#scheduleFlush();
     this.#rest();
@@ -187,6 +213,7 @@ export class Connection {
     if (!call) throw new RangeError("a reply without a call");
     const reply = decodeReply(body, this.address, call.method, call.sequence);
     this.#inFlight.shift();
+    this.#refusals = hasCode(reply, "UNAUTHENTICATED") ? this.#refusals + 1 : 0;
     if (reply instanceof HQueueError) return call.reject(reply);
     if (call.method.startsWith("attach")) this.#early = [];
     call.resolve(reply);
@@ -205,9 +232,26 @@ export class Connection {
     }, CHECK_MS).unref();
   }
 
+  /** Retires a silent connection, and ends the time of the calls that are better repeated on a new one. */
+  #checkSilence(time: number): void {
+    const oldest = this.#inFlight[0];
+    if (oldest?.patienceMs === undefined) return;
+    const waitedMs = time - Math.max(this.#checkedAt, this.lastHeard, oldest.sentAt);
+    this.#checkedAt = time;
+    // A check that is very late shows that this process has stalled.
+    this.#silentMs += Math.min(Math.max(waitedMs, 0), SLOW_MS);
+    const silentMs = this.#silentMs - oldest.args.length / SLOW_BYTES_PER_MS;
+    if (silentMs < SILENT_MS) return;
+    this.#isRetired = true;
+    for (const call of [...this.#inFlight, ...this.#unsent]) {
+      if (silentMs >= (call.patienceMs ?? Infinity)) call.deadline = time;
+    }
+  }
+
   /** Whatever had arrived by `time` has been read. */
   #check(time: number): void {
     this.#timer = undefined;
+    this.#checkSilence(time);
     const timedOut = (call: Call, maybeStored: boolean) =>
       call.reject(new HQueueError("TIMEOUT", `${this.address} did not answer ${call.method} in time`, { retryable: true, maybeStored }));
     for (const call of this.#unsent) if (call.deadline <= time) timedOut(call, false);

@@ -1,11 +1,12 @@
 // A connection to any configured broker, which is opened on first use and replaced when it fails.
 
 import { checkNumber } from "../check";
-import { hasCode, HQueueError, isTransient, withMaybeStored } from "../errors";
-import { abortable, backoffMs, now, sleep, within } from "../time";
+import { hasCode, HQueueError } from "../errors";
+import { now, within } from "../time";
 import type { Struct } from "../wire/reader";
 import { type Brokers, NO_ARGUMENTS } from "./brokers";
-import type { Connection } from "./connection";
+import type { CallLimits, Connection } from "./connection";
+import { retry } from "./retries";
 
 export interface CallOptions {
   /** Ends the wait, and rejects with the signal's reason. A request that was already sent may still take effect. */
@@ -16,11 +17,19 @@ export interface CallOptions {
 
 /** A load balancer may have forgotten a connection that was idle for longer. A ping gets as long to prove otherwise. */
 const TRUSTED_MS = 2000;
+/** A healthy broker answers these quickly. Other calls can take long, and a repeat would only start their work again. */
+const QUICK_METHODS = new Set(["publish", "getQueueLocations", "describeQueue"]);
+
+export function noAnswer(): HQueueError {
+  return new HQueueError("TIMEOUT", "no broker answered in time", { retryable: true });
+}
 
 export class Link {
   readonly #brokers: Brokers;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
+  /** The connection of the latest call that is not repeatable. */
+  #ordered: Connection | undefined;
   #isClosed = false;
 
   constructor(brokers: Brokers) {
@@ -29,29 +38,25 @@ export class Link {
 
   /** Retries while no broker can serve the call. One that may have taken effect is sent again only if it is repeatable. */
   call(method: string, args: Buffer, isRepeatable: boolean, options: CallOptions): Promise<Struct> {
-    return this.retrying(isRepeatable, options, (connection, deadline) => connection.call(method, args, deadline, options.signal));
+    return this.retrying(isRepeatable, options, async (connection, deadline, limits) => {
+      if (!isRepeatable) {
+        // A plain put or a cancel must not overtake those that still wait on a retired connection.
+        const earlier = this.#ordered;
+        if (earlier && earlier !== connection && !earlier.isIdle) await within(earlier.closed, deadline - now(), noAnswer);
+        this.#ordered = connection;
+      }
+      return connection.call(method, args, deadline, QUICK_METHODS.has(method) ? limits : { ...limits, patienceMs: Infinity });
+    });
   }
 
-  async retrying<T>(
+  retrying<T>(
     isRepeatable: boolean,
-    options: CallOptions,
-    work: (connection: Connection, deadline: number) => Promise<T>,
+    { signal, timeoutMs = this.#brokers.settings.timeoutMs }: CallOptions,
+    work: (connection: Connection, deadline: number, limits: CallLimits) => Promise<T>,
   ): Promise<T> {
-    const { signal, timeoutMs = this.#brokers.settings.timeoutMs } = options;
-    const deadline = now() + checkNumber("timeoutMs", timeoutMs, 0);
-    let maybeStored = false;
-    for (let failures = 1; ; failures += 1) {
-      signal?.throwIfAborted();
-      try {
-        return await abortable(this.once(deadline, work), signal);
-      } catch (error) {
-        if (!(error instanceof HQueueError)) throw error;
-        maybeStored ||= error.maybeStored;
-        const pause = backoffMs(failures);
-        if (!isTransient(error) || (maybeStored && !isRepeatable) || now() + pause >= deadline) throw withMaybeStored(error, maybeStored);
-        await sleep(pause, signal);
-      }
-    }
+    return retry(checkNumber("timeoutMs", timeoutMs, 0), isRepeatable ? Infinity : 0, signal, (deadline, limits) => {
+      return this.once(deadline, (connection) => work(connection, deadline, limits));
+    });
   }
 
   /** Makes one attempt, and a second if the token of the connection has been replaced. */
@@ -89,7 +94,7 @@ export class Link {
 
   #acquire(deadline: number): Promise<Connection> {
     this.#opening ??= this.#open().finally(() => (this.#opening = undefined));
-    return within(this.#opening, deadline - now(), () => new HQueueError("TIMEOUT", "no broker answered in time", { retryable: true }));
+    return within(this.#opening, deadline - now(), noAnswer);
   }
 
   async #open(): Promise<Connection> {

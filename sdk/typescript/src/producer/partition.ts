@@ -1,31 +1,32 @@
 // A producer's messages for one partition, and their numbered batches.
 
-import type { HQueueError } from "../errors";
 import type { Receipt } from "../put";
-import type { Watched } from "./watched";
+
+/** The deadline of a message that nobody waits for any more. */
+export const WITHDRAWN = -Infinity;
 
 export interface Item {
-  /** Counts the producer's messages in the order in which they were sent. */
-  readonly number: number;
   /** A TMessage. */
   readonly encoded: Buffer;
   readonly key: Uint8Array | undefined;
   readonly partition: number | undefined;
-  /** When retrying ends. It is set when the message enters the buffer. */
+  /** When retrying ends. */
   deadline: number;
-  readonly receipt: Watched<Receipt>;
-  /** The result of `send`, while the message is not in the buffer. It then tells the application of a failure. */
-  admission: Watched<unknown> | undefined;
+  /** The latest batch that it was in. */
+  batch: Batch<Item> | undefined;
+  /** It was placed a second time, because a refusal suggested that the queue had changed. */
+  isPlacedAgain?: boolean;
   resolve(receipt: Receipt): void;
-  reject(error: HQueueError): void;
 }
 
-export interface Batch {
+export interface Batch<T> {
   readonly sequence: number;
-  readonly items: Item[];
+  items: T[];
   readonly bytes: number;
   /** An earlier attempt may have been stored, so the batch must not change. */
   maybeStored: boolean;
+  isInFlight: boolean;
+  timeouts: number;
 }
 
 /** Large enough for a sync to be a small part of the cost, and small enough for a retry to be cheap. */
@@ -46,15 +47,15 @@ export function partitionOf(key: Uint8Array, count: number): number {
 }
 
 /** It has one batch in flight at a time, which keeps the order without the protocol's pipelining. */
-export class Partition {
+export class Partition<T extends Item> {
   readonly number: number;
   /** A batch is in flight, or waits for its retry. */
   isBusy = false;
   /** How many attempts in a row have failed. */
   failures = 0;
-  #waiting: Item[] = [];
+  #waiting: T[] = [];
   /** The first is the one to send. The others are halves that come after it. */
-  readonly #batches: Batch[] = [];
+  #batches: Batch<T>[] = [];
   #sequence = 0;
 
   constructor(number: number) {
@@ -65,11 +66,11 @@ export class Partition {
     return this.#waiting.length === 0 && this.#batches.length === 0;
   }
 
-  add(item: Item): void {
+  add(item: T): void {
     this.#waiting.push(item);
   }
 
-  current(): Batch {
+  current(): Batch<T> {
     const batch = this.#batches[0] ?? this.#numbered(this.#waiting.splice(0, this.#fitting()));
     this.#batches[0] = batch;
     return batch;
@@ -86,13 +87,32 @@ export class Partition {
     this.#batches.push(...[items.slice(0, half), items.slice(half), ...later].map((each) => this.#numbered(each)));
   }
 
-  /** Removes the messages that are in no batch yet and are out of time. */
-  takeExpired(time: number): Item[] {
-    const firstValid = this.#waiting.findIndex((item) => item.deadline > time);
-    return this.#waiting.splice(0, firstValid < 0 ? Infinity : firstValid);
+  /** Removes the matching messages that are in no batch yet. */
+  takeWaiting(matches: (item: T) => boolean): T[] {
+    const taken = this.#waiting.filter(matches);
+    this.#waiting = this.#waiting.filter((item) => !matches(item));
+    return taken;
   }
 
-  takeAll(): Item[] {
+  /** Removes the matching messages that are certainly not stored. No batch may be in flight. */
+  takeUnstored(matches: (item: T) => boolean): T[] {
+    const open = this.#batches.filter((batch) => !batch.maybeStored);
+    const taken = open.flatMap((batch) => batch.items.filter(matches));
+    for (const item of taken) item.batch = undefined;
+    for (const batch of open) batch.items = batch.items.filter((item) => item.batch);
+    this.#batches = this.#batches.filter((batch) => batch.items.length > 0);
+    return [...taken, ...this.takeWaiting(matches)];
+  }
+
+  /** Returns the current batch without its withdrawn messages. One that may be stored stays whole while any of them is wanted. */
+  pruned(): Batch<T> {
+    const batch = this.current();
+    const wanted = batch.items.filter((item) => item.deadline !== WITHDRAWN);
+    if (!batch.maybeStored || wanted.length === 0) batch.items = wanted;
+    return batch;
+  }
+
+  takeAll(): T[] {
     return [...this.#batches.splice(0).flatMap((batch) => batch.items), ...this.#waiting.splice(0)];
   }
 
@@ -102,8 +122,11 @@ export class Partition {
     return over < 0 ? this.#waiting.length : Math.max(over, 1);
   }
 
-  #numbered(items: Item[]): Batch {
+  #numbered(items: T[]): Batch<T> {
     this.#sequence += 1;
-    return { sequence: this.#sequence, items, bytes: items.reduce((sum, item) => sum + item.encoded.length, 0), maybeStored: false };
+    const bytes = items.reduce((sum, item) => sum + item.encoded.length, 0);
+    const batch = { sequence: this.#sequence, items, bytes, maybeStored: false, isInFlight: false, timeouts: 0 };
+    for (const item of items) item.batch = batch;
+    return batch;
   }
 }

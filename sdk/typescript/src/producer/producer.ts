@@ -3,14 +3,15 @@
 import { checkData, checkNumber, checkPartition } from "../check";
 import { asHQueueError, HQueueError } from "../errors";
 import { type Data, encodeMessage, KEY_HEADER } from "../message";
-import type { CallOptions } from "../net/link";
+import { type CallOptions, Link } from "../net/link";
 import { checkOptions } from "../options";
 import { checkSize, type MessageOptions, type Receipt } from "../put";
 import type { Session } from "../session";
 import { abortable, ignorable, now, within } from "../time";
 import { MAX_PAYLOAD_BYTES } from "../wire/framing";
 import { Drops } from "./drops";
-import type { Item } from "./partition";
+import { Layout } from "./layout";
+import type { Item as Sendable } from "./partition";
 import { Sender } from "./sender";
 import { type Unseen, Watched } from "./watched";
 
@@ -48,6 +49,16 @@ const MAX_WAITING_BYTES = 32 << 20;
 /** About what a message's promises and bookkeeping take, so that many small messages are bounded too. */
 const OVERHEAD_BYTES = 768;
 
+/** Its deadline is set when it enters the buffer. */
+interface Item extends Sendable {
+  /** Counts the producer's messages in the order in which they were sent. */
+  readonly number: number;
+  readonly receipt: Watched<Receipt>;
+  /** The result of `send`, while the message is not in the buffer. It then tells the application of a failure. */
+  admission: Watched<unknown> | undefined;
+  reject(error: HQueueError): void;
+}
+
 interface Flush {
   readonly lastNumber: number;
   unsettled: number;
@@ -57,7 +68,7 @@ interface Flush {
 
 export class BatchingProducer implements Producer {
   readonly #session: Session;
-  readonly #sender: Sender;
+  readonly #sender: Sender<Item>;
   readonly #drops: Drops;
   readonly #retryForMs: number;
   readonly #bufferBytes: number;
@@ -77,7 +88,15 @@ export class BatchingProducer implements Producer {
     this.#bufferBytes = checkNumber("bufferBytes", options.bufferBytes ?? DEFAULT_BUFFER_BYTES, 1);
     this.#session = session;
     this.#drops = new Drops(session.log, queue);
-    this.#sender = new Sender(session.brokers, queue, (items, error) => this.#release(items, error));
+    const first = new Link(session.brokers);
+    this.#sender = new Sender({
+      layout: new Layout(queue, first),
+      first,
+      retries: new Link(session.brokers),
+      timeoutMs: session.brokers.settings.timeoutMs,
+      sendsJobs: false,
+      settle: (items, error) => this.#release(items, error),
+    });
     session.producers.add(this);
   }
 
@@ -102,6 +121,7 @@ export class BatchingProducer implements Producer {
       key: key?.length ? Buffer.from(key) : undefined,
       partition,
       deadline: 0,
+      batch: undefined,
       receipt,
       admission: undefined,
       resolve,

@@ -4,63 +4,87 @@ import { randomBytes } from "node:crypto";
 import { asHQueueError, hasCode, HQueueError, isTransient, withMaybeStored } from "../errors";
 import * as F from "../fields";
 import { decodeId } from "../id";
-import type { Brokers } from "../net/brokers";
-import { Link } from "../net/link";
+import { type Connection, patienceMs } from "../net/connection";
+import type { Link } from "../net/link";
+import { decodeOutcome, encodeMany } from "../put";
 import { backoffMs, now } from "../time";
-import { decodeError, RESULT } from "../wire/framing";
+import { RESULT } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
-import { type Batch, type Item, Partition, partitionOf } from "./partition";
+import type { Layout } from "./layout";
+import { type Batch, type Item, Partition, partitionOf, WITHDRAWN } from "./partition";
 
 /** Together with one more batch, a call stays below the limit of a request. */
 const CALL_BYTES = 4 << 20;
-/** The protocol's limit for placing keys by a partition count. */
-const COUNT_VALID_MS = 1000;
 /** A healthy broker needs time to sync a batch, even if there is no time left to retry it. */
 const MIN_CALL_MS = 1000;
 
 /** A connection that has one call in flight. What arrives meanwhile forms the next call. */
-interface Channel {
+interface Channel<T extends Item> {
   readonly link: Link;
-  readonly ready: Set<Partition>;
+  readonly ready: Set<Partition<T>>;
   isBusy: boolean;
 }
 
-export class Sender {
-  readonly #queue: string;
-  readonly #timeoutMs: number;
-  readonly #settle: (items: Item[], error?: HQueueError) => void;
-  readonly #producerId = randomBytes(16);
-  readonly #first: Channel;
+export interface SenderOptions<T> {
+  layout: Layout;
+  first: Link;
   /** A call waits for its slowest partition, so those that are failing have a connection of their own. */
-  readonly #retries: Channel;
-  readonly #partitions = new Map<number, Partition>();
+  retries: Link;
+  /** Limits one call. */
+  timeoutMs: number;
+  /** Jobs come from unrelated callers and name no partition. So an invalid one fails alone, and a refused one can be placed again. */
+  sendsJobs: boolean;
+  /** Called once for each message that is not withdrawn: after it is resolved, or with the error that rejects it. */
+  settle(items: T[], error?: HQueueError): void;
+}
+
+export class Sender<T extends Item> {
+  readonly #layout: Layout;
+  readonly #timeoutMs: number;
+  readonly #sendsJobs: boolean;
+  readonly #settle: SenderOptions<T>["settle"];
+  readonly #producerId = randomBytes(16);
+  readonly #first: Channel<T>;
+  readonly #retries: Channel<T>;
+  readonly #partitions = new Map<number, Partition<T>>();
   readonly #pauses = new Set<NodeJS.Timeout>();
-  #unplaced: Item[] = [];
-  #count = 0;
-  #countedAt = -Infinity;
+  #unplaced: T[] = [];
+  /** Takes the messages without a key for as long as it waits for its call. */
+  #collecting: Partition<T> | undefined;
+  #lastRetried: { error: HQueueError; at: number } | undefined;
   #countFailures = 0;
   #isCounting = false;
-  #nextUnkeyed = Math.floor(Math.random() * 2 ** 15);
   #isScheduled = false;
   #isClosed = false;
 
-  /** `settle` is called once for each message: after it is resolved, or with the error that rejects it. */
-  constructor(brokers: Brokers, queue: string, settle: (items: Item[], error?: HQueueError) => void) {
-    this.#queue = queue;
-    this.#timeoutMs = brokers.settings.timeoutMs;
-    this.#settle = settle;
-    this.#first = { link: new Link(brokers), ready: new Set(), isBusy: false };
-    this.#retries = { link: new Link(brokers), ready: new Set(), isBusy: false };
+  constructor(options: SenderOptions<T>) {
+    this.#layout = options.layout;
+    this.#timeoutMs = options.timeoutMs;
+    this.#sendsJobs = options.sendsJobs;
+    this.#settle = options.settle;
+    this.#first = { link: options.first, ready: new Set(), isBusy: false };
+    this.#retries = { link: options.retries, ready: new Set(), isBusy: false };
   }
 
-  add(item: Item): void {
+  add(item: T): void {
     this.#unplaced.push(item);
     this.#schedule();
   }
 
+  /** Returns whether the message may be stored. If not, it never will be. */
+  withdraw(item: T): boolean {
+    item.deadline = WITHDRAWN;
+    return item.batch !== undefined && (item.batch.maybeStored || item.batch.isInFlight);
+  }
+
+  /** The latest error that has led to a retry, unless that was before `time`. */
+  errorSince(time: number): HQueueError | undefined {
+    return this.#lastRetried && this.#lastRetried.at >= time ? this.#lastRetried.error : undefined;
+  }
+
   /** Returns the messages that have no outcome yet. */
-  close(): Item[] {
+  close(): T[] {
     this.#isClosed = true;
     this.#pauses.forEach(clearTimeout);
     this.#first.link.destroy();
@@ -75,7 +99,7 @@ export class Sender {
       this.#isScheduled = false;
       if (this.#isClosed) return;
       if (this.#unplaced.length > 0 && !this.#isCounting) {
-        if (now() - this.#countedAt < COUNT_VALID_MS) this.#place();
+        if (this.#layout.isFresh) this.#place();
         else void this.#recount();
       }
       for (const channel of [this.#first, this.#retries]) {
@@ -84,161 +108,189 @@ export class Sender {
     });
   }
 
-  #pause(failures: number, resume: () => void): void {
+  #pause(error: HQueueError, failures: number, resume: () => void): void {
+    this.#lastRetried = { error, at: now() };
     const timer = setTimeout(() => {
       this.#pauses.delete(timer);
       resume();
       this.#schedule();
     }, backoffMs(failures));
+    // An enqueue keeps the process alive with a timer of its own.
+    if (this.#sendsJobs) timer.unref();
     this.#pauses.add(timer);
   }
 
   async #recount(): Promise<void> {
     this.#isCounting = true;
-    const args = new Writer().data(F.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, this.#queue).finish();
-    const reply = await this.#call(this.#first.link, "getQueueLocations", args, this.#unplaced[0]?.deadline ?? 0);
+    const error = await this.#layout.refresh(this.#callDeadline(this.#unplaced[0]?.deadline ?? 0));
     if (this.#isClosed) return;
-    if (!(reply instanceof HQueueError)) {
-      this.#count = Math.max(1, reply.texts(RESULT).length);
-      this.#countFailures = 0;
-    } else if (!isTransient(reply)) {
-      this.#isCounting = false;
-      return this.#settle(this.#unplaced.splice(0), withMaybeStored(reply, false));
-    } else if (this.#count === 0) {
+    if (error && isTransient(error)) {
       const time = now();
       const expired = this.#unplaced.filter((item) => item.deadline <= time);
-      this.#unplaced = this.#unplaced.slice(expired.length);
+      this.#unplaced = this.#unplaced.filter((item) => item.deadline > time);
       this.#countFailures += 1;
-      this.#pause(this.#countFailures, () => (this.#isCounting = false));
-      return this.#settle(expired, withMaybeStored(reply, false));
+      this.#pause(error, this.#countFailures, () => (this.#isCounting = false));
+      return this.#settle(expired, error);
     }
-    // The old count stays in use while no broker answers.
-    this.#countedAt = now();
     this.#isCounting = false;
+    if (error) return this.#settle(this.#unplaced.splice(0), error);
+    this.#countFailures = 0;
     this.#place();
     this.#schedule();
   }
 
   #place(): void {
-    let unkeyed: number | undefined;
+    let unkeyed: Partition<T> | undefined;
     for (const item of this.#unplaced.splice(0)) {
-      const number = item.partition ?? (item.key ? partitionOf(item.key, this.#count) : (unkeyed ??= this.#healthyPartition()));
-      const partition = this.#partitions.get(number) ?? new Partition(number);
-      this.#partitions.set(number, partition);
+      const number = item.partition ?? (item.key && partitionOf(item.key, this.#layout.count));
+      const partition = number === undefined ? (unkeyed ??= this.#partitionForUnkeyed()) : this.#partition(number);
       partition.add(item);
       this.#offer(partition);
     }
   }
 
-  /** The partitions take turns, except those whose batch is being retried. */
-  #healthyPartition(): number {
-    for (let tried = 0; tried < this.#count; tried += 1) {
-      this.#nextUnkeyed = (this.#nextUnkeyed + 1) % this.#count;
-      const partition = this.#partitions.get(this.#nextUnkeyed);
-      if (!partition?.failures || partition.isEmpty) break;
-    }
-    return this.#nextUnkeyed;
+  #partition(number: number): Partition<T> {
+    const partition = this.#partitions.get(number) ?? new Partition(number);
+    this.#partitions.set(number, partition);
+    return partition;
   }
 
-  #offer(partition: Partition): void {
+  #partitionForUnkeyed(): Partition<T> {
+    if (this.#collecting && this.#collecting.number < this.#layout.count && this.#first.ready.has(this.#collecting))
+      return this.#collecting;
+    const isBeingRetried = (number: number) => {
+      const partition = this.#partitions.get(number);
+      return partition !== undefined && partition.failures > 0 && !partition.isEmpty;
+    };
+    this.#collecting = this.#partition(this.#layout.next(isBeingRetried));
+    return this.#collecting;
+  }
+
+  #offer(partition: Partition<T>): void {
     if (!partition.isBusy && !partition.isEmpty) (partition.failures > 0 ? this.#retries : this.#first).ready.add(partition);
   }
 
-  async #send(channel: Channel): Promise<void> {
-    const partitions: Partition[] = [];
+  async #send(channel: Channel<T>): Promise<void> {
+    const partitions: Partition<T>[] = [];
     let bytes = 0;
     let latest = 0;
     for (const partition of channel.ready) {
       const batch = partition.current();
       bytes += batch.bytes;
       if (bytes > CALL_BYTES && partitions.length > 0) break;
-      latest = Math.max(latest, batch.items.at(-1)?.deadline ?? 0);
+      for (const item of batch.items) latest = Math.max(latest, item.deadline);
       channel.ready.delete(partition);
+      if (partition === this.#collecting) this.#collecting = undefined;
       partition.isBusy = true;
       partitions.push(partition);
     }
-    const requests = partitions.map((partition) => this.#request(partition));
-    const args = new Writer().data(F.PUBLISH_MANY_ARGS_QUEUE_NAME, this.#queue).structs(F.PUBLISH_MANY_ARGS_REQUESTS, requests);
     const sentAt = now();
+    const deadline = this.#callDeadline(latest);
     channel.isBusy = true;
-    const reply = await this.#call(channel.link, "publishMany", args.finish(), latest);
+    const reply = await channel.link.once(deadline, (connection) => this.#publish(connection, partitions, deadline)).catch(asHQueueError);
     channel.isBusy = false;
-    const outcomes = reply instanceof HQueueError ? [] : reply.structs(RESULT);
-    for (const [index, partition] of partitions.entries()) {
+    const outcomes = (reply instanceof HQueueError ? [] : reply.structs(RESULT)).values();
+    for (const partition of partitions) {
       // The application's error callback may have closed the producer.
       if (this.#isClosed) return;
       const batch = partition.current();
-      const outcome = reply instanceof HQueueError ? reply : resultFor(batch, outcomes[index]);
-      if (outcome instanceof HQueueError) this.#onFailure(partition, batch, outcome);
-      else this.#onStored(partition, batch, outcome, sentAt);
+      batch.isInFlight = false;
+      if (batch.items.length === 0) {
+        partition.finish();
+        partition.isBusy = false;
+      } else {
+        const outcome = reply instanceof HQueueError ? reply : resultFor(batch, outcomes.next().value);
+        if (outcome instanceof HQueueError) this.#onFailure(partition, batch, outcome);
+        else this.#onStored(partition, batch, outcome, sentAt);
+      }
       this.#offer(partition);
     }
     this.#schedule();
   }
 
-  #request(partition: Partition): Buffer {
-    const { items, sequence } = partition.current();
-    const messages = items.map((item) => item.encoded);
-    return new Writer()
-      .structs(F.PUBLISH_REQUEST_MESSAGES, messages)
-      .i16(F.PUBLISH_REQUEST_PARTITION_ID, partition.number)
-      .data(F.PUBLISH_REQUEST_PRODUCER_ID, this.#producerId)
-      .i64(F.PUBLISH_REQUEST_SEQUENCE_NUMBER, sequence)
-      .finish();
+  /** The batches are encoded only now, because messages can be withdrawn while the connection is being opened. */
+  #publish(connection: Connection, partitions: Partition<T>[], deadline: number): Promise<Struct> {
+    const requests: Buffer[] = [];
+    let timeouts = 0;
+    for (const partition of partitions) {
+      const batch = partition.pruned();
+      if (batch.items.length === 0) continue;
+      batch.isInFlight = true;
+      timeouts = Math.max(timeouts, batch.timeouts);
+      const messages = batch.items.map((item) => item.encoded);
+      const request = new Writer()
+        .structs(F.PUBLISH_REQUEST_MESSAGES, messages)
+        .i16(F.PUBLISH_REQUEST_PARTITION_ID, partition.number)
+        .data(F.PUBLISH_REQUEST_PRODUCER_ID, this.#producerId)
+        .i64(F.PUBLISH_REQUEST_SEQUENCE_NUMBER, batch.sequence);
+      requests.push(request.finish());
+    }
+    return connection.call("publishMany", encodeMany(this.#layout.queue, requests), deadline, { patienceMs: patienceMs(timeouts) });
   }
 
-  /** Makes one attempt, which ends soon after `retryUntil`. */
-  #call(link: Link, method: string, args: Buffer, retryUntil: number): Promise<Struct | HQueueError> {
-    const deadline = now() + Math.min(this.#timeoutMs, Math.max(retryUntil - now(), MIN_CALL_MS));
-    return link.once(deadline, (connection) => connection.call(method, args, deadline)).catch(asHQueueError);
+  /** An attempt ends soon after `retryUntil`. */
+  #callDeadline(retryUntil: number): number {
+    return now() + Math.min(this.#timeoutMs, Math.max(retryUntil - now(), MIN_CALL_MS));
   }
 
-  #onStored(partition: Partition, batch: Batch, result: Struct, sentAt: number): void {
+  #onStored(partition: Partition<T>, batch: Batch<T>, result: Struct, sentAt: number): void {
     partition.finish();
     partition.isBusy = false;
     partition.failures = 0;
-    const count = result.number(F.PUBLISH_RESULT_PARTITIONS);
-    if (count && sentAt > this.#countedAt) {
-      this.#count = count;
-      this.#countedAt = sentAt;
-    }
+    this.#layout.noteStored(result, sentAt);
     for (const [index, id] of result.structs(F.PUBLISH_RESULT_IDS).entries()) {
       batch.items[index]?.resolve({ partition: partition.number, id: decodeId(id), duplicate: false, replaced: false });
     }
     this.#settle(batch.items);
   }
 
-  #onFailure(partition: Partition, batch: Batch, error: HQueueError): void {
+  #onFailure(partition: Partition<T>, batch: Batch<T>, error: HQueueError): void {
     batch.maybeStored ||= error.maybeStored;
-    if (isTransient(error)) {
-      const time = now();
-      const isExpired = batch.items.every((item) => item.deadline <= time);
-      const unsent = partition.takeExpired(time);
-      partition.failures += 1;
-      this.#pause(partition.failures, () => {
-        partition.isBusy = false;
-        this.#offer(partition);
-      });
-      if (isExpired) this.#fail(partition, batch, error);
-      return this.#settle(unsent, withMaybeStored(error, false));
-    }
+    if (isTransient(error)) return this.#retryLater(partition, batch, error);
     partition.isBusy = false;
-    if (hasCode(error, "TOO_LARGE", "NO_SPACE") && batch.items.length > 1 && !batch.maybeStored) return partition.split();
-    // The queue may have been created again with fewer partitions.
-    this.#countedAt = -Infinity;
+    const canSplit = batch.items.length > 1 && !batch.maybeStored;
+    if (canSplit && hasCode(error, "TOO_LARGE", "NO_SPACE")) return partition.split();
+    // The queue may have been dropped, or created again with fewer partitions.
+    this.#layout.invalidate();
+    if (this.#sendsJobs && !batch.maybeStored && hasCode(error, "NOT_FOUND", "INVALID")) {
+      if (!batch.items.some((item) => item.isPlacedAgain)) {
+        for (const item of batch.items) item.isPlacedAgain = true;
+        return this.#placeAgain(partition, () => true);
+      }
+      if (canSplit) return partition.split();
+    }
     this.#fail(partition, batch, error);
   }
 
-  #fail(partition: Partition, batch: Batch, error: HQueueError): void {
+  #retryLater(partition: Partition<T>, batch: Batch<T>, error: HQueueError): void {
+    const time = now();
+    const isExpired = (item: T) => item.deadline <= time;
+    const unsent = partition.takeWaiting(isExpired);
+    if (error.code === "TIMEOUT") batch.timeouts += 1;
+    partition.failures += 1;
+    this.#layout.noteFailed(partition.number, error);
+    this.#pause(error, partition.failures, () => {
+      if (this.#sendsJobs) this.#placeAgain(partition, (item) => !item.key);
+      partition.isBusy = false;
+      this.#offer(partition);
+    });
+    if (batch.items.every(isExpired)) this.#fail(partition, batch, error);
+    this.#settle(unsent, withMaybeStored(error, false));
+  }
+
+  #placeAgain(partition: Partition<T>, matches: (item: T) => boolean): void {
+    const wanted = partition.takeUnstored(matches).filter((item) => item.deadline !== WITHDRAWN);
+    this.#unplaced = [...wanted, ...this.#unplaced];
+  }
+
+  #fail(partition: Partition<T>, batch: Batch<T>, error: HQueueError): void {
     partition.finish();
     this.#settle(batch.items, withMaybeStored(error, batch.maybeStored));
   }
 }
 
-function resultFor(batch: Batch, outcome: Struct | undefined): Struct | HQueueError {
-  const error = outcome?.struct(F.PUBLISH_OUTCOME_ERROR);
-  if (error) return decodeError(error);
-  const result = outcome?.struct(F.PUBLISH_OUTCOME_RESULT);
-  if (result?.structs(F.PUBLISH_RESULT_IDS).length === batch.items.length) return result;
+function resultFor(batch: Batch<Item>, outcome: Struct | undefined): Struct | HQueueError {
+  const result = decodeOutcome(outcome);
+  if (result instanceof HQueueError || result.structs(F.PUBLISH_RESULT_IDS).length === batch.items.length) return result;
   return new HQueueError("INTERNAL", "the broker's reply lacks the ids of a batch", { maybeStored: true });
 }

@@ -2,8 +2,9 @@
 
 import { checkData, checkText } from "../check";
 import type { Data } from "../message";
-import { encodePut, type Receipt } from "../put";
-import { keyOf } from "./sender";
+import type { Receipt } from "../put";
+import { OUTBOX_RECEIPT } from "./outbox";
+import { keyOf, type Outgoing } from "./outgoing";
 import type { EnqueueOptions } from "./task";
 
 export interface Recording {
@@ -20,12 +21,22 @@ export class Recorder {
   readonly cancelled: Recording["cancelled"][number][] = [];
   /** The handle for each key and name. */
   readonly #pending = new Map<string, string>();
+  /** The first receipt for each key and idempotency key. */
+  readonly #receipts = new Map<string, Receipt>();
 
-  async put(task: string, value: string, options: EnqueueOptions): Promise<Receipt> {
-    options.signal?.throwIfAborted();
-    // This throws what `Queue.put` would throw for invalid arguments.
-    encodePut("", task, value, options);
+  put({ task, value, key, options }: Outgoing): Receipt {
     this.enqueued.push({ task, args: JSON.parse(value), ...options });
+    if (options.idempotencyKey === undefined) return this.#receiptFor(options);
+    const slot = slotOf(Buffer.from(options.idempotencyKey).toString("hex"), key);
+    const first = this.#receipts.get(slot);
+    if (first) return { ...first, duplicate: true };
+    const receipt = this.#receiptFor(options);
+    this.#receipts.set(slot, receipt);
+    return receipt;
+  }
+
+  #receiptFor(options: EnqueueOptions): Receipt {
+    if (options.transaction) return OUTBOX_RECEIPT;
     const receipt = { partition: 0, duplicate: false, replaced: false };
     const handle = `recorded-${this.enqueued.length}`;
     if (options.name === undefined) {

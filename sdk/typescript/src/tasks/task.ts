@@ -35,8 +35,25 @@ export interface TaskOptions<Args> {
 /** A schedule that `Tasks.run` declares, for a task without arguments. */
 export type ScheduleOptions = Pick<PutOptions, "cron" | "timeZone" | "everyMs">;
 
+/** A PostgreSQL connection with an open transaction, such as a client of `pg`. The placeholders are `$1`, `$2` and so on. */
+export interface Transaction {
+  query(text: string, values: (string | null)[]): PromiseLike<unknown>;
+}
+
 /** Without a key, a job with a name uses that as its key, and any other job runs in parallel with the rest of its task. */
-export type EnqueueOptions = Omit<PutOptions, "partition" | "idempotencyKey">;
+export type EnqueueOptions = Omit<PutOptions, "partition"> & {
+  /** Stores the job in this transaction's outbox, so that it runs only after a commit. It excludes `name` and `idempotencyKey`. */
+  transaction?: Transaction | undefined;
+};
+
+export type JobOptions = Omit<EnqueueOptions, "signal" | "timeoutMs">;
+
+/** A call of a task for `Tasks.enqueueMany`. Only the task's `job` method can create one. */
+export interface Job {
+  readonly task: string;
+  readonly args: unknown;
+  readonly options: Readonly<JobOptions>;
+}
 
 /** A task that can be enqueued. Its handler may be in another program. */
 export interface DeclaredTask<Args> {
@@ -44,9 +61,11 @@ export interface DeclaredTask<Args> {
   readonly name: string;
   /** Stores a job durably, and retries while the broker is unreachable. The arguments must be a JSON object. */
   enqueue(args: Args, options?: EnqueueOptions): Promise<Receipt>;
+  /** Describes a job for `Tasks.enqueueMany`, and stores nothing. */
+  job(args: Args, options?: JobOptions): Job;
 }
 
 export interface Task<Args, Result = unknown> extends DeclaredTask<Args> {
-  /** Runs the handler here, without a broker and without the hook. This is for unit tests. */
+  /** Runs the handler in a unit test, without a broker or the hook. The arguments pass through JSON and `parse`, as in a worker. */
   call(args: Args, context?: Partial<TaskContext>): Promise<Awaited<Result>>;
 }

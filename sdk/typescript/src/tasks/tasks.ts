@@ -1,4 +1,4 @@
-// The task layer: named functions that run as jobs. It reaches the brokers only through `Client`, `Queue` and `Worker`.
+// The task layer: named functions that run as jobs.
 
 import { checkText } from "../check";
 import { Client, type QueueOptions } from "../client";
@@ -15,12 +15,14 @@ import type { WorkerState } from "../worker/mail";
 import type { WorkerOptions } from "../worker/subscription";
 import { type TaskLink, TASKS } from "../worker/tasks";
 import type { Worker } from "../worker/worker";
-import { type Definition, encodeArguments, listener } from "./listener";
+import { decodeArguments, encodeArguments } from "./arguments";
+import { Enqueuer, QueueJob } from "./enqueuer";
+import { type Definition, listener } from "./listener";
 import { IGNORED_POLICIES, policyOf } from "./policy";
 import { Recorder, type Recording } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
-import type { DeclaredTask, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
+import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler, TaskHook, TaskOptions } from "./task";
 
 /** `partitions` and `ttlMs` apply if the queue has to be created. */
 export interface TasksOptions extends QueueOptions {
@@ -40,12 +42,11 @@ export class Tasks {
   readonly #queueName: string;
   readonly #options: TasksOptions;
   readonly #log: Log;
-  readonly #sender: Sender;
+  readonly #enqueuer: Enqueuer;
   /** Every task. Those with a handler also have a definition. */
   readonly #names = new Set<string>();
   readonly #definitions = new Map<string, Definition>();
-  #ownClient: Client | undefined;
-  #recorder: Recorder | undefined;
+  #currentSender: Sender | undefined;
   #running: { stop: AbortController; done: Promise<void> } | undefined;
   #worker: Worker | undefined;
   #link: TaskLink | undefined;
@@ -55,12 +56,12 @@ export class Tasks {
     this.#queueName = checkText("the name of a queue", queue);
     this.#options = checkOptions("Tasks", options);
     this.#log = new Log(options.logger);
-    this.#sender = new Sender(() => this.#client(), queue, options, options.timeoutMs);
+    this.#enqueuer = new Enqueuer(queue, () => this.#sender(), options.timeoutMs);
   }
 
   /** The queue, for `explain` and `lag`. */
   get queue(): Queue {
-    return this.#client().queue(this.#queueName);
+    return this.#sender().client.queue(this.#queueName);
   }
 
   /** The state of the worker, for health checks. */
@@ -87,7 +88,10 @@ export class Tasks {
     this.#link?.add?.(policy.encoded);
     return {
       ...declared,
-      call: async (args, context): Promise<Awaited<Result>> => await handler(args, { ...directContext(name), ...context }),
+      call: async (args, context): Promise<Awaited<Result>> => {
+        const direct = directContext(name, encodeArguments(name, args));
+        return await handler(parse(decodeArguments(direct.message.value)), { ...direct, ...context });
+      },
     };
   }
 
@@ -98,19 +102,27 @@ export class Tasks {
     this.#names.add(name);
     return {
       name,
-      enqueue: async (args, put = {}) =>
-        (this.#recorder ?? this.#sender).put(name, encodeArguments(name, args), checkOptions("enqueue", put)),
+      enqueue: (args, options = {}) => this.#enqueuer.enqueue(name, args, options),
+      job: (args, options = {}) => new QueueJob(this.#queueName, name, args, checkOptions("job", options)),
     };
+  }
+
+  /**
+   * Stores the jobs in batches, keeps the order of each key, and returns their number. `timeoutMs` applies to each batch. It is not atomic:
+   * after a failure it stops, and rejects with an `EnqueueManyError` that says which jobs are stored.
+   */
+  async enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, options: CallOptions = {}): Promise<number> {
+    return this.#enqueuer.enqueueMany(jobs, checkOptions("enqueueMany", options));
   }
 
   /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
-    return (this.#recorder ?? this.#sender).cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
+    return this.#enqueuer.cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
   }
 
   /**
    * Runs the worker until `signal` is aborted or `close` is called, and resolves when it has drained. It waits for a broker that is down,
-   * and rejects on an error that waiting does not fix, or if the drain times out.
+   * and rejects on an error that waiting does not fix, if the drain times out, or if a job hangs and `stopOnHang` is set.
    */
   async run(options: WorkerOptions = {}): Promise<void> {
     checkOptions("run", options);
@@ -142,15 +154,16 @@ export class Tasks {
   /** Records enqueues and cancels instead of sending them, until the recording is stopped. This is for unit tests. */
   record(): Recording {
     const recorder = new Recorder();
-    this.#recorder = recorder;
+    this.#enqueuer.recorder = recorder;
     const stop = () => {
-      if (this.#recorder === recorder) this.#recorder = undefined;
+      if (this.#enqueuer.recorder === recorder) this.#enqueuer.recorder = undefined;
     };
     return { enqueued: recorder.enqueued, cancelled: recorder.cancelled, stop };
   }
 
-  #client(): Client {
-    return this.#options.client ?? (this.#ownClient ??= new Client({ logger: this.#options.logger }));
+  #sender(): Sender {
+    const { client, logger } = this.#options;
+    return (this.#currentSender ??= new Sender(client ?? new Client({ logger }), this.#queueName, this.#options));
   }
 
   async #close(earlier: Promise<void> | undefined): Promise<void> {
@@ -158,9 +171,9 @@ export class Tasks {
     this.#running?.stop.abort();
     // `run` reports an error of its start. Running tasks can still enqueue while the worker drains.
     await Promise.allSettled([earlier, this.#running?.done]);
-    const client = this.#ownClient;
-    this.#ownClient = undefined;
-    await this.#sender.settled();
+    const client = this.#options.client ? undefined : this.#currentSender?.client;
+    if (client) this.#currentSender = undefined;
+    await this.#enqueuer.pending.settled();
     await client?.close();
     await worker?.closed;
   }
@@ -183,16 +196,17 @@ export class Tasks {
 
   async #serve(options: WorkerOptions, stop: AbortController): Promise<void> {
     const { signal } = stop;
-    const client = this.#client();
-    const startup = new Startup(client.queue(this.#queueName), this.#log, signal);
+    const sender = this.#sender();
+    const { queue } = this;
+    const startup = new Startup(queue, this.#log, signal);
     const handler = listener(this.#definitions, this.#options.around);
     this.#link = this.#newLink(startup);
-    const { concurrency, drainTimeoutMs } = options;
+    const { concurrency, drainTimeoutMs, stopOnHang } = options;
     const settings = { ordering: "key", ...options.options };
-    const subscription = { concurrency, drainTimeoutMs, signal, start: "earliest", options: settings, [TASKS]: this.#link };
+    const subscription = { concurrency, drainTimeoutMs, stopOnHang, signal, start: "earliest", options: settings, [TASKS]: this.#link };
     try {
-      const subscribe = (queue: Queue) => queue.subscribe(SUBSCRIBER, handler, subscription);
-      const worker = await startup.patiently(() => this.#sender.withQueue(client, { signal }, subscribe));
+      const subscribe = () => queue.subscribe(SUBSCRIBER, handler, subscription);
+      const worker = await startup.patiently(() => sender.withQueue({ signal }, subscribe));
       this.#worker = worker;
       // Closing the client also ends the worker.
       void ignorable(worker.closed.finally(() => stop.abort()));
@@ -209,8 +223,8 @@ export class Tasks {
   }
 }
 
-/** The context of a direct call: an empty message at its first attempt, and signals that are never aborted. */
-function directContext(task: string): TaskContext {
-  const message = new ReceivedMessage(decode(encodeMessage(task, "{}", undefined)), 0, 1);
+/** The context of a direct call: a message at its first attempt, and signals that are never aborted. */
+function directContext(task: string, value: string): TaskContext {
+  const message = new ReceivedMessage(decode(encodeMessage(task, value, undefined)), 0, 1);
   return { message, signal: new AbortController().signal, stopping: new AbortController().signal };
 }

@@ -29,6 +29,8 @@ export class Driver {
   #phase: "starting" | "running" | "draining" | "givingUp" | "stopped" = "starting";
   #ticker: NodeJS.Timeout | undefined;
   #isFlushScheduled = false;
+  /** Set if the worker drains because of a hung job. */
+  #hung: HQueueError | undefined;
   #cancelDrainTimeout: (() => void) | undefined;
 
   readonly #streamEvents: StreamEvents = {
@@ -82,6 +84,7 @@ export class Driver {
       this.#scheduleFlush();
     });
     this.#port.on("close", () => this.#stop());
+    this.#post({ kind: "clock", sentAt: now() });
     this.#owners.start().catch((error) => this.#stop(asHQueueError(error)));
   }
 
@@ -93,7 +96,7 @@ export class Driver {
     // Posting a view would copy the whole buffer that the socket has read.
     const { buffer } = new Uint8Array(push.encoded);
     this.#starts.open(slot, from);
-    this.#port.postMessage({ kind: "offer", slot, push: buffer, from, startBy } satisfies ToApplication, [buffer]);
+    this.#port.postMessage({ kind: "offer", slot, push: buffer, from, sentAt: now(), startBy } satisfies ToApplication, [buffer]);
   }
 
   #abandon(slot: number, push: Push, id: string, runningMs: number): void {
@@ -161,7 +164,17 @@ export class Driver {
   #tick(): void {
     this.#ticker = undefined;
     this.#machine.tick(now());
+    if (this.#subscription.stopOnHang && this.#phase === "running") this.#drainIfHung();
     this.#review();
+  }
+
+  #drainIfHung(): void {
+    const run = this.#machine.firstHung(now());
+    if (!run) return;
+    const job = `partition ${run.push.partition}, id ${run.lastId}`;
+    this.#hung = new HQueueError("HUNG", `a job of ${this.#subscription.label} was given up and has not returned: ${job}`);
+    this.#post({ kind: "hung" });
+    this.#drain();
   }
 
   #drain(): void {
@@ -180,7 +193,7 @@ export class Driver {
     this.#stop(isIdle ? undefined : new HQueueError("TIMEOUT", `the drain of ${this.#subscription.label} left jobs unfinished`));
   }
 
-  #stop(error?: HQueueError): void {
+  #stop(failure?: HQueueError): void {
     if (this.#phase === "stopped") return;
     this.#phase = "stopped";
     clearTimeout(this.#ticker);
@@ -189,6 +202,7 @@ export class Driver {
       stream.flush();
       stream.connection.close();
     }
+    const error = this.#hung ?? failure;
     this.#post({ kind: "stopped", ...(error && { error: toPlain(error) }) });
   }
 }

@@ -64,6 +64,10 @@ export class Machine {
     return this.#orphans.names(time);
   }
 
+  firstHung(time: number): Run | undefined {
+    return [...this.#slots.values()].find((run) => run.isHung(time));
+  }
+
   /** Whether hung jobs fill every slot. */
   isClogged(time: number): boolean {
     return this.#slots.size >= this.#concurrency && [...this.#slots.values()].filter((run) => run.isHung(time)).length >= this.#concurrency;

@@ -36,6 +36,8 @@ export interface Offer {
   /** A TPush. */
   push: ArrayBuffer;
   from: number;
+  /** Both times are by the stream thread's clock. */
+  sentAt: number;
   startBy: number;
 }
 
@@ -43,6 +45,8 @@ export type FailedJob = Pick<Message, "topic" | "partition" | "id">;
 
 export type ToApplication =
   | Offer
+  | { kind: "clock"; sentAt: number }
+  | { kind: "hung" }
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }
   | { kind: "error"; error: PlainError; isLast: boolean }

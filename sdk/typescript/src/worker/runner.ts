@@ -49,6 +49,8 @@ export class Runner {
   readonly #stopping = new AbortController();
   /** The job that is running in each slot. */
   readonly #jobs = new Map<number, Job>();
+  /** How far this thread's clock is ahead of the stream thread's. */
+  #aheadMs = Infinity;
 
   constructor(handler: Handler, starts: Starts, log: Log, label: string, tasks: TaskLink | undefined) {
     this.#handler = handler;
@@ -60,8 +62,14 @@ export class Runner {
     setMaxListeners(0, this.#stopping.signal);
   }
 
+  /** The threads need not share a clock. The mail that has arrived fastest gives the best estimate of the difference. */
+  compareClocks(sentAt: number): void {
+    this.#aheadMs = Math.min(this.#aheadMs, now() - sentAt);
+  }
+
   /** Passes the outcome to `answer` without a further await, so that no other handler can block the event loop in between. */
-  async run({ slot, push: encoded, from, startBy }: Offer, answer: (mail: ToStreams) => void): Promise<void> {
+  async run({ slot, push: encoded, from, sentAt, startBy }: Offer, answer: (mail: ToStreams) => void): Promise<void> {
+    this.compareClocks(sentAt);
     const push = decode(Buffer.from(encoded));
     const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
     const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
@@ -71,7 +79,7 @@ export class Runner {
     let failure: Failure | undefined;
     for (const each of push.structs(F.PUSH_MESSAGES).slice(from)) {
       // The time is checked here, because this thread may wake from a freeze before the stream thread does.
-      if (stopping.aborted || now() > startBy || !this.#starts.claim(slot, consumed)) break;
+      if (stopping.aborted || now() - this.#aheadMs > startBy || !this.#starts.claim(slot, consumed)) break;
       const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
       const job = new Job();
       this.#jobs.set(slot, job);

@@ -16,6 +16,8 @@ export interface WorkerOptions {
   options?: Readonly<Record<string, string | number | boolean>> | undefined;
   /** How long running handlers get to finish when the worker stops. By default 30 s. */
   drainTimeoutMs?: number | undefined;
+  /** If a job was given up and does not return, drains the other jobs and ends with the error `HUNG`. Off by default. */
+  stopOnHang?: boolean | undefined;
   /** Stops the worker, which then drains. */
   signal?: AbortSignal | undefined;
 }
@@ -39,6 +41,7 @@ export interface Subscription {
   concurrency: number;
   isDefaultConcurrency: boolean;
   drainTimeoutMs: number;
+  stopOnHang: boolean;
 }
 
 const DEFAULT_CONCURRENCY = 16;
@@ -74,5 +77,6 @@ export function describeSubscription(queue: string, subscriber: string, options:
     concurrency,
     isDefaultConcurrency,
     drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),
+    stopOnHang: Boolean(options.stopOnHang),
   };
 }

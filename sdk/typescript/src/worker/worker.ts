@@ -79,6 +79,12 @@ class ThreadWorker implements Worker {
       case "offer":
         this.#runner.run(mail, this.#post).catch((error) => this.#end(asHQueueError(error)));
         break;
+      case "clock":
+        this.#runner.compareClocks(mail.sentAt);
+        break;
+      case "hung":
+        void this.close();
+        break;
       case "abandon":
         this.#runner.abandon(mail.slot, mail.why);
         break;

@@ -1,0 +1,94 @@
+// Directs enqueues and cancels to the brokers, to a transaction or to a recording.
+
+import { checkNumber } from "../check";
+import { DEFAULT_TIMEOUT_MS } from "../client";
+import type { Data } from "../message";
+import type { CallOptions } from "../net/link";
+import { checkOptions } from "../options";
+import { Pending } from "../pending";
+import type { Receipt } from "../put";
+import { encodeArguments } from "./arguments";
+import { Many } from "./many";
+import { putInOutbox } from "./outbox";
+import { errorOf, Outgoing } from "./outgoing";
+import type { Recorder } from "./recording";
+import type { Sender } from "./sender";
+import type { EnqueueOptions, Job, JobOptions } from "./task";
+
+/** The last try has to fall within the default deduplication window of two minutes. */
+const MAX_TIMEOUT_MS = 60_000;
+
+function checkTimeout(timeoutMs: number): number {
+  return checkNumber("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
+}
+
+/** It encodes the arguments at once, so the caller may change or reuse their object. */
+export class QueueJob implements Job {
+  readonly task: string;
+  readonly args: unknown;
+  readonly options: JobOptions;
+  readonly #queue: string;
+  readonly #value: string;
+
+  constructor(queue: string, task: string, args: unknown, options: JobOptions) {
+    this.task = task;
+    this.args = args;
+    this.options = { ...options };
+    this.#queue = queue;
+    this.#value = encodeArguments(task, args);
+  }
+
+  static prepare(job: Job, queue: string): Outgoing {
+    if (!(job instanceof QueueJob)) throw new TypeError("enqueueMany takes the results of task.job()");
+    if (job.#queue !== queue) throw new TypeError(`task ${job.task} belongs to queue ${job.#queue}, not to ${queue}`);
+    return new Outgoing(job.task, job.#value, job.options);
+  }
+}
+
+export class Enqueuer {
+  readonly pending = new Pending();
+  recorder: Recorder | undefined;
+  readonly #queue: string;
+  readonly #sender: () => Sender;
+  readonly #timeoutMs: number;
+
+  /** `sender` is called only when a broker is needed. */
+  constructor(queue: string, sender: () => Sender, timeoutMs = DEFAULT_TIMEOUT_MS) {
+    this.#queue = queue;
+    this.#sender = sender;
+    this.#timeoutMs = checkTimeout(timeoutMs);
+  }
+
+  async enqueue(task: string, args: unknown, options: EnqueueOptions): Promise<Receipt> {
+    const job = new Outgoing(task, encodeArguments(task, args), { ...checkOptions("enqueue", options) });
+    await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
+    if (!job.receipt) throw errorOf(job);
+    return job.receipt;
+  }
+
+  enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<number> {
+    const isIterable = typeof jobs === "object" && jobs !== null && (Symbol.iterator in jobs || Symbol.asyncIterator in jobs);
+    if (!isIterable) throw new TypeError("enqueueMany takes an iterable or an async iterable of jobs");
+    checkTimeout(timeoutMs);
+    // The call keeps its client while `Tasks.close` waits for it.
+    let sender: Sender | undefined;
+    const many = new Many(
+      (job) => QueueJob.prepare(job, this.#queue),
+      (chunk) => this.#store(chunk, () => (sender ??= this.#sender()), timeoutMs, signal),
+    );
+    return this.pending.track(many.run(jobs, signal));
+  }
+
+  cancel(name: string, key: Data | undefined, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
+    return this.recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
+  }
+
+  #store(jobs: Outgoing[], sender: () => Sender, timeoutMs: number, signal: AbortSignal | undefined): Promise<unknown> {
+    signal?.throwIfAborted();
+    if (this.recorder) {
+      for (const job of jobs) job.receipt = this.recorder.put(job);
+      return Promise.resolve();
+    }
+    return jobs[0]?.way === "outbox" ? putInOutbox(this.#queue, jobs[0]) : sender().store(jobs, timeoutMs, signal);
+  }
+}

@@ -1,0 +1,80 @@
+// Enqueues with signals, async iterables and recordings.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EnqueueManyError, type Job, Tasks } from "hqueue-sdk";
+import { all, Broker, until } from "./support";
+
+async function failureOf(call: Promise<number>): Promise<EnqueueManyError> {
+  const error: unknown = await call.catch((thrown) => thrown);
+  assert.ok(error instanceof EnqueueManyError);
+  return error;
+}
+
+test("an aborted or invalid enqueue fails alone, and is not stored", async (t) => {
+  const tasks = new Tasks("jobs", { client: (await Broker.start(t)).client() });
+  const count = tasks.declare<{ n: number }>("count");
+  const stop = new AbortController();
+  const headers = Object.fromEntries(Array.from({ length: 2000 }, (_, n) => [`h${n}`, ""]));
+  const calls = [{}, { signal: stop.signal }, { headers }, {}].map((options, n) => count.enqueue({ n }, options));
+  stop.abort();
+  const outcomes = (await Promise.allSettled(calls)).map(({ status }) => status);
+  assert.deepEqual(outcomes, ["fulfilled", "rejected", "rejected", "fulfilled"]);
+  const stored = (await all(tasks.queue.scan())).map((message) => message.json());
+  assert.deepEqual(stored, [{ n: 0 }, { n: 3 }]);
+});
+
+test("closing a client waits for the enqueues in progress", async (t) => {
+  const client = (await Broker.start(t)).client();
+  const ping = new Tasks("jobs", { client }).declare("ping");
+  await Promise.all([ping.enqueue(), client.close()]);
+  await assert.rejects(ping.enqueue(), { code: "CLOSED", maybeStored: false });
+});
+
+test("the jobs of a stalled source are sent, and a signal ends the wait for more", async () => {
+  const tasks = new Tasks("jobs");
+  const recording = tasks.record();
+  async function* jobs() {
+    yield tasks.declare("ping").job();
+    await new Promise(() => undefined);
+  }
+  const stop = new AbortController();
+  const failed = failureOf(tasks.enqueueMany(jobs(), { signal: stop.signal }));
+  await until("the job", () => recording.enqueued.length === 1);
+  stop.abort("enough");
+  const { taken, failures, cause } = await failed;
+  assert.deepEqual([taken, failures, cause], [1, [], "enough"]);
+});
+
+test("the jobs before an invalid one or a failure of the source are stored", async () => {
+  const tasks = new Tasks("jobs");
+  const ping = tasks.declare("ping");
+  const endings: [() => Job, number[]][] = [
+    [() => assert.fail("the cursor is closed"), []],
+    [() => ({}) as Job, [2500]],
+    [() => new Tasks("other").declare("ping").job(), [2500]],
+  ];
+  function* jobs(last: () => Job) {
+    for (let n = 0; n < 2500; n += 1) yield ping.job();
+    yield last();
+  }
+  for (const [last, failed] of endings) {
+    const recording = tasks.record();
+    const { taken, failures } = await failureOf(tasks.enqueueMany(jobs(last)));
+    assert.deepEqual([recording.enqueued.length, taken, failures.map(({ index }) => index)], [2500, 2500 + failed.length, failed]);
+  }
+});
+
+test("a recording shows idempotency keys and transactions", async () => {
+  const tasks = new Tasks("jobs");
+  const ping = tasks.declare("ping");
+  const recording = tasks.record();
+  const transaction = { query: () => assert.fail("the database was used") };
+  assert.equal((await ping.enqueue(undefined, { transaction })).id, undefined);
+  for (const duplicate of [false, true]) assert.equal((await ping.enqueue(undefined, { idempotencyKey: "i" })).duplicate, duplicate);
+  for (const options of [{ name: "n" }, { idempotencyKey: "i" }, { key: Uint8Array.of(255) }]) {
+    await assert.rejects(ping.enqueue(undefined, { transaction, ...options }), TypeError);
+  }
+  const seen = recording.enqueued.map((job) => job.transaction ?? job.idempotencyKey);
+  assert.deepEqual(seen, [transaction, "i", "i"]);
+});
