@@ -2,13 +2,14 @@
 
 import math
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
-from client_pair import CONCURRENCY, ClientPair, Load
+from client_pair import ClientPair
 from contender import WAKE_UP
 from paths import DATA
 from processes import Failure, Processes
+from programs import CONCURRENCY, Load
 from servers import Servers
 from systems import DEFAULT_REDIS, HQUEUE, System, node
 
@@ -21,8 +22,7 @@ GRACE_SECONDS = 2
 
 
 def with_tasks(name: str, title: str, customers: int) -> System:
-    program = node("with-hqueue-tasks.ts")
-    return System(name, title, replace(program, command=("env", f"JOBS_CUSTOMERS={customers}", *program.command)), HQUEUE)
+    return System(name, title, node("with-busy-tasks.ts").with_variable("JOBS_CUSTOMERS", customers), HQUEUE)
 
 
 ONE_TASK = with_tasks("task", "One task", 0)
@@ -59,7 +59,7 @@ def fairness(system: System, jobs: int, quiet_jobs: int, settle_seconds: float) 
         fill_seconds = time.monotonic() - fill_began
         time.sleep(settle_seconds)
         # With a caller for each job, a slow enqueue does not put off the later ones.
-        numbers, reply = clients.enqueue(Load(quiet_jobs, quiet_jobs, QUIET_INTERVAL_US, WORK_MS))
+        numbers, reply = clients.producer.enqueue(Load(quiet_jobs, quiet_jobs, QUIET_INTERVAL_US, WORK_MS))
         time.sleep(GRACE_SECONDS)
         runs = clients.new_runs()
         peak_mib = server.peak_memory_mib()

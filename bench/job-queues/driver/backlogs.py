@@ -20,7 +20,7 @@ COLUMNS = ["Backlog", "Slots busy", "Quiet median", "Quiet p99", "Not started", 
 # The p99 of 400 quiet jobs leaves out four, and the drain takes a few seconds.
 SIZES = {"jobs": [100_000, 1_000_000], "quiet_jobs": 400, "drain_jobs": 100_000, "rounds": DEFAULT_ROUNDS}
 SHORT_SIZES = {"jobs": [10_000], "quiet_jobs": 40, "drain_jobs": 2000, "rounds": 1}
-# A round takes a second or two. Linux counts CPU time in steps of 10 ms, which is a thousandth of the idle time.
+# A round takes a second or two. The idle time spans several runs of the broker's periodic work.
 HELD_SIZES = HeldSizes(held_jobs=100_000, jobs_per_round=30_000, idle_seconds=10)
 SHORT_HELD_SIZES = HeldSizes(held_jobs=2000, jobs_per_round=500, idle_seconds=1)
 

@@ -1,43 +1,31 @@
-"""Talks to the producer and the worker of one system. bench/README.md describes the interface."""
+"""Runs loads through the producer and the worker of one system."""
 
-import json
-import os
-import select
 import signal
 import time
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from paths import INSTALLED
-from processes import Failure, Processes
+from processes import Processes
+from programs import (
+    BULK_BATCH,
+    BULK_CALLERS,
+    PATIENCE_SECONDS,
+    Load,
+    Producer,
+    report_of,
+    start_client,
+)
 from systems import System
 
-# The number of jobs that a worker runs at once, and the most callers that a producer has.
-CONCURRENCY = 16
-# A load takes a second or two, and a program starts in a few. A job counts as lost when none has finished for this long.
-PATIENCE_SECONDS = 30
 # Only the pace of the run depends on this, because the programs take all times themselves.
 POLL_SECONDS = 0.01
 # A backlog is asked for in parts, each of which takes a few seconds at most.
 FILL_JOBS = 25_000
-# A few large bulk calls at a time keep both the producer and the server busy.
-FILL_BATCH = 1000
-FILL_CALLERS = 4
-
-
-@dataclass(frozen=True)
-class Load:
-    jobs: int
-    callers: int
-    interval_us: int = 0
-    work_ms: int = 0
-    pauses_worker: bool = False
-    """The worker is stopped until all jobs are enqueued, so that it takes no CPU from the producer."""
 
 
 @dataclass(frozen=True)
 class Times:
-    """Microseconds of the monotonic clock. The lists have an entry for each job, in the same order."""
+    """Microseconds of the monotonic clock. The lists are in the order of the jobs. `called` has one entry for a bulk call."""
 
     called: list[int]
     started: list[int]
@@ -58,30 +46,19 @@ class Run(NamedTuple):
 class ClientPair:
     def __init__(self, system: System, url: str, processes: Processes, backlog: int = 0) -> None:
         """`backlog` is a number of empty jobs that are enqueued before the worker starts."""
-        self._report = processes.directory / f"{system.name}.report"
-        self._report.touch()
+        self._report = report_of(system, processes)
         self._report_offset = 0
-        self._next_number = 0
-        environment = {
-            "JOBS_URL": url,
-            "JOBS_CONCURRENCY": str(CONCURRENCY),
-            "JOBS_REPORT": str(self._report),
-            "PATH": f"{INSTALLED}/nodejs/bin:{os.environ['PATH']}",
-        }
-        command = system.program.command
-        self._producer = processes.start(f"{system.name}-producer", [*command, "produce"], environment=environment, piped=True)
-        # The producer answers once it has created the queue or the tables, which the worker needs.
-        self.version = str(self._read_reply()["version"])
+        self.producer = Producer(system, url, processes)
         self.fill(backlog, work_ms=0)
-        self._worker = processes.start(f"{system.name}-worker", [*command, "work"], environment=environment)
+        self.worker = start_client(system, url, processes, is_producer=False)
 
-    def run(self, load: Load) -> Times:
-        """Returns when every job has finished."""
-        if load.pauses_worker:
-            self._worker.send(signal.SIGSTOP)
-        numbers, reply = self.enqueue(load)
-        if load.pauses_worker:
-            self._worker.send(signal.SIGCONT)
+    def run(self, load: Load, *, pauses_worker: bool = False) -> Times:
+        """Returns when every job has finished. A paused worker takes no CPU from the producer, and runs the jobs afterwards."""
+        if pauses_worker:
+            self.worker.send(signal.SIGSTOP)
+        numbers, reply = self.producer.enqueue(load)
+        if pauses_worker:
+            self.worker.send(signal.SIGCONT)
         runs, repeated = self.wait_for(numbers)
         return Times(
             called=reply["called_us"],
@@ -94,38 +71,12 @@ class ClientPair:
     def fill(self, jobs: int, work_ms: int, **more: str) -> range:
         """Enqueues a backlog with bulk calls, and returns the numbers of its jobs. `more` is added to the requests."""
         for done in range(0, jobs, FILL_JOBS):
-            self.enqueue(Load(min(FILL_JOBS, jobs - done), FILL_CALLERS, work_ms=work_ms), batch=FILL_BATCH, **more)
-        return range(self._next_number - jobs, self._next_number)
+            self.producer.enqueue(Load(min(FILL_JOBS, jobs - done), BULK_CALLERS, work_ms=work_ms, batch=BULK_BATCH), **more)
+        return range(self.producer.next_number - jobs, self.producer.next_number)
 
     def stop(self) -> None:
-        self._producer.stop()
-        self._worker.stop()
-
-    def enqueue(self, load: Load, **more: int | str) -> tuple[range, dict[str, Any]]:
-        """Returns the numbers of the jobs and the producer's reply. `more` is added to the request."""
-        first = self._next_number
-        self._next_number += load.jobs
-        request = {"first": first, "jobs": load.jobs, "callers": load.callers, "interval_us": load.interval_us, "work_ms": load.work_ms}
-        assert self._producer.popen.stdin is not None
-        try:
-            os.write(self._producer.popen.stdin.fileno(), json.dumps(request | more).encode() + b"\n")
-        except BrokenPipeError:
-            raise self._producer.failure("has ended") from None
-        return range(first, self._next_number), self._read_reply()
-
-    def _read_reply(self) -> dict[str, Any]:
-        output = self._producer.popen.stdout
-        assert output is not None
-        readable = select.select([output], [], [], PATIENCE_SECONDS)[0]
-        if not readable:
-            raise self._producer.failure(f"has not answered for {PATIENCE_SECONDS} s")
-        line = output.readline()
-        if not line:
-            raise self._producer.failure("has ended")
-        try:
-            return dict(json.loads(line))
-        except ValueError:
-            raise Failure(f"{self._producer.name} has printed {line!r} instead of a reply") from None
+        self.producer.process.stop()
+        self.worker.stop()
 
     def wait_for(self, numbers: range) -> tuple[list[Run], int]:
         """Returns the first run of each job, and the number of other runs."""
@@ -141,12 +92,12 @@ class ClientPair:
                     runs[run.number] = run
                     deadline = time.monotonic() + PATIENCE_SECONDS
             if time.monotonic() > deadline:
-                raise self._worker.failure(f"has not run {len(numbers) - len(runs)} of {len(numbers)} jobs")
+                raise self.worker.failure(f"has not run {len(numbers) - len(runs)} of {len(numbers)} jobs")
         return [runs[number] for number in numbers], repeated
 
     def new_runs(self) -> list[Run]:
-        if self._worker.has_ended():
-            raise self._worker.failure("has ended")
+        if self.worker.has_ended():
+            raise self.worker.failure("has ended")
         with self._report.open("rb") as report:
             report.seek(self._report_offset)
             text = report.read()

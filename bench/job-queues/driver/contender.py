@@ -1,7 +1,10 @@
 """Measures one system, with loads that are sized for its speed."""
 
 from cases import Case, Figures, rate_until
-from client_pair import CONCURRENCY, ClientPair, Load
+from client_pair import ClientPair
+from cpu_time import ProcessTree
+from processes import Process
+from programs import CONCURRENCY, Load
 
 # An idle system may poll slowly or have closed connections. These jobs wake it before each measurement.
 WAKE_UP = Load(jobs=2 * CONCURRENCY, callers=CONCURRENCY)
@@ -10,8 +13,9 @@ TRIAL_JOBS = 200
 
 
 class Contender:
-    def __init__(self, clients: ClientPair, scale: float) -> None:
+    def __init__(self, clients: ClientPair, servers: list[Process], scale: float) -> None:
         self.clients = clients
+        self._parts = {"server": servers, "producer": [clients.producer.process], "worker": [clients.worker]}
         self._scale = scale
         self._jobs_per_second: dict[Case, float] = {}
 
@@ -31,6 +35,12 @@ class Contender:
         return max(case.callers, round(rate * case.seconds * self._scale))
 
     def _run(self, case: Case, jobs: int) -> Figures:
-        times = self.clients.run(case.load(jobs))
+        before = self._cpu_seconds()
+        times = self.clients.run(case.load(jobs), pauses_worker=case.pauses_worker)
+        cpu = {f"{part}_cpu_us": (seconds - before[part]) * 1e6 / jobs for part, seconds in self._cpu_seconds().items()}
         self._jobs_per_second[case] = rate_until(max(times.finished), times)
-        return {**case.figures(times), "jobs": jobs, "repeated": times.repeated}
+        return {**case.figures(times), **cpu, "jobs": jobs, "repeated": times.repeated}
+
+    def _cpu_seconds(self) -> dict[str, float]:
+        tree = ProcessTree()
+        return {part: sum(tree.seconds(process.popen.pid) for process in processes) for part, processes in self._parts.items()}

@@ -5,7 +5,7 @@ import os
 import statistics
 import sys
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import wording
 from backlog_cases import BROKER_FLAGS
@@ -40,8 +40,7 @@ class Side:
         self._jobs = sizes.jobs_per_round
         url = Servers(processes, broker_flags=BROKER_FLAGS).hqueue(self.name)
         self.broker = processes.started[-1]
-        program = node("with-held-tasks.ts")
-        program = replace(program, command=("env", f"JOBS_KEYS={keys}", *program.command))
+        program = node("with-held-tasks.ts").with_variable("JOBS_KEYS", keys)
         self._clients = ClientPair(System(self.name, self.name, program, HQUEUE), url, processes)
         self._clients.run(WAKE_UP)
         if held_task == "paused":

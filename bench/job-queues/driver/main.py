@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import tables
+from cases import STAGES
 from paths import DATA, INSTALLED, SOURCE
 from processes import Processes
 from rounds import Rounds
@@ -63,9 +64,11 @@ def main() -> int:
         rounds = Rounds(processes, options.scale)
         for system in options.systems:
             rounds.add(system)
-        for _ in range(options.rounds):
-            rounds.run_round()
-            rounds.results.write(options.json)
+        for cases in STAGES:
+            rounds.warm_up(cases)
+            for number in range(1, options.rounds + 1):
+                rounds.run_round(number, cases)
+                rounds.results.write(options.json)
     print(f"every round is in {options.json}", file=sys.stderr)
     print(tables.markdown(rounds.results, options.systems))
     return 1 if rounds.results.void else 0

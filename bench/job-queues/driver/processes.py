@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+import cpu_time
+
 INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # Enough for the end of a stack trace.
 LOG_LINES = 20
@@ -48,9 +50,7 @@ class Process:
         """The user and system time so far, without the children."""
         if self.has_ended():
             raise self.failure("has ended")
-        fields_after_name = Path(f"/proc/{self.popen.pid}/stat").read_text().rpartition(")")[2].split()
-        user, system = fields_after_name[11:13]
-        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+        return cpu_time.own_seconds(self.popen.pid)
 
     def stop(self) -> None:
         if self.popen.returncode is None:

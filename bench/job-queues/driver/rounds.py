@@ -4,11 +4,11 @@ import contextlib
 import sys
 from collections.abc import Iterator
 
-from cases import CASES
+from cases import Case
 from client_pair import ClientPair
 from contender import Contender
 from processes import Failure, Processes
-from results import Results, Round
+from results import Results
 from servers import Servers
 from systems import System
 
@@ -24,20 +24,26 @@ class Rounds:
         self.results = Results(servers=self._servers.versions)
 
     def add(self, system: System) -> None:
-        print(f"starting and warming up {system.name}", file=sys.stderr)
-        with self._voiding(system.name, "warm-up"):
-            clients = ClientPair(system, system.store.url(self._servers, system.name), self._processes)
-            self.results.clients[system.name] = clients.version
-            contender = Contender(clients, self._scale)
-            self._contenders[system.name] = contender
-            for case in CASES:
-                contender.warm_up(case)
+        print(f"starting {system.name}", file=sys.stderr)
+        with self._voiding(system.name, "start"):
+            url = system.store.url(self._servers, system.name)
+            clients = ClientPair(system, url, self._processes)
+            self.results.clients[system.name] = clients.producer.version
+            self._contenders[system.name] = Contender(clients, self._servers.behind[url], self._scale)
 
-    def run_round(self) -> None:
-        measured: Round = {}
-        self.results.rounds.append(measured)
-        number = len(self.results.rounds)
-        for case in CASES:
+    def warm_up(self, cases: list[Case]) -> None:
+        for name, contender in list(self._contenders.items()):
+            print(f"warming up {name}", file=sys.stderr)
+            with self._voiding(name, "warm-up"):
+                for case in cases:
+                    contender.warm_up(case)
+
+    def run_round(self, number: int, cases: list[Case]) -> None:
+        """Rounds count from 1 in each stage."""
+        if number > len(self.results.rounds):
+            self.results.rounds.append({})
+        measured = self.results.rounds[number - 1]
+        for case in cases:
             print(f"round {number}: {case.name}", file=sys.stderr)
             measured[case.name] = {}
             names = list(self._contenders)

@@ -28,6 +28,8 @@ class Servers:
 
     def __init__(self, processes: Processes, broker: Path | None = None, broker_flags: tuple[str, ...] = ()) -> None:
         self.versions: dict[str, str] = {}
+        self.behind: dict[str, list[Process]] = {}
+        """The processes that serve each URL."""
         self._processes = processes
         self._broker_program = str(broker or os.environ["HQUEUE_BIN"])
         self._broker_flags = broker_flags
@@ -38,7 +40,10 @@ class Servers:
         return self._broker(name, ["standalone"])
 
     def hqueue_on_postgres(self, name: str) -> str:
-        return self._broker(name, ["broker", "--postgres", self.postgres(name)])
+        database = self.postgres(name)
+        url = self._broker(name, ["broker", "--postgres", database])
+        self.behind[url].extend(self.behind[database])
+        return url
 
     def synced_redis(self, _name: str) -> str:
         return self._redis("redis-synced", ["--appendonly", "yes", "--appendfsync", "always"])
@@ -53,7 +58,11 @@ class Servers:
             self._postgres_port = self._start_postgres()
         port = str(self._postgres_port)
         self._run(f"{name}-createdb", [postgres_program("createdb"), "-h", "127.0.0.1", "-p", port, "-U", "bench", name])
-        return f"postgres://bench@127.0.0.1:{port}/{name}"
+        return self._served_by("postgres", f"postgres://bench@127.0.0.1:{port}/{name}")
+
+    def _served_by(self, name: str, url: str) -> str:
+        self.behind[url] = [process for process in self._processes.started if process.name == name]
+        return url
 
     def _broker(self, name: str, arguments: list[str]) -> str:
         program = self._broker_program
@@ -62,12 +71,12 @@ class Servers:
         flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0", *self._broker_flags]
         broker = self._processes.start(f"{name}-broker", [program, *arguments, *flags])
         wait_for_line(broker, "serving on")
-        return f"hqueue://{address}"
+        return self._served_by(broker.name, f"hqueue://{address}")
 
     def _redis(self, name: str, settings: list[str]) -> str:
         if name not in self._redis_ports:
             self._redis_ports[name] = self._start_redis(name, settings)
-        return f"redis://127.0.0.1:{self._redis_ports[name]}"
+        return self._served_by(name, f"redis://127.0.0.1:{self._redis_ports[name]}")
 
     def _start_redis(self, name: str, settings: list[str]) -> int:
         # bench/peers/install takes Redis from conda-forge if it can, and otherwise unpacks Debian's.

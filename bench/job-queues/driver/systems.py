@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from paths import INSTALLED, SOURCE
 from servers import Servers
@@ -14,6 +14,9 @@ class Program:
     command: tuple[str, ...]
     needs: tuple[str, ...] = ()
     """Arguments of the script `install`."""
+
+    def with_variable(self, name: str, value: int | str) -> "Program":
+        return replace(self, command=("env", f"{name}={value}", *self.command))
 
 
 @dataclass(frozen=True)
@@ -61,15 +64,16 @@ POSTGRES = Store(Servers.postgres, needs=("postgres",), is_on_postgres=True)
 
 # Systems take turns in this order, so those that are compared are close in time.
 SYSTEMS = [
-    System("hqueue", "HQueue", python("with_hqueue.py"), HQUEUE),
+    System("hqueue", "HQueue, Python", python("with_hqueue.py"), HQUEUE),
     System("hqueue-typescript", "HQueue, TypeScript", node("with-hqueue.ts"), HQUEUE),
     System("bullmq", "BullMQ, synced", node("with-bullmq.ts"), SYNCED_REDIS),
-    System("dramatiq", "Dramatiq, synced", python("with_dramatiq.py"), SYNCED_REDIS),
-    System("celery", "Celery, synced", python("with_celery.py"), SYNCED_REDIS),
     System("bullmq-unsynced", "BullMQ, unsynced", node("with-bullmq.ts"), DEFAULT_REDIS),
+    System("dramatiq", "Dramatiq, synced", python("with_dramatiq.py"), SYNCED_REDIS),
     System("dramatiq-unsynced", "Dramatiq, unsynced", python("with_dramatiq.py"), DEFAULT_REDIS),
+    System("celery", "Celery, synced", python("with_celery.py"), SYNCED_REDIS),
     System("celery-unsynced", "Celery, unsynced", python("with_celery.py"), DEFAULT_REDIS),
-    System("hqueue-postgres", "HQueue on PostgreSQL", python("with_hqueue.py"), HQUEUE_ON_POSTGRES),
+    System("hqueue-postgres", "HQueue on PostgreSQL, Python", python("with_hqueue.py"), HQUEUE_ON_POSTGRES),
+    System("hqueue-typescript-postgres", "HQueue on PostgreSQL, TypeScript", node("with-hqueue.ts"), HQUEUE_ON_POSTGRES),
     System("graphile-worker", "graphile-worker", node("with-graphile-worker.ts"), POSTGRES),
     System("hqueue-go-postgres", "HQueue on PostgreSQL, Go", go("hqueue"), HQUEUE_ON_POSTGRES),
     System("river", "River", go("river"), POSTGRES),

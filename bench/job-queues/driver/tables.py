@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import cases
 import wording
-from client_pair import CONCURRENCY
+from programs import CONCURRENCY
 from results import Results
 from systems import System
 
@@ -24,14 +24,18 @@ class Column:
 RATES = [
     Column("Enqueues, 1 caller", cases.ENQUEUE_ALONE, "per_second"),
     Column(f"Enqueues, {CONCURRENCY} callers", cases.ENQUEUE_TOGETHER, "per_second"),
+    Column("Bulk enqueues", cases.ENQUEUE_BULK, "per_second"),
     Column("End to end, empty jobs", cases.END_TO_END_EMPTY, "per_second"),
     Column(f"End to end, jobs of {cases.WORK_MS} ms", cases.END_TO_END_WORKING, "per_second"),
 ]
 TIMES_TO_START = [
-    Column("Empty jobs, median", cases.START_EMPTY, "p50_ms", " ms"),
-    Column("Empty jobs, p99", cases.START_EMPTY, "p99_ms", " ms"),
-    Column(f"Jobs of {cases.WORK_MS} ms, median", cases.START_WORKING, "p50_ms", " ms"),
-    Column(f"Jobs of {cases.WORK_MS} ms, p99", cases.START_WORKING, "p99_ms", " ms"),
+    Column("Median", cases.START_EMPTY, "p50_ms", " ms"),
+    Column("p99", cases.START_EMPTY, "p99_ms", " ms"),
+]
+CPU_TIMES = [
+    Column(f"{title}: {part}", case, f"{part}_cpu_us", " µs")
+    for title, case in (("Single", cases.END_TO_END_EMPTY), ("Bulk", cases.ENQUEUE_BULK))
+    for part in ("server", "producer", "worker")
 ]
 
 
@@ -42,7 +46,9 @@ def markdown(results: Results, systems: list[System]) -> str:
         f"Jobs per second. Higher is better, and {CONCURRENCY} handlers of {cases.WORK_MS} ms can reach {ceiling:,}.",
         medians(results, systems, RATES),
         ratios(results, systems, RATES),
-        f"The time from the call that enqueues a job to the start of its handler, at {low_rate} jobs per second. Lower is better.",
+        f"CPU time to enqueue and run one empty job, with single enqueues from {CONCURRENCY} callers and in bulk. Lower is better.",
+        medians(results, systems, CPU_TIMES),
+        f"The time from the call that enqueues an empty job to the start of its handler, at {low_rate} jobs per second. Lower is better.",
         medians(results, systems, TIMES_TO_START),
         ratios(results, systems, TIMES_TO_START),
         environment(results),

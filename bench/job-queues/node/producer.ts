@@ -15,8 +15,8 @@ interface Load {
   callers: number;
   interval_us: number;
   work_ms: number;
-  /** Asks for bulk calls of this many jobs. */
-  batch?: number;
+  /** The jobs in each bulk call. With 0, they are enqueued singly. */
+  batch: number;
   /** The task of those calls, if it is not the usual one. */
   task?: string;
 }
@@ -26,35 +26,28 @@ export function versionOf(name: string): string {
   return (JSON.parse(manifest) as { version: string }).version;
 }
 
-export async function serveLoads(version: string, enqueue: Enqueue, enqueueMany?: EnqueueMany): Promise<void> {
+export async function serveLoads(version: string, enqueue: Enqueue, enqueueMany: EnqueueMany): Promise<void> {
   console.log(JSON.stringify({ version: `${version} on Node.js ${process.versions.node}` }));
   for await (const line of createInterface({ input: process.stdin })) {
     const load = JSON.parse(line) as Load;
-    const reply = load.batch && enqueueMany ? fill(load, load.batch, enqueueMany) : run(load, enqueue);
-    console.log(JSON.stringify(await reply));
+    console.log(JSON.stringify(await run(load, enqueue, enqueueMany)));
   }
 }
 
-async function fill(load: Load, batch: number, enqueueMany: EnqueueMany): Promise<object> {
-  const jobs = Array.from({ length: load.jobs }, (_, index) => ({ number: load.first + index, work_ms: load.work_ms }));
-
-  async function callInTurn(): Promise<void> {
-    while (jobs.length > 0) {
-      await enqueueMany(jobs.splice(0, batch), load.task);
-    }
-  }
-
-  await Promise.all(Array.from({ length: load.callers }, callInTurn));
-  return {};
+function batchOf(load: Load, call: number): Job[] {
+  const done = call * load.batch;
+  const length = Math.min(load.batch, load.jobs - done);
+  return Array.from({ length }, (_, index) => ({ number: load.first + done + index, work_ms: load.work_ms }));
 }
 
-async function run(load: Load, enqueue: Enqueue): Promise<object> {
-  const calledUs = new Array<number>(load.jobs).fill(0);
+async function run(load: Load, enqueue: Enqueue, enqueueMany: EnqueueMany): Promise<object> {
+  const calls = Math.ceil(load.jobs / (load.batch || 1));
+  const calledUs = new Array<number>(calls).fill(0);
   const beganUs = nowUs();
   let next = 0;
 
   async function callInTurn(): Promise<void> {
-    while (next < load.jobs) {
+    while (next < calls) {
       const index = next;
       next += 1;
       const earlyUs = beganUs + index * load.interval_us - nowUs();
@@ -62,7 +55,11 @@ async function run(load: Load, enqueue: Enqueue): Promise<object> {
         await sleep(earlyUs / 1000);
       }
       calledUs[index] = nowUs();
-      await enqueue({ number: load.first + index, work_ms: load.work_ms });
+      if (load.batch > 0) {
+        await enqueueMany(batchOf(load, index), load.task);
+      } else {
+        await enqueue({ number: load.first + index, work_ms: load.work_ms });
+      }
     }
   }
 

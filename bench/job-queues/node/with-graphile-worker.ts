@@ -22,7 +22,8 @@ const batching = { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobB
 if (isProducer) {
   const utils = await makeWorkerUtils({ pgPool, logger });
   await utils.migrate();
-  await serveLoads(`graphile-worker ${versionOf("graphile-worker")}`, (job) => utils.addJob("job", job));
+  const addJobs = (jobs: Job[]) => utils.addJobs(jobs.map((payload) => ({ identifier: "job", payload })));
+  await serveLoads(`graphile-worker ${versionOf("graphile-worker")}`, (job) => utils.addJob("job", job), addJobs);
 } else {
   const taskList = { job: (payload: unknown) => runJob(payload as Job) };
   const runner = await run({ pgPool, logger, taskList, preset: { worker: { concurrentJobs: concurrency, ...batching } } });

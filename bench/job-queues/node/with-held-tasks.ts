@@ -1,6 +1,5 @@
 // HQueue through the TypeScript task layer. The driver names the task of each bulk call, which may be one that the worker lacks.
 
-import { randomUUID } from "node:crypto";
 import { connect, Tasks } from "hqueue-sdk";
 import { type Job, runJob } from "./job.ts";
 import { serveLoads } from "./producer.ts";
@@ -10,26 +9,24 @@ const keys = process.env["JOBS_KEYS"];
 const client = await connect(url);
 const tasks = new Tasks("jobs", { client });
 const running = tasks.task("running", runJob);
-tasks.task("paused", runJob);
+const paused = tasks.task("paused", runJob);
 
-function keyOf(job: Job): string {
+function optionsOf(job: Job): { key?: string } {
   switch (keys) {
     case "unique":
-      return `order-${job.number}`;
+      return { key: `order-${job.number}` };
     case "parallel":
-      return "customer";
+      return { key: "customer" };
     default:
-      return `hq-any-${randomUUID()}`;
+      return {};
   }
 }
 
 if (isProducer) {
-  const producer = (await client.ensureQueue("jobs")).producer();
-  const enqueueMany = async (jobs: Job[], task: string = running.name) => {
-    for (const job of jobs) {
-      await producer.send(task, JSON.stringify(job), { key: keyOf(job) });
-    }
-    await producer.flush();
+  const held = [paused, tasks.task("unknown", runJob)];
+  const enqueueMany = (jobs: Job[], name?: string) => {
+    const task = held.find((each) => each.name === name) ?? running;
+    return tasks.enqueueMany(jobs.map((job) => task.job(job, optionsOf(job))));
   };
   await serveLoads("HQueue's task layer", (job) => running.enqueue(job), enqueueMany);
 } else {

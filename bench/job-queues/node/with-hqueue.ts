@@ -1,17 +1,19 @@
-// HQueue through its TypeScript SDK, set up like the Python program.
+// HQueue through the tasks of its TypeScript SDK, with their defaults.
 
-import { connect } from "hqueue-sdk";
+import { connect, Tasks } from "hqueue-sdk";
 import { type Job, runJob } from "./job.ts";
 import { serveLoads } from "./producer.ts";
 import { concurrency, isProducer, url } from "./settings.ts";
 
-const client = await connect(url);
+// Only `bench/run sustained` sets a delay.
+const delayMs = Number(process.env["JOBS_DELAY_MS"] ?? 0);
+const options = delayMs > 0 ? { delayMs } : {};
+const tasks = new Tasks("jobs", { client: await connect(url) });
+const task = tasks.task("job", runJob);
 
 if (isProducer) {
-  const jobs = await client.ensureQueue("jobs", { partitions: 1, ttlMs: 86_400_000 });
-  await serveLoads("HQueue's SDK", (job) => jobs.put("job", JSON.stringify(job)));
+  const enqueueMany = (jobs: Job[]) => tasks.enqueueMany(jobs.map((job) => task.job(job, options)));
+  await serveLoads("HQueue's SDK", (job) => task.enqueue(job, options), enqueueMany);
 } else {
-  // The other systems do not keep jobs in order either.
-  const options = { ordering: "none" };
-  await client.queue("jobs").subscribe("workers", (message) => runJob(message.json() as Job), { start: "earliest", concurrency, options });
+  await tasks.run({ concurrency });
 }

@@ -20,6 +20,13 @@ app.conf.worker_disable_rate_limits = True
 task = app.task(run_job, name="job")
 
 
+def enqueue_many(numbers: range, work_ms: int) -> None:
+    # kombu sends a batch as one Redis pipeline. A `group` makes a round trip for each job, and `chunks` merges jobs into one.
+    with app.producer_or_acquire() as producer, producer.batch(len(numbers)):
+        for number in numbers:
+            task.apply_async((number, work_ms), producer=producer)
+
+
 def work() -> None:
     # A single worker has no others to exchange state with.
     alone = ["--without-gossip", "--without-mingle", "--without-heartbeat"]
@@ -29,6 +36,6 @@ def work() -> None:
 
 if __name__ == "__main__":
     if is_producer():
-        serve_loads(f"Celery {celery.__version__} on Python {platform.python_version()}", task.delay)
+        serve_loads(f"Celery {celery.__version__} on Python {platform.python_version()}", task.delay, enqueue_many)
     else:
         work()

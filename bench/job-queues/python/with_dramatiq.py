@@ -21,6 +21,11 @@ dramatiq.set_broker(RedisBroker(url=URL))
 actor = dramatiq.actor(run_job)
 
 
+def enqueue_many(numbers: range, work_ms: int) -> None:
+    # A group makes a round trip for each job, but Dramatiq has no other bulk call.
+    dramatiq.group(actor.message(number, work_ms) for number in numbers).run()
+
+
 def work() -> None:
     command = [sys.executable, "-m", "dramatiq", "with_dramatiq", "--path", os.path.dirname(__file__)]
     concurrency = ["--processes", "1", "--threads", str(CONCURRENCY)]
@@ -29,6 +34,6 @@ def work() -> None:
 
 if __name__ == "__main__":
     if is_producer():
-        serve_loads(f"Dramatiq {dramatiq.__version__} on Python {platform.python_version()}", actor.send)
+        serve_loads(f"Dramatiq {dramatiq.__version__} on Python {platform.python_version()}", actor.send, enqueue_many)
     else:
         work()

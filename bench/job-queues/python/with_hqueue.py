@@ -1,36 +1,23 @@
-"""HQueue through the subscribers of its Python SDK."""
+"""HQueue through the tasks of its Python SDK, with their defaults."""
 
-import json
 import platform
 
 import hqueue_sdk
+from hqueue_sdk.tasks import Tasks
 from job import run_job
 from producer import serve_loads
 from settings import CONCURRENCY, URL, is_producer
 
-
-def produce(client: hqueue_sdk.Client) -> None:
-    jobs = client.ensure_queue("jobs", partitions=1, ttl=86400)
-
-    def enqueue(number: int, work_ms: int) -> None:
-        jobs.put("job", json.dumps({"number": number, "work_ms": work_ms}))
-
-    serve_loads(f"HQueue's SDK on Python {platform.python_version()}", enqueue)
+tasks = Tasks("jobs", client=hqueue_sdk.connect(URL))
+task = tasks.task(run_job)
 
 
-def handle(message: hqueue_sdk.Message) -> None:
-    job = message.json()
-    run_job(job["number"], job["work_ms"])
-
-
-def work(client: hqueue_sdk.Client) -> None:
-    jobs = client.queue("jobs")
-    jobs.subscribe("workers", handle, start="earliest", concurrency=CONCURRENCY, options={"ordering": "none"}).run()
+def enqueue_many(numbers: range, work_ms: int) -> None:
+    tasks.enqueue_many(task.job(number, work_ms) for number in numbers)
 
 
 if __name__ == "__main__":
-    with hqueue_sdk.connect(URL) as connected:
-        if is_producer():
-            produce(connected)
-        else:
-            work(connected)
+    if is_producer():
+        serve_loads(f"HQueue's SDK on Python {platform.python_version()}", task.enqueue, enqueue_many)
+    else:
+        tasks.run(concurrency=CONCURRENCY)

@@ -1,13 +1,13 @@
-// Command hqueue is the producer and the worker of HQueue, through its Go SDK. It does what python/with_hqueue.py does.
+// Command hqueue is the producer and the worker of HQueue, through the tasks of its Go SDK with their defaults.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"log"
-	"time"
+	"slices"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/tasks"
 
 	"hqueue-bench-job-queues/harness"
 )
@@ -28,39 +28,35 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
+	registry := tasks.New("jobs", tasks.Config{Client: client})
+	defer registry.Close()
+	task := tasks.Define[harness.Job](registry, "job")
 	if settings.IsProducer {
-		return produce(ctx, client)
+		return produce(ctx, registry, task)
 	}
-	return work(ctx, client, settings)
-}
-
-func produce(ctx context.Context, client *hqueue.Client) error {
-	jobs, err := client.EnsureQueue(ctx, "jobs", hqueue.QueueOptions{Partitions: 1, TTL: 24 * time.Hour})
-	if err != nil {
-		return err
-	}
-	return harness.ServeLoads("HQueue's SDK", func(job harness.Job) error {
-		value, err := json.Marshal(job)
-		if err != nil {
-			return err
-		}
-		_, err = jobs.Put(ctx, hqueue.Put{Topic: "job", Value: value})
-		return err
-	})
-}
-
-func work(ctx context.Context, client *hqueue.Client, settings harness.Settings) error {
 	runner, err := harness.NewRunner(settings)
 	if err != nil {
 		return err
 	}
-	options := hqueue.SubscribeOptions{Start: "earliest", Concurrency: settings.Concurrency, Options: map[string]string{"ordering": "none"}}
-	return client.Queue("jobs").Subscribe(ctx, "workers", func(_ context.Context, message *hqueue.Message) error {
-		var job harness.Job
-		if err := json.Unmarshal(message.Value, &job); err != nil {
-			return err
-		}
+	task.Handle(func(_ context.Context, job harness.Job) error {
 		runner.Run(job)
 		return nil
-	}, options)
+	}, tasks.HandleOptions{})
+	return registry.Run(ctx, tasks.RunOptions{Concurrency: settings.Concurrency})
+}
+
+func produce(ctx context.Context, registry *tasks.Registry, task *tasks.Task[harness.Job]) error {
+	enqueue := func(job harness.Job) error {
+		_, err := task.Enqueue(ctx, job)
+		return err
+	}
+	enqueueMany := func(arguments []harness.Job) error {
+		jobs := make([]tasks.Job, len(arguments))
+		for index, job := range arguments {
+			jobs[index] = task.Job(job, tasks.JobOptions{})
+		}
+		_, err := registry.EnqueueMany(ctx, slices.Values(jobs))
+		return err
+	}
+	return harness.ServeLoads("HQueue's SDK", enqueue, enqueueMany)
 }

@@ -72,10 +72,20 @@ func produce(ctx context.Context, driver *riverpgxv5.Driver) error {
 	if err != nil {
 		return err
 	}
-	return harness.ServeLoads("River "+version(), func(job harness.Job) error {
+	insert := func(job harness.Job) error {
 		_, err := client.Insert(ctx, arguments{job}, nil)
 		return err
-	})
+	}
+	insertMany := func(jobs []harness.Job) error {
+		rows := make([]river.InsertManyParams, len(jobs))
+		for index, job := range jobs {
+			rows[index].Args = arguments{job}
+		}
+		// Unlike InsertMany, this uses COPY and returns only a count.
+		_, err := client.InsertManyFast(ctx, rows)
+		return err
+	}
+	return harness.ServeLoads("River "+version(), insert, insertMany)
 }
 
 func work(ctx context.Context, driver *riverpgxv5.Driver, settings harness.Settings) error {

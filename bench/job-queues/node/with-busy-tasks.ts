@@ -1,6 +1,5 @@
 // HQueue through the TypeScript task layer. Bulk calls make the backlog, and single calls make the quiet jobs.
 
-import { randomUUID } from "node:crypto";
 import { connect, Tasks } from "hqueue-sdk";
 import { type Job, runJob } from "./job.ts";
 import { serveLoads } from "./producer.ts";
@@ -17,16 +16,9 @@ const busy = tasks.task("busy", runJob);
 const quiet = tasks.task("quiet", runJob);
 
 if (isProducer) {
-  const producer = (await client.ensureQueue("jobs")).producer();
   const enqueue = (job: Job) => (customers > 0 ? busy.enqueue(job, { key: `quiet-${job.number % QUIET_CUSTOMERS}` }) : quiet.enqueue(job));
-  // These are the messages of `busy.enqueue`, whose idempotency keys would not fit into the broker's memory limit.
-  const enqueueMany = async (jobs: Job[]) => {
-    for (const job of jobs) {
-      const key = customers > 0 ? `customer-${job.number % customers}` : `hq-any-${randomUUID()}`;
-      await producer.send(busy.name, JSON.stringify(job), { key });
-    }
-    await producer.flush();
-  };
+  const busyJob = (job: Job) => busy.job(job, customers > 0 ? { key: `customer-${job.number % customers}` } : {});
+  const enqueueMany = (jobs: Job[]) => tasks.enqueueMany(jobs.map(busyJob));
   await serveLoads("HQueue's task layer", enqueue, enqueueMany);
 } else {
   await tasks.run({ concurrency, options: customers > 0 ? { "concurrency-per-key": "unlimited" } : {} });
