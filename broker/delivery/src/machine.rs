@@ -313,7 +313,8 @@ impl Delivery {
         [self.lanes.next_due(), absent, sorting, redriven, throttle].into_iter().flatten().min()
     }
 
-    #[inline]
+    // Most callers read one field. Computing the others would cost about 2,000 instructions for each call to a subscriber.
+    #[inline(always)]
     pub fn report(&self) -> Report {
         let unfinished = record::unfinished(&self.lanes, self.record.as_deref());
         let finished_unread = self.cursor.restored().map_or(0, Restored::count);
