@@ -29,6 +29,17 @@ impl Refusal {
         Self { reason: Some(reason), ..self }
     }
 
+    /// Tells the client that its put or cancellation has had no effect, unless the code or the reason already implies that.
+    #[must_use]
+    pub fn not_stored(self) -> Self {
+        match (self.code, self.reason) {
+            (TErrorCode::OFFLINE | TErrorCode::BUSY | TErrorCode::FAILED, None) => self.because(TErrorReason::NOT_STORED),
+            // The client needs this reason to leave the broker, and it means "no effect" only with `OFFLINE`.
+            (_, Some(TErrorReason::NO_SESSION)) => Self { code: TErrorCode::OFFLINE, ..self },
+            _ => self,
+        }
+    }
+
     /// This broker has no ZooKeeper session, and has done nothing. The client should try another.
     pub fn no_session(message: impl Display) -> Self {
         Self::offline(message).because(TErrorReason::NO_SESSION)
@@ -82,8 +93,12 @@ impl From<Refusal> for HQueueError {
 /// Another broker's refusal. Its lack of a session is no reason for a client to leave this broker.
 impl From<HQueueError> for Refusal {
     fn from(error: HQueueError) -> Self {
-        let reason = error.typed_reason().filter(|reason| *reason != TErrorReason::NO_SESSION);
-        Self { code: error.code.map_or(TErrorCode::FAILED, TErrorCode), message: error.message.unwrap_or_default(), reason }
+        let code = error.code.map_or(TErrorCode::FAILED, TErrorCode);
+        let reason = match error.typed_reason() {
+            Some(TErrorReason::NO_SESSION) => (code == TErrorCode::OFFLINE).then_some(TErrorReason::NOT_STORED),
+            other => other,
+        };
+        Self { code, message: error.message.unwrap_or_default(), reason }
     }
 }
 
@@ -124,5 +139,21 @@ impl From<MetadataError> for Refusal {
 impl From<Ended> for Refusal {
     fn from(ended: Ended) -> Self {
         MetadataError::from(ended).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_refusal_is_as_certain_as_the_owners() {
+        let forwarded = |refusal: Refusal| Refusal::from(HQueueError::from(refusal)).reason;
+        let away = Refusal::busy("").because(TErrorReason::NO_SESSION);
+        assert_eq!(forwarded(Refusal::offline("")), None);
+        assert_eq!(forwarded(away.clone()), None);
+        for certain in [Refusal::no_session(""), Refusal::busy("").not_stored(), away.not_stored()] {
+            assert_eq!(forwarded(certain), Some(TErrorReason::NOT_STORED));
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use hqueue_protocol::client::Credentials;
+use hqueue_protocol::client::{ClientError, Credentials};
 use hqueue_protocol::generated::{TErrorCode, TFetch};
 use hqueue_protocol::rpc;
 use hqueue_tests::security::{Client, Security, code, reload};
@@ -239,6 +239,20 @@ fn a_revoked_connection_is_closed_even_if_its_calls_are_malformed() {
     security.auth("remove", &["shop"]).text();
     reload(&broker);
     wait("the client has to authenticate again", PATIENCE, || {
-        shop.call_encoded("authenticate", vec![0]).unwrap_err().code() == UNAUTHENTICATED
+        (0..64).any(|_| shop.call_encoded("authenticate", vec![0]).unwrap_err().code() == UNAUTHENTICATED)
     });
+}
+
+#[test]
+fn a_revoked_connection_answers_a_whole_pipeline_of_calls() {
+    let (security, broker) = start();
+    let shop = security.client(&broker, "shop");
+    shop.put("orders", 0, "v").unwrap();
+    security.auth("remove", &["shop"]).text();
+    reload(&broker);
+    // On a new connection the token would be refused before the call is read.
+    for _ in 0..64 {
+        assert!(matches!(shop.call_encoded("authenticate", vec![0]), Err(ClientError::Exception { .. })));
+    }
+    assert_eq!(shop.put("orders", 0, "v").unwrap_err().code(), UNAUTHENTICATED);
 }

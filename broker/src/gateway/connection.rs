@@ -16,6 +16,9 @@ use crate::refusal::Refusal;
 
 /// A connection is closed after this many consecutive calls without valid credentials.
 const MAX_FAILURES: u32 = 3;
+/// The same for a connection whose credentials were withdrawn while it was in use. It is well above the 64 calls that may be pipelined,
+/// because a client cannot know whether an unanswered call has taken effect.
+const MAX_FAILURES_AFTER_USE: u32 = 256;
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -68,6 +71,10 @@ impl Connection {
         });
         drop(self.slot.set((slot.transpose()?, self.gateway.connection_memory.count(tenant, cost::CONNECTION))));
         Ok(())
+    }
+
+    fn max_failures(&self) -> u32 {
+        if self.has_served.load(Ordering::Relaxed) { MAX_FAILURES_AFTER_USE } else { MAX_FAILURES }
     }
 
     fn reorder_replies(&self, call: &Call) -> ReplyFuture {
@@ -137,12 +144,12 @@ impl Service for Connection {
                 mark_authenticated(&self.session, &self.client);
             }
             self.failures.store(0, Ordering::Relaxed);
-        } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
+        } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= self.max_failures() {
             self.session.close();
         }
         if let Err(refusal) = self.admit() {
             self.session.close();
-            return Box::pin(ready(codec::failure(call.protocol, refusal)));
+            return Box::pin(ready(codec::failure(call.protocol, refusal.not_stored())));
         }
         if is::<rpc::Authenticate>(&call.method) {
             return self.authenticate(&call);
