@@ -2,7 +2,7 @@
 
 use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
 use hqueue_protocol::client::{ClientOptions, RpcClient};
-use hqueue_protocol::generated::{THQueueServiceSyncClient, TMessage, TPublishRequest};
+use hqueue_protocol::generated::{HQueueError, TErrorReason, THQueueServiceSyncClient, TMessage, TNaming, TPublishRequest};
 use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::rpc::{Method, Publish, PublishArgs, PublishMany, PublishManyArgs};
 use hqueue_protocol::wire::Protocol;
@@ -178,6 +178,58 @@ fn pipelined_calls_keep_their_order_on_both_brokers() {
         let numbers: Vec<u32> = stored.map(|message| String::from_utf8(message.value).unwrap().parse().unwrap()).collect();
         assert_eq!(numbers, (numbers[0] % 2..220).step_by(2).collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn requests_that_are_ordered_by_key_are_stored_once_and_in_order_on_both_brokers() {
+    let cluster = cluster();
+    // More keys than the broker runs at once.
+    let request = |n: u32| TPublishRequest {
+        messages: Some(vec![to_put("t", n.to_string())]),
+        partition_i_d: None,
+        key: Some((n % 300).to_string().into()),
+        idempotency_key: Some(n.to_string().into()),
+        delay_ms: n.is_multiple_of(3).then_some(1),
+        ordered_by_key: Some(true),
+        ..Default::default()
+    };
+    for (broker, is_repeat) in cluster.brokers.iter().zip([false, true]) {
+        let outcomes = broker.gateway().publish_many("q".into(), (0..900).map(request).collect()).unwrap();
+        let duplicates: Vec<_> = outcomes.into_iter().map(|outcome| outcome.result.unwrap().duplicate).collect();
+        assert_eq!(duplicates, [Some(is_repeat); 900]);
+    }
+    let stored = || (0..2).flat_map(|partition| cluster.brokers[0].scan("q", partition));
+    wait("the delayed requests are released", PATIENCE, || stored().count() >= 900);
+    let mut numbers: Vec<u32> = stored().map(|message| message.text().parse().unwrap()).collect();
+    numbers.sort_by_key(|n| n % 300);
+    assert_eq!(numbers, (0..300).flat_map(|n| [n, n + 300, n + 600]).collect::<Vec<_>>());
+}
+
+#[test]
+fn requests_for_a_dead_owner_say_that_they_were_not_stored() {
+    let mut cluster = cluster();
+    let partition = cluster.partition_of("q", 1);
+    let key = (0..=u8::MAX).map(|n| vec![n]).find(|key| partition_of_key(key, 2) == partition).unwrap();
+    let messages = Some(vec![to_put("t", "v")]);
+    let plain = TPublishRequest { messages, key: Some(key.clone()), partition_i_d: None, ..Default::default() };
+    let delayed = TPublishRequest { delay_ms: Some(3_600_000), ..plain.clone() };
+    let naming = TNaming { name: Some("n".into()), ..Default::default() };
+    let mut gateway = cluster.brokers[0].gateway();
+    let handle = gateway.publish("q".into(), delayed.clone()).unwrap().handle.unwrap();
+    cluster.brokers[1].kill();
+    let reason = |result: thrift::Result<()>| match result {
+        Err(thrift::Error::User(error)) => error.downcast_ref::<HQueueError>().unwrap().typed_reason(),
+        other => panic!("{other:?}"),
+    };
+    let not_stored = Some(TErrorReason::NOT_STORED);
+    // This one may still be written to the old connection, and then its outcome is unknown.
+    gateway.publish("q".into(), plain.clone()).unwrap_err();
+    assert_eq!(reason(gateway.publish("q".into(), plain.clone()).map(drop)), not_stored);
+    assert_eq!(reason(gateway.publish_named("q".into(), delayed, naming).map(drop)), not_stored);
+    assert_eq!(reason(gateway.cancel_named("q".into(), "n".into(), key).map(drop)), not_stored);
+    assert_eq!(reason(gateway.cancel_delayed("q".into(), handle)), not_stored);
+    let outcome = gateway.publish_many("q".into(), vec![plain]).unwrap().remove(0);
+    assert_eq!(outcome.error.unwrap().typed_reason(), not_stored);
 }
 
 #[test]

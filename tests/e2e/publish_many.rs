@@ -135,3 +135,37 @@ fn too_many_headers_do_not_fail_the_requests_before_them() {
     }
     assert_eq!(values(&broker, 0), ["fine", "fine"]);
 }
+
+#[test]
+fn with_ordered_by_key_a_failure_stops_only_the_rest_of_its_key() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let job = |key: &str, once: &str, value| TPublishRequest {
+        key: Some(key.into()),
+        idempotency_key: Some(once.into()),
+        ordered_by_key: Some(true),
+        ..request(None, value)
+    };
+    let malformed = |key| TPublishRequest { messages: Some(vec![to_put("", "no topic")]), ..job(key, "", "") };
+    let requests = vec![
+        job("a", "1", "a"),
+        job("a", "1", "other content"),
+        job("a", "2", "after a conflict"),
+        malformed("b"),
+        job("b", "3", "after an invalid message"),
+        malformed(""),
+        job("", "4", "keyless"),
+        job("c", "5", "c"),
+        request(Some(0), "plain"),
+    ];
+    let invalid = Some((TErrorCode::INVALID, None, Some(0)));
+    let skipped = Some((TErrorCode::BUSY, Some(TErrorReason::EARLIER_FAILED), Some(0)));
+    let outcomes = broker.gateway().publish_many("q".into(), requests).unwrap();
+    assert_eq!(
+        outcomes.iter().map(failure).collect::<Vec<_>>(),
+        [None, invalid, skipped, invalid, skipped, invalid, None, None, None]
+    );
+    let mut stored = values(&broker, 0);
+    stored.sort();
+    assert_eq!(stored, ["a", "c", "keyless", "plain"]);
+}

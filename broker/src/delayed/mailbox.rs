@@ -62,7 +62,9 @@ impl Request {
         }
     }
 
+    /// Answers a request that has not been started.
     pub(super) fn fail(self, refusal: Refusal) {
+        let refusal = refusal.not_stored();
         match self {
             Self::Put { reply, .. } => drop(reply.send(Err(refusal))),
             Self::Name { reply, .. } => drop(reply.send(Err(refusal))),

@@ -225,7 +225,7 @@ impl Worker {
     }
 
     async fn cancel(&mut self, handles: Vec<Handle>) -> Result<Vec<Result<Cancellation, Refusal>>, Refusal> {
-        self.prepare().await?;
+        self.prepare().await.map_err(Refusal::not_stored)?;
         let before = self.schedule.totals().messages;
         let results = self.schedule.cancel(&handles).await?;
         self.context.cancelled.fetch_add(before - self.schedule.totals().messages, Relaxed);
@@ -233,7 +233,7 @@ impl Worker {
     }
 
     async fn cancel_named(&mut self, names: Vec<PutName>) -> Result<Vec<Result<Found, Refusal>>, Refusal> {
-        self.prepare().await?;
+        self.prepare().await.map_err(Refusal::not_stored)?;
         let puts = self.schedule.cancel_named(&names).await?;
         self.context.cancelled.fetch_add(puts.iter().flatten().map(|put| u64::from(put.messages)).sum(), Relaxed);
         Ok(puts.into_iter().map(|put| Ok(put.map(|put| (put, None)))).collect())

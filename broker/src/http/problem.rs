@@ -69,6 +69,7 @@ impl From<Refusal> for Problem {
             Some(TErrorReason::NO_SESSION) => Some("no_session"),
             Some(TErrorReason::EARLIER_FAILED) => Some("earlier_failed"),
             Some(TErrorReason::OWNER_TOO_OLD) => Some("owner_too_old"),
+            Some(TErrorReason::NOT_STORED) => Some("not_stored"),
             _ => None,
         };
         Self { reason, ..Self::new(status, code, &refusal.message) }

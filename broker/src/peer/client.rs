@@ -67,6 +67,12 @@ impl Peer {
         self.call_encoded(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into()).await
     }
 
+    /// Forwards a request that makes one change. Unlike [`call`](Self::call), a refusal tells the client if nothing was changed.
+    pub async fn forward<M: Method>(&self, args: &M::Args) -> Result<M::Success, Refusal> {
+        let reply = self.relay::<M>(args).await.map_err(PeerError::for_client)?;
+        Ok(M::decode_result(Protocol::Binary, &reply).map_err(Refusal::failed)??)
+    }
+
     pub async fn call_encoded(&self, method: &'static str, args: Bytes) -> Result<Bytes, PeerError> {
         self.send(method, args).await.map_err(|error| PeerError::new(&self.address, error))
     }
@@ -110,6 +116,11 @@ impl PeerError {
             other => Refusal::offline(format!("broker {broker}: {other}")),
         };
         Self { refusal, unsent }
+    }
+
+    /// The answer to a request that consisted of this call alone.
+    pub fn for_client(self) -> Refusal {
+        if self.unsent { self.refusal.not_stored() } else { self.refusal }
     }
 }
 

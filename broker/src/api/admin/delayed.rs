@@ -116,10 +116,12 @@ impl DelayedAdmin {
 
     pub async fn cancel(&self, context: RequestContext, args: rpc::CancelDelayedArgs) -> Result<(), Refusal> {
         let handle: Handle = args.handle.parse().map_err(Refusal::invalid)?;
-        let (queue, partition) = (self.broker.registry.find(&args.queue_name).await?, handle.partition());
+        let queue = self.broker.registry.find(&args.queue_name).await.map_err(Refusal::not_stored)?;
+        let partition = handle.partition();
         if partition < queue.partitions() {
-            if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-                return Ok(owner.call::<rpc::CancelDelayed>(&args).await?);
+            let owner = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await;
+            if let Some(owner) = owner.map_err(Refusal::not_stored)? {
+                return owner.forward::<rpc::CancelDelayed>(&args).await;
             }
             let _owner = queue.ownership.enter(partition).ok_or_else(|| not_owner(&queue, partition))?;
             if queue.delayed.cancel(handle).await? != Cancellation::NotPending {

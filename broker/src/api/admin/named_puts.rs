@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hqueue_protocol::generated::{TDelayedPut, TMessage};
-use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::rpc;
 use hqueue_protocol::stored::Naming;
-use hqueue_protocol::wire::Protocol;
 use hqueue_storage::delayed::PutName;
 
 use super::delayed::{DelayedAdmin, slice, wire_put};
@@ -48,7 +47,7 @@ impl NamedPuts {
         action: NameAction,
     ) -> Result<Option<TDelayedPut>, Refusal> {
         Naming::check_name(&name, &key).map_err(Refusal::invalid)?;
-        let queue = self.broker.registry.find(queue).await?;
+        let queue = self.broker.registry.find(queue).await.map_err(Refusal::not_stored)?;
         self.broker.router.placement().require_of_running(Feature::NAMED_PUTS)?;
         let places = queue.places_of_name(&name, &key);
         let visit = NameVisit { queue: queue.name.to_string(), partition: places.home, among: places.among, name, key, action };
@@ -62,14 +61,13 @@ impl NamedPuts {
 
     /// Returns the put that the visit has found, or nothing.
     pub async fn visit(&self, context: RequestContext, visit: NameVisit) -> Result<Vec<TDelayedPut>, Refusal> {
-        let queue = self.broker.registry.find(visit.queue.as_bytes()).await?;
+        let queue = self.broker.registry.find(visit.queue.as_bytes()).await.map_err(Refusal::not_stored)?;
         let partition = visit.partition;
-        if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
-            // Unlike a plain call, this keeps the reason of a refusal, which tells an SDK that it may retry.
-            let reply = owner.relay::<VisitName>(&JsonArgs(visit)).await?;
-            return Ok(VisitName::decode_result(Protocol::Binary, &reply).map_err(Refusal::failed)??);
+        let owner = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await;
+        if let Some(owner) = owner.map_err(Refusal::not_stored)? {
+            return owner.forward::<VisitName>(&JsonArgs(visit)).await;
         }
-        self.broker.registry.find_partition(&queue, visit.among.saturating_sub(1)).await?;
+        self.broker.registry.find_partition(&queue, visit.among.saturating_sub(1)).await.map_err(Refusal::not_stored)?;
         let name = PutName::new(visit.name, visit.key).map_err(Refusal::invalid)?;
         let _owner = queue.ownership.enter(partition).ok_or_else(|| not_owner(&queue, partition))?;
         let Some((put, stored)) = queue.delayed.visit(partition, name, visit.action, visit.among).await? else {

@@ -82,7 +82,7 @@ pub(super) fn admit(
 ) -> Result<Tags, Refusal> {
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
     let admitted = abandoned.admit(queue, batch.byte_len()).and_then(|()| tags(context, queue, batch, options));
-    admitted.map_err(|refusal| rejected(queue, refusal))
+    admitted.map_err(|refusal| rejected(queue, refusal.not_stored()))
 }
 
 /// How a put is deduplicated.
@@ -212,7 +212,7 @@ impl PendingAppend {
     /// Turns the store's result into the put's, and counts it.
     pub(super) fn finish(self, queue: &Queue, appended: Appended) -> PutResult {
         let Self { partition, guard, messages, bytes, parents, traced } = self;
-        let outcome = appended.map_err(|error| rejected(queue, error.into()))?;
+        let outcome = appended.map_err(|error| rejected(queue, append_refusal(error)))?;
         check_owned(queue, partition, &guard)?;
         let outcome = outcome.map_err(|skipped| match skipped {
             Skipped::Conflict(original) if matches!(original.identity, Identity::Key { content, .. } if Some(content) == traced) => {
@@ -228,10 +228,18 @@ impl PendingAppend {
                 parents.put(queue.name.as_str(), partition, &ids);
                 ids
             }
-            Err(skipped) => original_ids(queue, skipped).map_err(|refusal| rejected(queue, refusal))?,
+            Err(skipped) => original_ids(queue, skipped).map_err(|refusal| rejected(queue, refusal.not_stored()))?,
         };
         queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
         Ok(PutReceipt::Appended { partition, partitions: queue.partitions(), ids, duplicate })
+    }
+}
+
+/// A store is busy only before it takes a batch. Its other errors can also follow a write.
+fn append_refusal(error: StoreError) -> Refusal {
+    match error {
+        StoreError::Busy { .. } => Refusal::from(error).not_stored(),
+        _ => error.into(),
     }
 }
 

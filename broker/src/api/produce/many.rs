@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::append::admit;
 use super::checks::check_put;
-use super::lanes::Lanes;
+use super::lanes::{LaneKey, Lanes};
 use super::place::Placer;
 use super::round::Round;
 use super::select::{Selection, select};
@@ -33,9 +33,10 @@ pub(super) fn start_call(
     let mut lanes = None;
     for (index, ((part, selection), outcome)) in parts.into_iter().zip(selections).zip(&mut outcomes).enumerate() {
         let requested = selection.partition;
+        let key = LaneKey::of(index, &part);
         let put = check_put(&placer.broker.router, part, selection);
         let plain = put.as_ref().ok().filter(|put| put.batch.count() > 0 && !put.options.is_delayed());
-        let alone = plain.filter(|_| shared.binary_search(&requested).is_err());
+        let alone = plain.filter(|put| !put.options.ordered_by_key && shared.binary_search(&requested).is_err());
         match (alone.and_then(|put| placer.enter_now(context, &queue, put)), put) {
             (Some((partition, guard)), Ok(put)) => {
                 match admit(&placer.abandoned, context, &queue, partition, &put.batch, &put.options) {
@@ -43,7 +44,7 @@ pub(super) fn start_call(
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),
                 }
             }
-            (_, put) => lanes.get_or_insert_with(|| Lanes::new(context, &queue)).add(index, requested, put),
+            (_, put) => lanes.get_or_insert_with(|| Lanes::new(context, &queue)).add(index, key, requested, put),
         }
     }
     let mut round = round.start(&placer.abandoned, &queue);

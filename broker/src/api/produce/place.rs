@@ -73,6 +73,13 @@ impl DeferredPut {
         Self { context: self.context, requested: self.requested, former: Vec::new(), batch, options, transport, ticket: None }
     }
 
+    /// Reserves its place among the connection's puts. One that is ordered by its key needs none, since its lane keeps the order.
+    pub(super) fn join(&mut self, order: &Arc<PutOrder>, queue: &Queue) {
+        if !self.options.ordered_by_key {
+            self.ticket = Some(order.join(self.context.peer, queue.name.as_str().as_bytes(), Stage::Partition(self.requested)));
+        }
+    }
+
     pub(super) async fn turn(&mut self, address: Option<&str>) {
         if let Some(ticket) = &self.ticket {
             ticket.turn(address).await;
@@ -96,9 +103,10 @@ struct Setback {
     obstacle: Option<Obstacle>,
 }
 
+/// A refusal by this broker, before the put has gone anywhere.
 impl From<Refusal> for Setback {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal, obstacle: None }
+        Self { refusal: refusal.not_stored(), obstacle: None }
     }
 }
 
@@ -124,7 +132,6 @@ impl Placer {
         queue: Arc<Queue>,
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
-        let (name, stage) = (queue.name.as_str().as_bytes(), Stage::Partition(put.requested));
         let is_known = put.last_partition() < Some(queue.partitions());
         if put.former.is_empty() && is_known && self.is_next(context, &queue, put.requested) {
             let partition = match self.pick(context.origin, &queue, put.requested, &[]) {
@@ -134,10 +141,10 @@ impl Placer {
             if let Some(guard) = self.enter(&queue, partition, &put.batch) {
                 return store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future();
             }
-            put.ticket = Some(self.order.join(context.peer, name, stage));
+            put.join(&self.order, &queue);
             return self.clone().deliver(queue, put, Some(partition)).boxed().right_future();
         }
-        put.ticket = Some(self.order.join(context.peer, name, stage));
+        put.join(&self.order, &queue);
         self.clone().deliver(queue, put, None).boxed().right_future()
     }
 
@@ -201,7 +208,10 @@ impl Placer {
             put.turn(None).await;
         }
         for partition in std::mem::take(&mut put.former) {
-            let found = TPublishResult::from(self.complete(Arc::clone(&queue), put.lookup(partition), None).await?);
+            let found = match self.complete(Arc::clone(&queue), put.lookup(partition), None).await {
+                Err(refusal) if put.options.naming.is_none() => return Err(refusal.not_stored()),
+                found => TPublishResult::from(found?),
+            };
             if found.duplicate == Some(true) || found.replaced == Some(true) {
                 return Ok(PutReceipt::Complete(found));
             }
@@ -227,7 +237,7 @@ impl Placer {
     /// Follows the partition's route until the put can be appended here or another broker has acknowledged it.
     async fn place(&self, queue: &Queue, put: &mut DeferredPut, mut picked: Option<i16>) -> Result<Placed, Refusal> {
         if let Some(partition) = put.last_partition() {
-            self.broker.registry.find_partition(queue, partition).await?;
+            self.broker.registry.find_partition(queue, partition).await.map_err(Refusal::not_stored)?;
         }
         let (arrived, mut unreachable) = (Instant::now(), Vec::new());
         loop {
@@ -237,7 +247,7 @@ impl Placer {
             let (refusal, obstacle) = match self.attempt(queue, put, partition, &route).await {
                 Ok(placed) => return Ok(placed),
                 Err(Setback { refusal, obstacle: None }) => return Err(refusal),
-                Err(Setback { refusal, obstacle: Some(obstacle) }) => (refusal, obstacle),
+                Err(Setback { refusal, obstacle: Some(obstacle) }) => (refusal.not_stored(), obstacle),
             };
             if let Route::Remote(address) = &route {
                 put.ticket.iter_mut().for_each(Ticket::returned);

@@ -50,9 +50,11 @@ impl Producer {
         &self,
         context: RequestContext,
         name: &[u8],
-        part: PublishPart,
+        mut part: PublishPart,
         encoded: Option<EncodedPut>,
     ) -> impl Future<Output = PutResult> + Send + use<> {
+        // Single puts always keep their connection's order.
+        part.options.ordered_by_key = false;
         self.with_queue(context, name, move |placer, queue| {
             let router = &placer.broker.router;
             let selection = select(router, &queue, context.origin, &part);
@@ -70,7 +72,7 @@ impl Producer {
         self.placer.broker.router.placement().require_of_running(Feature::TRACE_CONTEXT).is_ok()
     }
 
-    /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones for its partition fail without being stored.
+    /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones in its lane fail without being stored.
     pub fn publish_many(
         &self,
         context: RequestContext,
@@ -81,7 +83,7 @@ impl Producer {
             Ok(permit) => permit,
             Err(refusal) => {
                 self.count_rejected(context, name);
-                return ready(Err(refusal)).right_future();
+                return ready(Err(refusal.not_stored())).right_future();
             }
         };
         self.with_queue(context, name, move |placer, queue| start_call(placer, context, queue, parts).map(Ok))
@@ -118,10 +120,11 @@ impl Producer {
         let (placer, ticket, name) =
             (self.placer.clone(), self.placer.order.join(context.peer, name, Stage::Queue), name.to_vec());
         let deferred = async move {
-            let queue = match context.origin {
-                Origin::Client => placer.broker.registry.find(&name).await?,
-                Origin::Broker => placer.broker.registry.find_within(&name, CLAIM_TIMEOUT).await?,
+            let found = match context.origin {
+                Origin::Client => placer.broker.registry.find(&name).await,
+                Origin::Broker => placer.broker.registry.find_within(&name, CLAIM_TIMEOUT).await,
             };
+            let queue = found.map_err(Refusal::not_stored)?;
             ticket.turn(None).await;
             let started = start(&placer, queue);
             drop(ticket);

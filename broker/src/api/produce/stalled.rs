@@ -43,7 +43,7 @@ impl StalledPuts {
             return Ok(());
         }
         let queue = String::from_utf8_lossy(queue);
-        Err(Limit::StalledPuts.busy(None, format!("not stored: an earlier put to queue {queue} has stalled")))
+        Err(Limit::StalledPuts.busy(None, format!("not stored: an earlier put to queue {queue} has stalled")).not_stored())
     }
 
     /// Waits for a put with a request of this size, unless it has to give way.

@@ -9,7 +9,6 @@ use hqueue_protocol::stored::PutBatch;
 use super::append::PutResult;
 use super::forward::needs_publish;
 use super::place::{DeferredPut, Placer};
-use super::put_order::Stage;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
 
@@ -63,7 +62,7 @@ impl Step {
         if is_first && rest.is_empty() {
             return placer.start(put.context, queue, put).map(whole).left_future();
         }
-        put.ticket = Some(placer.order.join(put.context.peer, queue.name.as_str().as_bytes(), Stage::Partition(put.requested)));
+        put.join(&placer.order, &queue);
         let placer = placer.clone();
         // The inner futures are created on the first poll, so that waiting steps stay small.
         let deferred = async move {
