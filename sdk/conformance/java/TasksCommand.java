@@ -2,16 +2,25 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
+import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
+import com.etao.hadoop.hbase.queue.tasks.HungJobException;
 import com.etao.hadoop.hbase.queue.tasks.JobOptions;
 import com.etao.hadoop.hbase.queue.tasks.JsonCodec;
 import com.etao.hadoop.hbase.queue.tasks.Task;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
+import com.etao.hadoop.hbase.queue.tasks.TasksBuilder;
 import com.etao.hadoop.hbase.queue.tasks.Worker;
 import java.io.IOException;
+import java.math.BigInteger;
+import java.nio.file.Files;
+import java.nio.file.Paths;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.regex.Matcher;
@@ -28,7 +37,11 @@ final class TasksCommand {
   private final Thread working = new Thread(this::work);
 
   private TasksCommand(String queue) {
-    tasks = Tasks.builder(queue, JsonCodec.of(TasksCommand::write, TasksCommand::read)).build();
+    TasksBuilder builder = Tasks.builder(queue, JsonCodec.of(TasksCommand::write, TasksCommand::read));
+    if (System.getenv("RETRY_MS") != null) {
+      builder.retryFor(millis(System.getenv("RETRY_MS")));
+    }
+    tasks = builder.build();
     worker = tasks.worker();
   }
 
@@ -48,6 +61,7 @@ final class TasksCommand {
     TaskPolicy policy = new TaskPolicy();
     Duration every = null;
     boolean hasHandler = true;
+    boolean isUntyped = false;
     for (String[] option : options(words, 1)) {
       switch (option[0]) {
         case "attempts": policy = policy.withMaxAttempts(Integer.parseInt(option[1])); break;
@@ -57,9 +71,14 @@ final class TasksCommand {
         case "expires": policy = policy.withExpires(millis(option[1])); break;
         case "missed": policy = policy.withMissed(TaskPolicy.Missed.valueOf(option[1].toUpperCase(Locale.ROOT))); break;
         case "every": every = millis(option[1]); break;
+        case "untyped": isUntyped = true; break;
         case "enqueue-only": hasHandler = false; break;
         default: throw new IllegalArgumentException("unknown option " + option[0]);
       }
+    }
+    if (isUntyped) {
+      worker.handle(tasks.define(words[0], Object.class, policy), number -> Adapter.print("number", number));
+      return;
     }
     Task<String> task = tasks.define(words[0], String.class, policy);
     byName.put(task.getName(), task);
@@ -76,6 +95,12 @@ final class TasksCommand {
       try {
         Adapter.print(("return " + call(line.split(" "))).trim());
       } catch (HQueueException | IllegalArgumentException error) {
+        Adapter.print("raise", line.startsWith("enqueue") ? outcome(error) : code(error));
+      } catch (EnqueueManyException error) {
+        Adapter.print("taken", error.getTaken());
+        for (EnqueueManyException.Failure failure : error.getFailures()) {
+          Adapter.print("failed", failure.getIndex(), outcome(failure.getError()));
+        }
         Adapter.print("raise", code(error));
       }
     }
@@ -85,14 +110,20 @@ final class TasksCommand {
     Adapter.print("closed");
   }
 
-  private Object call(String[] words) throws HQueueException {
+  private Object call(String[] words) throws IOException, InterruptedException {
     switch (words[0]) {
-      case "enqueue": byName.get(words[1]).enqueue(words[2], jobOptions(words)); break;
+      case "enqueue": return enqueue(Arrays.copyOfRange(words, 1, words.length));
+      case "together": enqueueTogether(Files.readAllLines(Paths.get(words[1]))); break;
+      case "many": return enqueueMany(Files.readAllLines(Paths.get(words[1])));
       case "cancel": return tasks.cancel(words[1], words.length > 2 ? words[2] : null);
       case "work":
         worker.setConcurrency(Integer.parseInt(words[1]));
         for (String[] option : options(words, 2)) {
-          worker.setOption(option[0], option[1]);
+          if (option[0].equals("hung")) {
+            worker.setExitOnHungJob(true);
+          } else {
+            worker.setOption(option[0], option[1]);
+          }
         }
         working.start();
         break;
@@ -101,23 +132,52 @@ final class TasksCommand {
     return "";
   }
 
+  private String enqueue(String[] job) throws HQueueException {
+    PutResult receipt = byName.get(job[0]).enqueue(job[1], jobOptions(job)).getReceipt();
+    return receipt != null && receipt.isDuplicate() ? "duplicate" : "";
+  }
+
+  private void enqueueTogether(List<String> lines) throws InterruptedException {
+    List<Thread> callers = new ArrayList<>();
+    for (String line : lines) {
+      int index = callers.size();
+      callers.add(new Thread(() -> {
+        try {
+          enqueue(line.split(" "));
+        } catch (HQueueException | IllegalArgumentException error) {
+          Adapter.print("failed", index, outcome(error));
+        }
+      }));
+    }
+    callers.forEach(Thread::start);
+    for (Thread caller : callers) {
+      caller.join();
+    }
+  }
+
+  private long enqueueMany(List<String> lines) throws EnqueueManyException {
+    return tasks.enqueueMany(lines.stream().map(line -> line.split(" ")).map(job -> byName.get(job[0]).job(job[1], jobOptions(job)))::iterator);
+  }
+
   private void work() {
     try {
       worker.run();
-    } catch (HQueueException | InterruptedException error) {
+    } catch (HQueueException | HungJobException | InterruptedException error) {
       exit(error);
     }
   }
 
   private static JobOptions jobOptions(String[] words) {
     JobOptions job = new JobOptions();
-    for (String[] option : options(words, 3)) {
+    for (String[] option : options(words, 2)) {
       switch (option[0]) {
         case "key": job.setKey(option[1]); break;
         case "name": job.setName(option[1]); break;
         case "delay": job.setDelay(millis(option[1])); break;
         case "every": job.setEvery(millis(option[1])); break;
         case "if-pending": job.setIfPending(IfPending.KEEP); break;
+        case "idempotency": job.setIdempotencyKey(option[1]); break;
+        case "transaction": job.setTransaction(FakeTransaction.open()); break;
         case "header": job.setHeader(option[1], option[2]); break;
         default: throw new IllegalArgumentException("unknown option " + option[0]);
       }
@@ -137,12 +197,19 @@ final class TasksCommand {
     return (script.equals("") ? "{}" : "{\"script\":\"" + script + "\"}").getBytes(UTF_8);
   }
 
-  private static String read(byte[] json, Class<?> type) throws IOException {
+  private static Object read(byte[] json, Class<?> type) throws IOException {
+    if (type == Object.class) {
+      return new BigInteger(new String(json, UTF_8).split("[:}]")[1].trim());
+    }
     Matcher argument = ARGUMENT.matcher(new String(json, UTF_8));
     if (!argument.matches()) {
       throw new IOException("the only argument is the string script");
     }
     return argument.group(1) == null ? "" : argument.group(1);
+  }
+
+  private static String outcome(Exception error) {
+    return code(error) + (error instanceof HQueueException && ((HQueueException) error).mayHaveTakenEffect() ? " maybe" : "");
   }
 
   private static String code(Exception error) {
@@ -151,7 +218,7 @@ final class TasksCommand {
 
   private static void exit(Exception error) {
     System.err.println(error);
-    Adapter.print("fatal", code(error));
+    Adapter.print("fatal", error instanceof HungJobException ? "HUNG" : code(error));
     System.exit(1);
   }
 }

@@ -3,11 +3,9 @@ package com.etao.hadoop.hbase.queue;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
-import org.apache.thrift.TException;
-import org.apache.thrift.protocol.TProtocolException;
 
 /** Messages that a producer sends to one partition under one sequence number. */
-final class Batch {
+final class Batch extends PublishRequest {
   private static final long MAX_BYTES = 4 << 20;
   private static final int MAX_MESSAGES = 10_000;
   /** What a waiting message and its future take on the heap, beyond their bytes. */
@@ -25,9 +23,8 @@ final class Batch {
   /** 0 until the first attempt. After that the content must not change. */
   long sequence;
   boolean mayBeStored;
-  /** The outcome of the last attempt. */
-  PutResult result;
-  HQueueException error;
+  /** How many attempts have timed out. */
+  int silences;
 
   Batch(short partition, long deadlineMs, long firstNumber) {
     this.partition = partition;
@@ -72,26 +69,9 @@ final class Batch {
         .i64(FieldIds.PUBLISH_REQUEST_SEQUENCE_NUMBER, sequence);
   }
 
-  /** Reads the TPublishOutcome of each batch. */
-  static Void readOutcomes(Decoder in, List<Batch> batches) throws TException {
-    if (in.protocol().readListBegin().size != batches.size()) {
-      throw new TProtocolException("publishMany did not answer every request");
-    }
-    for (Batch batch : batches) {
-      batch.result = null;
-      batch.error = null;
-      while (in.nextField()) {
-        switch (in.field()) {
-          case FieldIds.PUBLISH_OUTCOME_RESULT: batch.result = PutResult.read(in); break;
-          case FieldIds.PUBLISH_OUTCOME_ERROR: batch.error = HQueueException.read(in); break;
-          default: in.skip();
-        }
-      }
-      if (batch.error == null && (batch.result == null || batch.result.getIds().size() != batch.size())) {
-        throw new TProtocolException("publishMany did not return an id for every message");
-      }
-    }
-    return null;
+  @Override
+  boolean isAnsweredBy(PutResult answer) {
+    return answer.getIds().size() == size();
   }
 
   /** Gives each delivery its outcome, and frees the messages. {@code failure} is null if they are stored. */

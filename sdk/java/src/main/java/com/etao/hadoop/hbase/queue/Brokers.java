@@ -10,6 +10,8 @@ import java.util.function.Function;
 /** A list of brokers, of which one is in use, and a pool of connections to it. Thread-safe. */
 final class Brokers implements AutoCloseable {
   private static final int MAX_IDLE = 16;
+  /** The last repeat then starts after 21 s, well within the default deduplication window, however long the timeout is. */
+  private static final int MAX_SILENT_REPEATS = 3;
 
   /** One or more calls on the same connection. */
   interface Exchange<T> {
@@ -42,15 +44,15 @@ final class Brokers implements AutoCloseable {
 
   /** Makes a call, and repeats it only if the broker did nothing for lack of a session and there is another. */
   <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
-    return tryInTurn(false, connection -> connection.call(method, arguments, result), value -> null);
+    return tryInTurn(false, Silence.UNLIMITED, connection -> connection.call(method, arguments, result), value -> null);
   }
 
   /** Like {@link #call}, and retries transient errors for a time, until an attempt may have taken effect. */
-  <T> T callAtMostOnce(long retryForMs, String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+  <T> T callAtMostOnce(long retryForMs, int patienceMs, String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
     long deadlineMs = Threads.nowMs() + retryForMs;
     for (int failures = 0;; failures++) {
       try {
-        return call(method, arguments, result);
+        return tryInTurn(false, patienceMs, connection -> connection.call(method, arguments, result), value -> null);
       } catch (HQueueException error) {
         long leftMs = deadlineMs - Threads.nowMs();
         if (!error.isTransient() || error.mayHaveTakenEffect() || leftMs <= 0) {
@@ -68,20 +70,48 @@ final class Brokers implements AutoCloseable {
 
   /** Like {@link #callAny}, for several calls that must reach the same broker. */
   <T> T askAny(Exchange<T> exchange) throws HQueueException {
-    return tryInTurn(true, exchange, value -> null);
+    return tryInTurn(true, Silence.UNLIMITED, exchange, value -> null);
+  }
+
+  /** Like {@link #askAny}, for calls that a broker answers at once. It replaces a silent connection. */
+  <T> T lookUp(Exchange<T> exchange) throws HQueueException {
+    return repeatAfterSilence(true, exchange);
+  }
+
+  /** Like {@link #call}, for a put with an idempotency key. It replaces a silent connection. */
+  <T> T callIdempotent(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    return repeatAfterSilence(false, connection -> connection.call(method, arguments, result));
+  }
+
+  /** A try gives up early only if the timeout leaves as long again for the next. The last gets the rest of it. */
+  private <T> T repeatAfterSilence(boolean isLookup, Exchange<T> exchange) throws HQueueException {
+    long deadlineMs = Threads.nowMs() + dialer.timeoutMs;
+    for (int silences = 0;; silences++) {
+      int patienceMs = Silence.patienceMs(silences);
+      int leftMs = (int) Math.max(Silence.FIRST_PATIENCE_MS, deadlineMs - Threads.nowMs());
+      boolean isLast = silences == MAX_SILENT_REPEATS || leftMs < 2 * patienceMs;
+      try {
+        return tryInTurn(isLookup, isLast ? leftMs : patienceMs, exchange, value -> null);
+      } catch (HQueueException error) {
+        if (isLast || error.getCode() != Code.TIMEOUT) {
+          throw isLookup || silences == 0 || error.mayHaveTakenEffect() ? error : error.afterUncertainAttempt();
+        }
+      }
+    }
   }
 
   /** Like {@link #call} for publishMany, whose result has an outcome for each batch. */
   void publish(PublishCall call) throws HQueueException {
-    tryInTurn(false, connection -> connection.call(PublishCall.METHOD, call.arguments(), call::readOutcomes), value -> call.sessionError());
+    tryInTurn(false, call.patienceMs(), connection -> connection.call(PublishCall.METHOD, call.arguments(), call::readOutcomes),
+        value -> call.sessionError());
   }
 
   /** {@code errorIn} finds an error inside a result, or returns null. */
-  private <T> T tryInTurn(boolean isRepeatable, Exchange<T> exchange, Function<T, HQueueException> errorIn) throws HQueueException {
+  <T> T tryInTurn(boolean isRepeatable, int patienceMs, Exchange<T> exchange, Function<T, HQueueException> errorIn) throws HQueueException {
     for (int attempt = 1;; attempt++) {
       Connection connection = take();
       try {
-        T value = exchange.on(connection);
+        T value = connection.withPatience(patienceMs, exchange);
         HQueueException error = errorIn.apply(value);
         if (error != null) {
           failed(connection.address, error);
@@ -103,7 +133,7 @@ final class Brokers implements AutoCloseable {
 
   /** The owner of each partition, or an empty string for one that has none. */
   List<String> owners(String queue) throws HQueueException {
-    return askAny(connection -> owners(connection, queue));
+    return lookUp(connection -> owners(connection, queue));
   }
 
   static List<String> owners(Connection connection, String queue) throws HQueueException {

@@ -9,7 +9,6 @@ import java.io.OutputStream;
 import java.lang.ref.WeakReference;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
-import java.util.concurrent.Future;
 import javax.net.ssl.SSLHandshakeException;
 import org.apache.thrift.TApplicationException;
 import org.apache.thrift.TException;
@@ -44,6 +43,9 @@ final class Connection implements Caller, AutoCloseable {
   private WeakReference<byte[]> spareFrame = new WeakReference<>(null);
   private long receivedMs = Threads.nowMs();
   private volatile int timeoutMs;
+  private volatile int patienceMs = Silence.UNLIMITED;
+  /** A socket has a timeout only for reading. */
+  private final Silence stuckWrite = new Silence(() -> abandon(waitMs()));
   /** The timeout for which another thread has closed the connection, or 0. */
   private volatile int abandonedAfterMs;
   /** Null unless the client has other brokers to turn to. */
@@ -60,6 +62,20 @@ final class Connection implements Caller, AutoCloseable {
 
   void setTimeout(long ms) {
     timeoutMs = (int) Math.min(ms, Integer.MAX_VALUE);
+  }
+
+  /** Makes calls that time out early if nothing moves for this long. */
+  <T> T withPatience(int ms, Brokers.Exchange<T> exchange) throws HQueueException {
+    patienceMs = ms;
+    try {
+      return exchange.on(this);
+    } finally {
+      patienceMs = Silence.UNLIMITED;
+    }
+  }
+
+  private int waitMs() {
+    return Math.min(timeoutMs, patienceMs);
   }
 
   void setWatchdog(Watchdog watchdog) {
@@ -102,17 +118,19 @@ final class Connection implements Caller, AutoCloseable {
     if (encoder.size() > MAX_REQUEST_BYTES) {
       throw new HQueueException(Code.TOO_LARGE, "a request of " + encoder.size() + " bytes exceeds the limit of " + MAX_REQUEST_BYTES);
     }
-    Future<?> timer = encoder.size() <= SMALL_FRAME_BYTES ? null : Threads.after(timeoutMs, () -> abandon(timeoutMs));
     beginWait();
     try {
-      encoder.sendTo(out);
+      if (encoder.size() <= SMALL_FRAME_BYTES) {
+        encoder.sendTo(out);
+      } else {
+        encoder.sendTo(out, () -> stuckWrite.restart(waitMs()));
+      }
     } catch (IOException error) {
-      throw lost(error);
+      // A broker ignores part of a frame. A close from another thread, though, can coincide with the last byte.
+      throw isClosed() ? lost(error) : lost(error).withoutEffect();
     } finally {
       endWait();
-      if (timer != null) {
-        timer.cancel(false);
-      }
+      stuckWrite.stop();
     }
   }
 
@@ -190,7 +208,7 @@ final class Connection implements Caller, AutoCloseable {
   private Decoder readFrame() throws HQueueException, TException {
     beginWait();
     try {
-      tcp.setSoTimeout(timeoutMs);
+      tcp.setSoTimeout(waitMs());
       int length = in.readInt();
       if (length < 1 || length > MAX_REPLY_BYTES) {
         throw new TProtocolException("the peer does not answer like a broker: check the port and the TLS settings");
@@ -252,7 +270,7 @@ final class Connection implements Caller, AutoCloseable {
   private HQueueException lost(Exception cause) {
     close();
     if (abandonedAfterMs > 0 || cause instanceof SocketTimeoutException) {
-      int waitedMs = abandonedAfterMs > 0 ? abandonedAfterMs : timeoutMs;
+      int waitedMs = abandonedAfterMs > 0 ? abandonedAfterMs : waitMs();
       return timedOut(waitedMs, cause);
     }
     if (cause instanceof SSLHandshakeException) {

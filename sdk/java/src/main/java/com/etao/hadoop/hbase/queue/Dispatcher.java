@@ -45,13 +45,13 @@ final class Dispatcher {
   private boolean lacksThreads;
   private boolean draining;
 
-  Dispatcher(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<HQueueException> onBlocked) {
+  Dispatcher(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<String> onHung) {
     this.handler = handler;
     this.subscription = subscription;
     pool = subscription.executor == null ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
     waitLimitMs = new WaitLimit(queue, subscription.name);
     concurrency = subscription.concurrency;
-    givenUp = new GivenUpJobs(label, pool, this::slots, onBlocked);
+    givenUp = new GivenUpJobs(label, pool, this::slots, onHung);
   }
 
   /** How many listeners can run at a time, as far as that is known. */
@@ -244,7 +244,10 @@ final class Dispatcher {
       synchronized (pool) {
         boolean yields = push != null && hasRivals();
         if (push != null) {
-          finish(running.remove(Thread.currentThread()));
+          // A drain may have answered for a hung job already.
+          if (running.remove(Thread.currentThread()) != null) {
+            finish(push);
+          }
           // The flag must not reach the thread's next push or task. The SDK sets it only under this lock, while the thread is in `running`.
           Thread.interrupted();
         }
@@ -325,11 +328,11 @@ final class Dispatcher {
     }
   }
 
-  /** Answers for the listeners that have called {@code System.exit}. Their current messages come again. */
-  void finishExiting() {
+  /** Answers for the listeners that have called {@code System.exit}, and for hung ones if those stop the subscriber. Their current messages come again. */
+  void finishStuck() {
     synchronized (pool) {
       for (Thread thread : new ArrayList<>(running.keySet())) {
-        if (Threads.isExiting(thread)) {
+        if (Threads.isExiting(thread) || (subscription.onHungJob != null && givenUp.isHung(running.get(thread)))) {
           finish(running.remove(thread));
         }
       }

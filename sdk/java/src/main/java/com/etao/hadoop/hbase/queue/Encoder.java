@@ -33,6 +33,8 @@ final class Encoder {
   /** Exposes the array, so that a frame's length can be filled in afterwards. */
   private static final class Buffer extends ByteArrayOutputStream {
     private static final int TAIL_BYTES = 4096;
+    /** The JDK writes no more than this at a time, so slices cost no further system calls. */
+    private static final int SLICE_BYTES = 128 << 10;
 
     /** Leaves room after a large value, or the next field would double the array. */
     @Override
@@ -41,6 +43,13 @@ final class Encoder {
         buf = Arrays.copyOf(buf, count + length + TAIL_BYTES);
       }
       super.write(bytes, offset, length);
+    }
+
+    void writeInSlices(OutputStream socket, Runnable beforeSlice) throws IOException {
+      for (int start = 0; start < count; start += SLICE_BYTES) {
+        beforeSlice.run();
+        socket.write(buf, start, Math.min(SLICE_BYTES, count - start));
+      }
     }
 
     void setLength(int frameStart) {
@@ -89,6 +98,11 @@ final class Encoder {
 
   void sendTo(OutputStream socket) throws IOException {
     buffer.writeTo(socket);
+  }
+
+  /** Sends in slices, so that the caller can tell a slow write from one that is stuck. */
+  void sendTo(OutputStream socket, Runnable beforeSlice) throws IOException {
+    buffer.writeInSlices(socket, beforeSlice);
   }
 
   Encoder bool(int id, boolean value) throws TException {

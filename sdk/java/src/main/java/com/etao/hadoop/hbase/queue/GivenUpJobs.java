@@ -15,16 +15,16 @@ final class GivenUpJobs {
   private final String label;
   private final ListenerPool pool;
   private final IntSupplier slots;
-  /** It is called without the lock. */
-  private final Consumer<HQueueException> onBlocked;
+  /** It gets the task of each job that hangs, and is called without the lock. */
+  private final Consumer<String> onHung;
   private final Set<Push> running = new HashSet<>();
   private final Set<Push> hung = new HashSet<>();
 
-  GivenUpJobs(String label, ListenerPool pool, IntSupplier slots, Consumer<HQueueException> onBlocked) {
+  GivenUpJobs(String label, ListenerPool pool, IntSupplier slots, Consumer<String> onHung) {
     this.label = label;
     this.pool = pool;
     this.slots = slots;
-    this.onBlocked = onBlocked;
+    this.onHung = onHung;
   }
 
   /** The broker cancels a job that has timed out. Any other job was given up because it has been pushed again. */
@@ -34,18 +34,23 @@ final class GivenUpJobs {
     }
     long runningMs = Threads.nowMs() - push.sinceMs;
     MessageID id = push.current().getId();
+    String task = push.currentTask();
     if (isCancelled && push.isLastAttempt()) {
-      LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {}", label, runningMs, push.currentTask(), push.partition, id);
+      LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {}", label, runningMs, task, push.partition, id);
     } else {
       LOG.warn("{}: a job was given up after {} ms: partition {}, id {}", label, runningMs, push.partition, id);
     }
-    Threads.after(HUNG_MS, () -> check(push));
+    Threads.after(HUNG_MS, () -> check(push, task));
   }
 
   void remove(Push push) {
     if (running.remove(push) && hung.remove(push)) {
       pool.hung--;
     }
+  }
+
+  boolean isHung(Push push) {
+    return hung.contains(push);
   }
 
   /** Whether hung jobs, perhaps of other subscribers, fill every slot that this one could use. */
@@ -59,7 +64,7 @@ final class GivenUpJobs {
     return new HQueueException(Code.TIMEOUT, label + " cannot run jobs: every slot is held by a job that was given up and has not returned");
   }
 
-  private void check(Push push) {
+  private void check(Push push, String task) {
     synchronized (pool) {
       if (!running.contains(push)) {
         return;
@@ -67,10 +72,7 @@ final class GivenUpJobs {
       push.noteHung();
       hung.add(push);
       pool.hung++;
-      if (!isBlocked()) {
-        return;
-      }
     }
-    onBlocked.accept(blockedError());
+    onHung.accept(task);
   }
 }

@@ -14,6 +14,8 @@ public final class HQueue implements Queue {
   final String name;
   final Brokers brokers;
   final int retryForMs;
+  /** How long a named put, a cancellation or a creation waits on a silent connection. Only tasks limit it, because they repeat these. */
+  final int patienceMs;
   final long bufferBytes;
   final HQueueClient client;
   private final boolean ownsClient;
@@ -32,10 +34,15 @@ public final class HQueue implements Queue {
   }
 
   HQueue(HQueueClient client, String name, boolean ownsClient, int retryForMs) {
+    this(client, name, ownsClient, retryForMs, Silence.UNLIMITED);
+  }
+
+  HQueue(HQueueClient client, String name, boolean ownsClient, int retryForMs, int patienceMs) {
     this.client = client;
     this.name = name;
     this.ownsClient = ownsClient;
     this.retryForMs = retryForMs;
+    this.patienceMs = patienceMs;
     brokers = client.brokers;
     bufferBytes = client.bufferBytes;
   }
@@ -62,7 +69,7 @@ public final class HQueue implements Queue {
   public boolean cancel(String handle) throws HQueueException {
     Objects.requireNonNull(handle, "handle");
     try {
-      brokers.callAtMostOnce(retryForMs, "cancelDelayed",
+      brokers.callAtMostOnce(retryForMs, patienceMs, "cancelDelayed",
           out -> out.string(FieldIds.CANCEL_DELAYED_ARGS_QUEUE_NAME, name)
               .string(FieldIds.CANCEL_DELAYED_ARGS_HANDLE, handle),
           null);
@@ -80,7 +87,7 @@ public final class HQueue implements Queue {
   @Override
   public boolean cancelNamed(String putName, byte[] key) throws HQueueException {
     Objects.requireNonNull(putName, "name");
-    return brokers.callAtMostOnce(retryForMs, "cancelNamed",
+    return brokers.callAtMostOnce(retryForMs, patienceMs, "cancelNamed",
         out -> out.string(FieldIds.CANCEL_NAMED_ARGS_QUEUE_NAME, name)
             .string(FieldIds.CANCEL_NAMED_ARGS_NAME, putName)
             .binary(FieldIds.CANCEL_NAMED_ARGS_KEY, key == null ? new byte[0] : key),
@@ -183,7 +190,7 @@ public final class HQueue implements Queue {
   /** Returns false if the call fails with the expected code. */
   private boolean succeeds(String method, Encoder.Fields arguments, Code expected) throws HQueueException {
     try {
-      brokers.callAny(method, arguments, null);
+      brokers.tryInTurn(true, patienceMs, connection -> connection.call(method, arguments, null), value -> null);
       return true;
     } catch (HQueueException error) {
       if (error.getCode() != expected) {

@@ -10,6 +10,7 @@ public final class HQueueException extends IOException {
   private static final int NOT_OWNER = 1;
   private static final int NO_SESSION = 2;
   private static final int EARLIER_FAILED = 3;
+  private static final int NOT_STORED = 5;
 
   /** The broker's error codes, followed by the client's. More may be added. */
   public enum Code {
@@ -63,7 +64,7 @@ public final class HQueueException extends IOException {
 
   private final Code code;
   private boolean followsUncertainAttempt;
-  private boolean neverSent;
+  boolean hadNoEffect;
   private boolean foreign;
   private int reason;
 
@@ -110,7 +111,7 @@ public final class HQueueException extends IOException {
 
   static HQueueException bufferFull(long waitedMs) {
     HQueueException error = new HQueueException(Code.TIMEOUT, "the producer's buffer was full for " + waitedMs + " ms");
-    error.neverSent = true;
+    error.hadNoEffect = true;
     return error;
   }
 
@@ -132,11 +133,11 @@ public final class HQueueException extends IOException {
 
   /** Whether a failed put may have stored its messages all the same. An idempotency key makes it safe to repeat. */
   public boolean mayHaveTakenEffect() {
-    return followsUncertainAttempt || code == Code.FAILED || (isTransient() && !didNothing());
+    return followsUncertainAttempt || ((code == Code.FAILED || isTransient()) && !didNothing());
   }
 
   private boolean didNothing() {
-    return neverSent || code == Code.UNREACHABLE
+    return hadNoEffect || code == Code.UNREACHABLE || reason == NOT_STORED
         || (code == Code.OFFLINE && (reason == NOT_OWNER || reason == NO_SESSION))
         || (code == Code.BUSY && reason == EARLIER_FAILED);
   }
@@ -149,6 +150,11 @@ public final class HQueueException extends IOException {
   /** Whether another broker may do better. */
   boolean needsAnotherBroker() {
     return lacksSession() || isConnectionFailure();
+  }
+
+  /** Whether a reply did not arrive in time, perhaps to a call that had to precede this one. */
+  boolean isTimeout() {
+    return code == Code.TIMEOUT || (getCause() instanceof HQueueException && ((HQueueException) getCause()).isTimeout());
   }
 
   boolean lacksSession() {
@@ -176,8 +182,18 @@ public final class HQueueException extends IOException {
   HQueueException withMessage(String message) {
     HQueueException error = new HQueueException(code, message, this);
     error.followsUncertainAttempt = followsUncertainAttempt;
-    error.neverSent = neverSent;
+    error.hadNoEffect = hadNoEffect;
     error.reason = reason;
+    return error;
+  }
+
+  /** The same error, for a put that was never written. */
+  HQueueException withoutEffect() {
+    if (!mayHaveTakenEffect()) {
+      return this;
+    }
+    HQueueException error = withMessage(getMessage());
+    error.hadNoEffect = true;
     return error;
   }
 

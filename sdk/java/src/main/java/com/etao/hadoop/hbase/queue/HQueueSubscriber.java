@@ -50,12 +50,18 @@ public final class HQueueSubscriber implements AutoCloseable {
     this.queue = queue;
     subscription = settings.copy();
     label = "subscriber " + subscription.name + " of " + queue.name;
-    dispatcher = new Dispatcher(queue, subscription, handler, label, this::noteBlocked);
+    dispatcher = new Dispatcher(queue, subscription, handler, label, this::noteHung);
     attachments = new Attachments(queue, subscription, label, dispatcher);
   }
 
-  private void noteBlocked(HQueueException error) {
-    attachments.noteError(error);
+  private void noteHung(String task) {
+    if (dispatcher.givenUp.isBlocked()) {
+      attachments.noteError(dispatcher.givenUp.blockedError());
+    }
+    if (subscription.onHungJob != null && !stopping) {
+      subscription.onHungJob.accept(task);
+      beginStop("a job of task " + task + " hangs");
+    }
   }
 
   /**
@@ -210,7 +216,7 @@ public final class HQueueSubscriber implements AutoCloseable {
         if (Threads.nowMs() >= deadlineMs) {
           return false;
         }
-        dispatcher.finishExiting();
+        dispatcher.finishStuck();
         attachments.followJobs();
       }
       return attachments.awaitClosed(deadlineMs);

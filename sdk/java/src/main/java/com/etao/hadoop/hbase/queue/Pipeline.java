@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.concurrent.Future;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.BiConsumer;
+import java.util.function.Predicate;
 import org.apache.thrift.TException;
 import org.apache.thrift.protocol.TMessage;
 import org.apache.thrift.protocol.TProtocolException;
@@ -25,6 +26,7 @@ final class Pipeline {
   private final BiConsumer<PublishCall, HQueueException> onEnd;
   /** By sequence id, oldest first. Whoever removes a call ends it. */
   private final Map<Integer, PublishCall> inFlight = new LinkedHashMap<>();
+  private final Silence silence = new Silence(this::giveUp);
   private int lastId;
   private Future<?> timer;
   private boolean retired;
@@ -67,9 +69,9 @@ final class Pipeline {
         });
       }
     } catch (HQueueException error) {
-      fail(Long.MAX_VALUE, error);
+      fail(call -> true, error);
     } catch (RuntimeException | Error error) {
-      fail(Long.MAX_VALUE, HQueueException.unexpected(error));
+      fail(call -> true, HQueueException.unexpected(error));
       throw error;
     }
     return !frames.isEmpty();
@@ -81,6 +83,9 @@ final class Pipeline {
       PublishCall call = calls.remove();
       int id = ++lastId;
       call.deadlineMs = deadlineMs;
+      if (inFlight.isEmpty()) {
+        silence.restart(Silence.FIRST_PATIENCE_MS);
+      }
       inFlight.put(id, call);
       Encoder.Fields arguments = call.arguments();
       frames.add(out -> out.callHeader(PublishCall.METHOD, id).body(arguments));
@@ -95,6 +100,7 @@ final class Pipeline {
     retired = true;
     if (inFlight.isEmpty()) {
       connection.close();
+      silence.stop();
       if (timer != null) {
         timer.cancel(false);
       }
@@ -109,7 +115,7 @@ final class Pipeline {
       }
       retire();
     } catch (HQueueException | InterruptedException | RuntimeException | Error error) {
-      fail(Long.MAX_VALUE, HQueueException.of(error));
+      fail(call -> true, HQueueException.of(error));
     }
   }
 
@@ -139,6 +145,7 @@ final class Pipeline {
         retired |= error.getCode() == Code.UNAUTHENTICATED;
       }
       inFlight.remove(header.seqid);
+      silence.restart(inFlight.isEmpty() ? Silence.UNLIMITED : Silence.FIRST_PATIENCE_MS);
     }
     onEnd.accept(call, failure);
     return null;
@@ -156,7 +163,7 @@ final class Pipeline {
 
   private void expire() {
     if (firstDeadlineMs() <= Threads.nowMs()) {
-      fail(Threads.nowMs(), connection.timedOut(timeoutMs, null));
+      fail(call -> call.deadlineMs <= Threads.nowMs(), connection.timedOut(timeoutMs, null));
     }
     synchronized (this) {
       timer = null;
@@ -164,11 +171,15 @@ final class Pipeline {
     }
   }
 
-  /** Retires the pipeline, and fails the calls that are due by a time. The others can still get their replies. */
-  private void fail(long dueMs, HQueueException error) {
+  private void giveUp() {
+    fail(call -> call.canBeRepeatedIn(0), connection.timedOut(Silence.FIRST_PATIENCE_MS, null));
+  }
+
+  /** Retires the pipeline, and fails some calls. The others can still get their replies. */
+  private void fail(Predicate<PublishCall> isFailed, HQueueException error) {
     List<PublishCall> failed = new ArrayList<>();
     synchronized (this) {
-      inFlight.values().removeIf(call -> call.deadlineMs <= dueMs && failed.add(call));
+      inFlight.values().removeIf(call -> isFailed.test(call) && failed.add(call));
       retire();
     }
     failed.forEach(call -> onEnd.accept(call, error));

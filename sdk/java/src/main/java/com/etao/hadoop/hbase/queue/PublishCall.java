@@ -15,6 +15,8 @@ final class PublishCall {
   private final String queue;
   private final List<Batch> batches;
   private final Consumer<HQueueException> onEnd;
+  private final int silences;
+  private final long repeatUntilMs;
   private volatile List<Encoder.Fields> requests;
 
   /** {@code onEnd} gets the failure of the whole call, or null if each batch has its outcome. */
@@ -24,6 +26,8 @@ final class PublishCall {
     this.batches = batches;
     this.onEnd = onEnd;
     this.bytes = bytes;
+    silences = batches.stream().mapToInt(batch -> batch.silences).max().orElse(0);
+    repeatUntilMs = batches.stream().mapToLong(batch -> batch.deadlineMs).min().orElse(0);
   }
 
   static Encoder.Fields arguments(String queue, List<Encoder.Fields> requests) {
@@ -36,17 +40,23 @@ final class PublishCall {
   }
 
   Void readOutcomes(Decoder in) throws TException {
-    return Batch.readOutcomes(in, batches);
+    return PublishRequest.readOutcomes(in, batches);
   }
 
   /** The outcome which says that the broker has no metadata session, or null. */
   HQueueException sessionError() {
-    for (Batch batch : batches) {
-      if (batch.error != null && batch.error.lacksSession()) {
-        return batch.error;
-      }
-    }
-    return null;
+    return PublishRequest.sessionError(batches);
+  }
+
+  /** How long the call waits on a silent connection, from now. */
+  int patienceMs() {
+    int patienceMs = Silence.patienceMs(silences);
+    return canBeRepeatedIn(patienceMs) ? patienceMs : Silence.UNLIMITED;
+  }
+
+  /** A call that has no time left for a repeat does better to wait for its reply. */
+  boolean canBeRepeatedIn(long ms) {
+    return Threads.nowMs() + ms < repeatUntilMs;
   }
 
   void end(HQueueException failure) {

@@ -135,7 +135,8 @@ final class Publisher {
       }
       guarded(() -> conclude(owner, batches));
     };
-    if (queue.client.uplinks.servesManyQueues() && link.canShare(bytes)) {
+    // A repeat after silence needs more patience than a shared connection has.
+    if (queue.client.uplinks.servesManyQueues() && link.canShare(bytes) && batches.stream().allMatch(batch -> batch.silences == 0)) {
       link.share(new PublishCall(queue.name, requests, batches, bytes, failure -> finishShared(owner, batches, finish, failure)));
     } else {
       PublishCall call = new PublishCall(queue.name, requests, batches, bytes, finish);
@@ -200,6 +201,7 @@ final class Publisher {
     } else if (batch.error.isTransient() && leftMs > 0) {
       LOG.debug("retrying a put to {} partition {}: {}", queue.name, batch.partition, batch.error.getMessage());
       batch.mayBeStored |= batch.error.mayHaveTakenEffect();
+      batch.silences += batch.error.isTimeout() ? 1 : 0;
       Threads.after(Math.min(leftMs, Threads.backoffMs(lane.failures++)), () -> guarded(() -> {
         if (unsettled.contains(batch)) {
           makeReady(lane);

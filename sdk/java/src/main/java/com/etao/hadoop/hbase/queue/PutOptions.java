@@ -24,9 +24,9 @@ public final class PutOptions {
   }
 
   private Short partition;
-  private byte[] idempotencyKey;
-  private long delayMs;
-  private long deliverAtMs;
+  byte[] idempotencyKey;
+  long delayMs;
+  long deliverAtMs;
   private boolean hasTime;
   /** Null unless one of its options is set. */
   private Naming naming;
@@ -37,7 +37,10 @@ public final class PutOptions {
     return this;
   }
 
-  /** A put that repeats this key within the queue's deduplication window stores nothing, and returns the first result. */
+  /**
+   * A put that repeats this key within the queue's deduplication window stores nothing, and returns the first result. The SDK itself repeats
+   * the put if its connection is silent.
+   */
   public PutOptions setIdempotencyKey(String key) {
     idempotencyKey = nonEmpty(key, "idempotency key").getBytes(UTF_8);
     return this;
@@ -125,7 +128,7 @@ public final class PutOptions {
         .binary(FieldIds.PUBLISH_REQUEST_KEY, key)
         .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
         .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, isDueNow ? SHORTEST_NAMED_DELAY_MS : delayMs);
-    return queue.brokers.callAtMostOnce(queue.retryForMs, "publishNamed",
+    return queue.brokers.callAtMostOnce(queue.retryForMs, queue.patienceMs, "publishNamed",
         out -> out.string(FieldIds.PUBLISH_NAMED_ARGS_QUEUE_NAME, queue.name)
             .struct(FieldIds.PUBLISH_NAMED_ARGS_REQUEST, request)
             .struct(FieldIds.PUBLISH_NAMED_ARGS_NAMING, naming::write),
@@ -152,10 +155,8 @@ public final class PutOptions {
         .binary(FieldIds.PUBLISH_REQUEST_IDEMPOTENCY_KEY, idempotencyKey)
         .i64(FieldIds.PUBLISH_REQUEST_DELIVER_AT_MS, deliverAtMs)
         .i64(FieldIds.PUBLISH_REQUEST_DELAY_MS, delayMs);
-    return brokers.call("publish",
-        out -> out.string(FieldIds.PUBLISH_ARGS_QUEUE_NAME, queue)
-            .struct(FieldIds.PUBLISH_ARGS_REQUEST, request),
-        PutResult::read);
+    Encoder.Fields arguments = out -> out.string(FieldIds.PUBLISH_ARGS_QUEUE_NAME, queue).struct(FieldIds.PUBLISH_ARGS_REQUEST, request);
+    return idempotencyKey == null ? brokers.call("publish", arguments, PutResult::read) : brokers.callIdempotent("publish", arguments, PutResult::read);
   }
 
   private static byte[] commonKey(List<Message> messages) throws HQueueException {

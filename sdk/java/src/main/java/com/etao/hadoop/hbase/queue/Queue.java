@@ -13,7 +13,7 @@ import java.util.Map;
  * interface, which may gain methods.
  */
 public interface Queue extends Closeable {
-  /** Stores a message in the partition of its key, or in a random one. It is durable when this returns. Only named puts are retried. */
+  /** Stores a message in the partition of its key, or in a random one. It is durable when this returns. It is not retried. */
   default PutResult put(Message message) throws HQueueException {
     return put(message, new PutOptions());
   }

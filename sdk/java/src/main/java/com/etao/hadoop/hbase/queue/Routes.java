@@ -18,9 +18,9 @@ final class Routes implements AutoCloseable {
   private static final long REFRESH_MS = 250;
   private static final long RELINK_MS = 5000;
   /** Messages without a key avoid an owner for this long after a failure. */
-  private static final long AVOID_MS = 5000;
+  static final long AVOID_MS = 5000;
   /** How long the partition count in a reply is used for keys, and how long a key waits for a new one. */
-  private static final long COUNT_MS = 1000;
+  static final long COUNT_MS = 1000;
   private static final long RECOUNT_TIMEOUT_MS = 3000;
   private static final long WARN_MS = 300_000;
 
@@ -55,7 +55,7 @@ final class Routes implements AutoCloseable {
 
   /** Fails if the broker is too old or the caller may not produce. */
   private void probe(Brokers brokers) throws HQueueException {
-    brokers.callAny(PublishCall.METHOD, PublishCall.arguments(queue.name, Collections.emptyList()), null);
+    brokers.lookUp(connection -> connection.call(PublishCall.METHOD, PublishCall.arguments(queue.name, Collections.emptyList()), null));
   }
 
   /** Asks a broker if the count is old: an idle producer gets no replies, so it would not notice added partitions. */
@@ -206,7 +206,7 @@ final class Routes implements AutoCloseable {
   }
 
   private void locate() throws HQueueException {
-    queue.brokers.askAny(connection -> {
+    queue.brokers.lookUp(connection -> {
       setOwners(Brokers.owners(connection, queue.name), wantsLinks ? Identity.of(connection, queue.name) : Identity.UNKNOWN);
       return null;
     });

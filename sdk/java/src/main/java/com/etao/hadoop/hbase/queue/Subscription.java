@@ -13,6 +13,7 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
 import org.apache.thrift.TException;
 
 /** What a subscriber or pull consumer reads, and how. Later changes do not affect one that has been created. */
@@ -27,6 +28,8 @@ public final class Subscription {
   int drainTimeoutMs = 30_000;
   /** Null outside the task layer. */
   Map<String, TaskPolicy> tasks;
+  /** Null unless a hung job stops the subscriber. */
+  Consumer<String> onHungJob;
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
   private final Map<String, byte[]> options = new TreeMap<>();
   private String start;
@@ -119,6 +122,17 @@ public final class Subscription {
     return this;
   }
 
+  /**
+   * Stops the subscriber when a job hangs, after passing its task to a callback that must not block. It is public only because the task layer
+   * is another package.
+   *
+   * @hidden
+   */
+  public Subscription stopOnHungJob(Consumer<String> callback) {
+    onHungJob = callback;
+    return this;
+  }
+
   Subscription copy() {
     Subscription copy = new Subscription(name).setStart(start).setConcurrency(concurrency).setExecutor(executor);
     copy.concurrencyIsDefault = concurrencyIsDefault;
@@ -126,6 +140,7 @@ public final class Subscription {
     copy.topics.addAll(topics);
     copy.filter = filter;
     copy.tasks = tasks;
+    copy.onHungJob = onHungJob;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
     copy.options.putAll(options);

@@ -101,7 +101,7 @@ final class Uplink implements AutoCloseable {
   private void sendOnNew(List<Pipeline> pipelines, Deque<PublishCall> calls) throws HQueueException {
     Connection connection = brokers.take();
     try {
-      int capacity = connection.call("reorderReplies", out -> { }, Decoder::i32);
+      int capacity = connection.withPatience(calls.getFirst().patienceMs(), same -> same.call("reorderReplies", out -> { }, Decoder::i32));
       Pipeline pipeline = new Pipeline(connection, capacity, brokers.dialer.timeoutMs, (call, error) -> ended(connection.address, call, error));
       pipelines.add(pipeline);
       pipeline.send(calls);

@@ -35,13 +35,14 @@ class ManualTest {
     Path test = Files.writeString(directory.resolve("OrdersTest.java"), blocks.remove(blocks.size() - 1));
     String imports = blocks.remove(0);
     Path mail = Files.writeString(directory.resolve("Mail.java"), blocks.remove(0));
-    blocks.removeIf(block -> block.startsWith("@Configuration"));
+    Path signUps = Files.writeString(directory.resolve("SignUps.java"), imports + blocks.stream().filter(block -> block.startsWith("class SignUps")).findAny().get());
+    blocks.removeIf(block -> block.startsWith("@Configuration") || block.startsWith("class SignUps"));
     Path source = Files.writeString(directory.resolve("Manual.java"), imports
         + "public class Manual { public static void statements() throws Exception {\n" + String.join("", blocks) + "}\n"
         + "public static void test() throws Exception { OrdersTest test = new OrdersTest();"
         + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } } }");
     assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString(), test.toString(),
-        mail.toString()));
+        mail.toString(), signUps.toString()));
     broker.run(blocks("sh").get(0).trim().substring("hqueue ".length()).split(" "));
     ByteArrayOutputStream printed = new ByteArrayOutputStream();
     PrintStream standard = System.out;
@@ -56,7 +57,7 @@ class ManualTest {
     }
     for (String line : List.of("stored as ", "cancelled true true", "billing order 18, attempt 1", "reporting order 18", "found order 18",
         "fetched order 18", "ACTIVE with a lag of 0", "the job is stored", "reminder cancelled: true", "mailing a@example.com, attempt 1",
-        "recorded c@example.com", "mailing d@example.com")) {
+        "enqueued 2", "duplicate: false", "recorded c@example.com", "mailing d@example.com")) {
       assertTrue(printed.toString().contains(line), printed.toString());
     }
   }

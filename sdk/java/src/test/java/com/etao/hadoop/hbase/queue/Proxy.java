@@ -7,6 +7,7 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.net.SocketException;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -32,6 +33,8 @@ final class Proxy implements AutoCloseable {
   /** The connections on which each method has been called, outside of channels. */
   private final Map<String, Set<Socket>> callers = new ConcurrentHashMap<>();
   volatile boolean dropsReplies;
+  /** The next call of a method that starts with this sets {@link #dropsReplies}. */
+  volatile String dropsRepliesFrom;
   /** The broker does not know these methods. */
   volatile Set<String> hidden = Set.of();
   /** Requests that contain this text wait for {@link #release}, while later ones pass. */
@@ -81,7 +84,11 @@ final class Proxy implements AutoCloseable {
   synchronized void release() throws Exception {
     holds = null;
     for (Fixtures.Action send : held) {
-      send.run();
+      try {
+        send.run();
+      } catch (SocketException closed) {
+        // The client has left the silent connection, and repeats the request on another.
+      }
     }
     held.clear();
   }
@@ -95,6 +102,11 @@ final class Proxy implements AutoCloseable {
         if (length > 8 && frame.getInt() == CALL_HEADER) {
           String method = new String(frame.array(), 12, frame.getInt(), StandardCharsets.UTF_8);
           callers.computeIfAbsent(method, absent -> ConcurrentHashMap.newKeySet()).add(from);
+          String trigger = dropsRepliesFrom;
+          if (trigger != null && method.startsWith(trigger)) {
+            dropsRepliesFrom = null;
+            dropsReplies = true;
+          }
           Integer reason = busyReasons.poll();
           if (reason != null) {
             replyBusy(from, method, frame.getInt(12 + method.length()), reason);

@@ -19,6 +19,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -35,6 +36,7 @@ class SharingTest {
   private final List<HQueueSubscriber> subscribers = new ArrayList<>();
   private final Set<String> seen = ConcurrentHashMap.newKeySet();
   private final CompletableFuture<Void> unblocked = new CompletableFuture<>();
+  private long openedMs;
   private String prefix;
   private Proxy proxy;
   private HQueueBuilder builder;
@@ -76,6 +78,7 @@ class SharingTest {
         }
       }));
     }
+    openedMs = Threads.nowMs();
   }
 
   /** Passes a value through each queue from an index on, and waits for the acknowledgements. */
@@ -92,8 +95,18 @@ class SharingTest {
     return drain(client.queue(names.get(index)).getQueueScanner(new Scan()));
   }
 
+  /** A silent connection is replaced, so only a test without a stall can count connections exactly. */
+  private boolean mayHaveStalled() {
+    return Threads.nowMs() - openedMs >= Silence.FIRST_PATIENCE_MS;
+  }
+
+  private void assertPipelines(int count) {
+    int opened = proxy.connectionsThatCalled("reorderReplies");
+    assertTrue(opened == count || (opened > count && mayHaveStalled()), opened + " pipelines");
+  }
+
   private void assertSharedConnections(int count) {
-    assertEquals(count, proxy.connectionsThatCalled("reorderReplies"));
+    assertPipelines(count);
     assertEquals(count, proxy.connectionsThatCalled("openChannels"));
   }
 
@@ -102,7 +115,7 @@ class SharingTest {
     open(16);
     passFrom(0, "a");
     assertSharedConnections(1);
-    assertTrue(proxy.openConnections() <= 4, "one each for puts, channels, the first subscriber and other calls");
+    assertTrue(proxy.openConnections() <= 4 || mayHaveStalled(), "one each for puts, channels, the first subscriber and other calls");
     passFrom(15, "large".repeat(100_000));
   }
 
@@ -140,7 +153,7 @@ class SharingTest {
     producers.get(3).send(message("lost"));
     failure(Code.NOT_FOUND, producers.get(3)::flush);
     passFrom(4, "a");
-    assertEquals(1, proxy.connectionsThatCalled("reorderReplies"));
+    assertPipelines(1);
     for (int other : new int[] {1, 4, 5}) {
       assertNull(subscribers.get(other).getLastError());
     }
@@ -163,7 +176,7 @@ class SharingTest {
     open(3);
     CompletableFuture<PutResult> stalled = producers.get(0).send(message("stalled"));
     stalled.thenRun(unblocked::join);
-    await(() -> proxy.heldRequests() == 1);
+    await(() -> proxy.heldRequests() >= 1);
     passFrom(1, "a");
     assertFalse(stalled.isDone());
     proxy.release();
@@ -171,6 +184,21 @@ class SharingTest {
     assertEquals(stalled.get().getId(), stored(0).get(0).getId());
     assertEquals(producers.get(1).send(message("b")).thenApply(PutResult::getId).get(), stored(1).get(1).getId());
     assertSharedConnections(1);
+  }
+
+  @Test
+  void repeatablePutsLeaveASilentConnection() throws Exception {
+    builder.timeout(Duration.ofHours(1));
+    open(2);
+    proxy.holds = "silent";
+    CompletableFuture<PutResult> shared = producers.get(0).send(message("silent"));
+    PutOptions once = new PutOptions().setIdempotencyKey("once");
+    Future<PutResult> alone = TaskFixtures.inBackground(() -> client.queue(names.get(1)).put(message("silent"), once));
+    await(() -> proxy.heldRequests() >= 2);
+    proxy.holds = null;
+    shared.get();
+    alone.get();
+    assertEquals(List.of("silent", "silent"), List.of(values(stored(0)), values(stored(1))));
   }
 
   @Test

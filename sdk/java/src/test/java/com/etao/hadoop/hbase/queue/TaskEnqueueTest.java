@@ -8,11 +8,13 @@ import static com.etao.hadoop.hbase.queue.Fixtures.values;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
+import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
 import com.etao.hadoop.hbase.queue.tasks.Job;
 import com.etao.hadoop.hbase.queue.tasks.JobOptions;
 import com.etao.hadoop.hbase.queue.tasks.Task;
@@ -20,6 +22,7 @@ import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import java.util.stream.Collectors;
@@ -65,9 +68,9 @@ class TaskEnqueueTest {
   }
 
   /** Cuts the connection once the call has taken effect, and before its reply has arrived. */
-  private <T> FutureTask<T> losingTheReply(Callable<T> call, Callable<Boolean> hasTakenEffect) throws Exception {
+  private <T> FutureTask<T> losingTheReply(String method, Callable<T> call, Callable<Boolean> hasTakenEffect) throws Exception {
     client.queue(name).createIfMissing(1, Duration.ofHours(1));
-    proxy.dropsReplies = true;
+    proxy.dropsRepliesFrom = method;
     FutureTask<T> result = TaskFixtures.inBackground(call);
     await(hasTakenEffect);
     proxy.cut();
@@ -101,25 +104,55 @@ class TaskEnqueueTest {
 
   @Test
   void aLostReplyStoresOneJob() throws Exception {
-    Job job = losingTheReply(() -> mail.enqueue(Mail.to("a")), () -> !stored().isEmpty()).get();
+    Job job = losingTheReply("publish", () -> mail.enqueue(Mail.to("a")), () -> !stored().isEmpty()).get();
     assertEquals(List.of(job.getReceipt().getId()), stored().stream().map(Message::getId).collect(Collectors.toList()));
   }
 
   @Test
   void aReminderAndItsCancellationAreRepeated() throws Exception {
     JobOptions later = new JobOptions().setName("trial").setDelay(Duration.ofHours(1));
-    Job job = losingTheReply(() -> mail.enqueue(Mail.to("a"), later), () -> isPending("trial")).get();
+    Job job = losingTheReply("publish", () -> mail.enqueue(Mail.to("a"), later), () -> isPending("trial")).get();
     assertTrue(isPending(job.getReceipt().getHandle()));
     assertEquals(1, BROKER.run("delayed", "list", name).lines().count());
-    assertFalse(losingTheReply(() -> tasks.cancel("trial"), () -> !isPending("trial")).get());
+    assertFalse(losingTheReply("cancelNamed", () -> tasks.cancel("trial"), () -> !isPending("trial")).get());
   }
 
   @Test
   void aNamedJobThatMayHaveRunIsNotRepeated() throws Exception {
     JobOptions now = new JobOptions().setName("index");
-    FutureTask<Job> job = losingTheReply(() -> mail.enqueue(Mail.to("a"), now), () -> !stored().isEmpty());
+    FutureTask<Job> job = losingTheReply("publish", () -> mail.enqueue(Mail.to("a"), now), () -> !stored().isEmpty());
     assertTrue(failure(Code.CONNECTION_LOST, job::get).mayHaveTakenEffect());
     assertEquals(1, stored().size());
+  }
+
+  @Test
+  void anInterruptedEnqueueLeavesItsBatch() throws Exception {
+    // Without retries, the first enqueue waits on its silent connection, and the others behind it.
+    client.queue(name).createIfMissing(1, Duration.ofHours(1));
+    mail.enqueue(Mail.to("a"));
+    Task<Mail> once = TaskFixtures.builder(name).client(client).retryFor(Duration.ZERO).build().define("mail", Mail.class);
+    proxy.holds = "publish";
+    FutureTask<Job> first = TaskFixtures.inBackground(() -> once.enqueue(Mail.to("b")));
+    await(() -> proxy.heldRequests() > 0);
+    FutureTask<Job> second = TaskFixtures.inBackground(() -> once.enqueue(Mail.to("c")));
+    Thread.currentThread().interrupt();
+    assertFalse(failure(Code.INTERRUPTED, () -> once.enqueue(Mail.to("interrupted"))).mayHaveTakenEffect());
+    EnqueueManyException many = assertThrows(EnqueueManyException.class, () -> tasks.enqueueMany(List.of(mail.job(Mail.to("interrupted")))));
+    assertEquals(Code.INTERRUPTED, many.getFailures().get(0).getError().getCode());
+    assertTrue(Thread.interrupted());
+    proxy.release();
+    first.get();
+    second.get();
+    assertEquals(3, stored().size());
+  }
+
+  @Test
+  void aBrokerWithoutPublishManyGetsOneRequestAtATime() throws Exception {
+    proxy.hidden = Set.of(PublishCall.METHOD);
+    List<Job> jobs = List.of(mail.job(Mail.to("a")), mail.job(Mail.to("b"), new JobOptions().setDelay(Duration.ofHours(1))));
+    assertEquals(2, tasks.enqueueMany(jobs));
+    assertEquals(jobs.get(0).getReceipt().getId(), stored().get(0).getId());
+    assertTrue(isPending(jobs.get(1).getReceipt().getHandle()));
   }
 
   @Test

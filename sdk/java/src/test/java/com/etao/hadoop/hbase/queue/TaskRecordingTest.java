@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
+import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
 import com.etao.hadoop.hbase.queue.tasks.Job;
 import com.etao.hadoop.hbase.queue.tasks.JobOptions;
 import com.etao.hadoop.hbase.queue.tasks.JsonCodec;
@@ -12,14 +13,29 @@ import com.etao.hadoop.hbase.queue.tasks.Recording;
 import com.etao.hadoop.hbase.queue.tasks.Task;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.tasks.Worker;
+import java.math.BigDecimal;
+import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class TaskRecordingTest {
+  static final class Values {
+    public Object untyped;
+    public double typed = Double.NaN;
+
+    static Values of(Object untyped) {
+      Values values = new Values();
+      values.untyped = untyped;
+      return values;
+    }
+  }
+
   private final Tasks tasks = TaskFixtures.builder("jobs").build();
   private final Task<Mail> mail = tasks.define("mail", Mail.class);
   private final Recording recording = tasks.record();
@@ -40,6 +56,36 @@ class TaskRecordingTest {
     assertThrows(IllegalStateException.class, tasks::record);
     recording.close();
     assertEquals(List.of(), tasks.record().getJobs());
+  }
+
+  @Test
+  void recordsManyJobsUntilTheIterableFails() {
+    Connection unusable = (Connection) java.lang.reflect.Proxy.newProxyInstance(getClass().getClassLoader(), new Class<?>[] {Connection.class},
+        (proxy, method, arguments) -> null);
+    Stream<Job> jobs = Stream.of(new JobOptions().setIdempotencyKey("once"), new JobOptions().setTransaction(unusable), new JobOptions().setCron("@daily"))
+        .map(options -> mail.job(Mail.to("a"), options));
+    EnqueueManyException error = assertThrows(EnqueueManyException.class, () -> tasks.enqueueMany(jobs::iterator));
+    assertEquals(List.of(2L, List.of(), IllegalArgumentException.class), List.of(error.getTaken(), error.getFailures(), error.getCause().getClass()));
+    assertEquals(2, recording.getJobs().size());
+    assertEquals("once", recording.getJobs().get(0).getIdempotencyKey());
+  }
+
+  @Test
+  void anArgumentArrivesUnchangedOrIsRefused() throws Exception {
+    Task<Values> task = tasks.define("values", Values.class);
+    List<Object> exact = List.of(9007199254740993L, 0.1 + 0.2, "NaN", "\ud83d\ude00", "\\ud800");
+    task.enqueue(Values.of(exact));
+    assertEquals(exact, recording.getArguments(task).get(0).untyped);
+    for (Object changed : List.of(Double.NaN, Map.of("a", Float.NEGATIVE_INFINITY), "\ud800", "a\udc00", new BigDecimal("0.12345678901234567890"))) {
+      assertThrows(IllegalArgumentException.class, () -> task.enqueue(Values.of(changed)), changed.toString());
+    }
+  }
+
+  @Test
+  void anIdempotentJobHasSortedMembers() {
+    Values values = Values.of(List.of(2, Map.of("c", Map.of(), "b", "\",}", "a", List.of()), 1));
+    Job job = tasks.define("values", Values.class).job(values, new JobOptions().setIdempotencyKey("once"));
+    assertEquals("{\"typed\":\"NaN\",\"untyped\":[2,{\"a\":[],\"b\":\"\\\",}\",\"c\":{}},1]}", job.getMessage().getText());
   }
 
   @Test

@@ -1,19 +1,27 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.etao.hadoop.hbase.queue.Explanation;
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.JobPut;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
 import com.etao.hadoop.hbase.queue.PutResult;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Map;
 import java.util.UUID;
 
-/** A job that has been enqueued or {@link Tasks#record recorded}. An option that was not set is null. */
+/** One call of a task, from {@link Task#enqueue} or {@link Task#job}. An option that was not set is null. */
 public final class Job {
   /** Tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ. */
   private static final String INVENTED_KEY_PREFIX = "hq-any-";
+  /** Every SDK derives the same key from an idempotency key. */
+  private static final int DIGEST_BYTES = 16;
 
   final Task<?> task;
   final JobOptions options;
@@ -27,14 +35,35 @@ public final class Job {
     options.check();
     if (options.name != null) {
       key = Limits.keyOfNamed(options.name, options.key);
+    } else if (options.key != null) {
+      key = options.key;
     } else {
-      key = options.key != null ? options.key : INVENTED_KEY_PREFIX + UUID.randomUUID();
+      key = INVENTED_KEY_PREFIX + (options.idempotencyKey == null ? UUID.randomUUID() : digest(options.idempotencyKey));
     }
-    Message built = new Message(task.getName(), json);
+    Message built = new Message(task.getName(), options.idempotencyKey == null ? json : JsonTokens.sortMembers(json));
     for (Map.Entry<String, String> header : options.headers.entrySet()) {
       built = built.withHeader(header.getKey(), header.getValue());
     }
     message = built.withKey(key);
+  }
+
+  private static String digest(String text) {
+    byte[] hash;
+    try {
+      hash = MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
+    } catch (NoSuchAlgorithmException error) {
+      throw new IllegalStateException("every JVM must have SHA-256", error);
+    }
+    StringBuilder hex = new StringBuilder();
+    for (int index = 0; index < DIGEST_BYTES; index++) {
+      hex.append(Character.forDigit((hash[index] >> 4) & 0xf, 16));
+      hex.append(Character.forDigit(hash[index] & 0xf, 16));
+    }
+    return hex.toString();
+  }
+
+  JobPut toPut() {
+    return new JobPut(message, options.toPutOptions(), options.key == null && options.idempotencyKey == null);
   }
 
   /** The name of its task. */
@@ -47,7 +76,7 @@ public final class Job {
     return message;
   }
 
-  /** The key that was given, or else the job's name, or else a random one that starts with {@code hq-any-}. */
+  /** The key that was given, or else the job's name, or else an invented one that starts with {@code hq-any-}. */
   public String getKey() {
     return key;
   }
@@ -80,9 +109,17 @@ public final class Job {
     return options.every;
   }
 
+  public String getIdempotencyKey() {
+    return options.idempotencyKey;
+  }
+
+  public Connection getTransaction() {
+    return options.transaction;
+  }
+
   /**
-   * The broker's answer, with the id or handle. Null for a recorded job. If a reply was lost, {@code isDuplicate} and {@code isReplaced}
-   * may refer to an earlier try of the same enqueue.
+   * The broker's answer, with the id or handle. Null for a job that is recorded, in a transaction or not yet enqueued. If a reply was lost,
+   * {@code isDuplicate} and {@code isReplaced} may refer to an earlier try of the same enqueue.
    */
   public PutResult getReceipt() {
     return receipt;
@@ -95,7 +132,7 @@ public final class Job {
   /** Asks the broker what has happened to the job. It needs the monitor or consume grant. */
   public Explanation explain() throws HQueueException {
     if (receipt == null) {
-      throw new IllegalStateException("a recorded job cannot be explained");
+      throw new IllegalStateException("a job that is recorded, in a transaction or not yet enqueued cannot be explained");
     }
     return task.tasks.queue.open().explain(receipt);
   }

@@ -4,6 +4,7 @@ import static com.etao.hadoop.hbase.queue.tasks.Limits.require;
 
 import com.etao.hadoop.hbase.queue.PutOptions;
 import com.etao.hadoop.hbase.queue.PutOptions.IfPending;
+import java.sql.Connection;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.LinkedHashMap;
@@ -23,6 +24,8 @@ public final class JobOptions {
   String cron;
   String timeZone;
   Duration every;
+  String idempotencyKey;
+  Connection transaction;
   final Map<String, String> headers = new LinkedHashMap<>();
 
   /**
@@ -88,6 +91,24 @@ public final class JobOptions {
     return this;
   }
 
+  /**
+   * An enqueue that repeats this key within the queue's deduplication window stores nothing, and its receipt is a duplicate. It must have the
+   * same argument and options. The key has 1 to 255 bytes, and excludes a name, a schedule and a transaction.
+   */
+  public JobOptions setIdempotencyKey(String key) {
+    idempotencyKey = Limits.checkIdempotencyKey(key);
+    return this;
+  }
+
+  /**
+   * Puts the job into the outbox of this PostgreSQL connection instead of calling a broker, so that it runs only if the caller commits.
+   * It excludes a name and a schedule. If the database fails, the cause of the enqueue's error is the {@code SQLException}.
+   */
+  public JobOptions setTransaction(Connection connection) {
+    transaction = Objects.requireNonNull(connection, "connection");
+    return this;
+  }
+
   boolean isSchedule() {
     return cron != null || every != null;
   }
@@ -98,6 +119,9 @@ public final class JobOptions {
 
   /** Refuses options that do not fit together. */
   void check() {
+    boolean isNamed = name != null || isSchedule();
+    require(idempotencyKey == null || (!isNamed && transaction == null), "an idempotency key excludes a name, a schedule and a transaction");
+    require(transaction == null || !isNamed, "a transaction excludes a name and a schedule");
     require(delay == null || deliverAt == null, "a delay and a time cannot be combined");
     require(cron == null || every == null, "a cron expression and an interval cannot be combined");
     require(timeZone == null || cron != null, "a time zone needs a cron expression");
@@ -114,6 +138,8 @@ public final class JobOptions {
     copy.cron = cron;
     copy.timeZone = timeZone;
     copy.every = every;
+    copy.idempotencyKey = idempotencyKey;
+    copy.transaction = transaction;
     copy.headers.putAll(headers);
     return copy;
   }
@@ -121,6 +147,7 @@ public final class JobOptions {
   PutOptions toPutOptions() {
     PutOptions put = new PutOptions();
     ifSet(name, put::setName);
+    ifSet(idempotencyKey, put::setIdempotencyKey);
     ifSet(ifPending, put::setIfPending);
     ifSet(delay, put::setDelay);
     ifSet(deliverAt, put::setDeliverAt);

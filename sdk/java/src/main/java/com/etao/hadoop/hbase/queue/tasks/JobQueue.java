@@ -3,19 +3,21 @@ package com.etao.hadoop.hbase.queue.tasks;
 import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.JobSender;
 import com.etao.hadoop.hbase.queue.PutOptions;
 import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.Queue;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.UUID;
 
 /** The queue that holds the jobs. It connects on first use, creates the queue if it is missing, and retries. Thread-safe. */
 final class JobQueue {
   /** A try can take this long to reach the broker. It is the client's default timeout for a call. */
   private static final Duration CALL_TIME = Duration.ofSeconds(30);
-  /** How long a queue remembers an idempotency key by default. */
-  private static final Duration DEDUP_WINDOW = Duration.ofMinutes(2);
+
+  interface Call<T> {
+    T make() throws HQueueException;
+  }
 
   final String name;
   private final int partitions;
@@ -23,6 +25,7 @@ final class JobQueue {
   private final Duration retryFor;
   private final boolean ownsClient;
   private HQueueClient client;
+  private JobSender sender;
   private boolean closed;
 
   JobQueue(TasksBuilder settings) {
@@ -35,7 +38,11 @@ final class JobQueue {
   }
 
   /** The handle does not retry, so that the callers alone decide for how long. */
-  synchronized Queue open() throws HQueueException {
+  Queue open() throws HQueueException {
+    return sender().open(Retries.UNLIMITED_PATIENCE);
+  }
+
+  synchronized JobSender sender() throws HQueueException {
     if (client == null) {
       client = HQueueClient.builder().fromEnvironment().buildClient();
       if (closed) {
@@ -43,22 +50,24 @@ final class JobQueue {
         client.close();
       }
     }
-    return client.queue(name, Duration.ZERO);
+    if (sender == null) {
+      sender = new JobSender(client, name, partitions, ttl, retryFor);
+    }
+    return sender;
   }
 
   PutResult put(Job job) throws HQueueException {
-    PutOptions options = job.options.toPutOptions();
     if (job.getName() == null) {
-      options.setIdempotencyKey(UUID.randomUUID().toString());
+      return sender().send(job.toPut());
     }
-    return Retries.call(retryFor, safeToRepeatFor(job), () -> creatingIfMissing(() -> open().put(job.getMessage(), options)));
+    PutOptions options = job.options.toPutOptions();
+    return Retries.call(sender(), retryFor, safeToRepeatFor(job),
+        patienceMs -> creatingIfMissing(patienceMs, () -> sender().open(patienceMs).put(job.getMessage(), options)));
   }
 
-  /** A repeat is recognized by its idempotency key, or by its name until the first try is released. A schedule keeps its name. */
+  /** A repeat is recognized by its name until the first try is released. A schedule keeps its name. */
   private Duration safeToRepeatFor(Job job) {
-    if (job.getName() == null) {
-      return DEDUP_WINDOW.minus(CALL_TIME);
-    } else if (job.options.isSchedule()) {
+    if (job.options.isSchedule()) {
       return Limits.MAX_DELAY;
     } else if (!job.options.hasTime()) {
       return Duration.ZERO;
@@ -68,9 +77,9 @@ final class JobQueue {
   }
 
   boolean cancel(String jobName, String key) throws HQueueException {
-    return Retries.call(retryFor, retryFor, () -> {
+    return Retries.call(sender(), retryFor, Limits.MAX_DELAY, patienceMs -> {
       try {
-        return open().cancelNamed(jobName, key);
+        return sender().open(patienceMs).cancelNamed(jobName, key);
       } catch (HQueueException error) {
         // Nothing is pending in a queue that the first enqueue has yet to create.
         if (error.getCode() != Code.NOT_FOUND) {
@@ -82,28 +91,20 @@ final class JobQueue {
   }
 
   /** Trying the call first costs nothing, and needs no further grant, if the queue exists. */
-  <T> T creatingIfMissing(Retries.Call<T> call) throws HQueueException {
+  <T> T creatingIfMissing(Call<T> call) throws HQueueException {
+    return creatingIfMissing(Retries.UNLIMITED_PATIENCE, call);
+  }
+
+  private <T> T creatingIfMissing(int patienceMs, Call<T> call) throws HQueueException {
     try {
       return call.make();
     } catch (HQueueException missing) {
       if (missing.getCode() != Code.NOT_FOUND) {
         throw missing;
       }
-      create(missing);
+      sender().createQueue(missing, patienceMs);
     }
     return call.make();
-  }
-
-  private void create(HQueueException missing) throws HQueueException {
-    try {
-      open().createIfMissing(partitions, ttl);
-    } catch (HQueueException error) {
-      if (error.getCode() != Code.FORBIDDEN) {
-        throw error;
-      }
-      missing.addSuppressed(error);
-      throw missing;
-    }
   }
 
   void close() throws HQueueException {

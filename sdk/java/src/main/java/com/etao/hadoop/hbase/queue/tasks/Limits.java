@@ -19,6 +19,12 @@ final class Limits {
     return name;
   }
 
+  static String checkIdempotencyKey(String key) {
+    require(!key.isEmpty() && key.getBytes(UTF_8).length <= MAX_NAME_BYTES, "an idempotency key has 1 to " + MAX_NAME_BYTES + " bytes");
+    require(UTF_8.newEncoder().canEncode(key), "the idempotency key is not valid Unicode");
+    return key;
+  }
+
   /** Returns the key of a named job, which is its name unless it has another. */
   static String keyOfNamed(String name, String key) {
     checkName(name);

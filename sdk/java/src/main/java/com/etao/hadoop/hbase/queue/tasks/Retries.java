@@ -2,17 +2,20 @@ package com.etao.hadoop.hbase.queue.tasks;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.JobSender;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Repeats a call while the broker is unreachable or restarting. */
+/** Repeats a named enqueue or a cancellation while the broker is unreachable, silent or restarting. */
 final class Retries {
+  /** A call with this patience waits for its reply until its timeout. */
+  static final int UNLIMITED_PATIENCE = Integer.MAX_VALUE;
   /** The first pause covers a moved partition, and the longest still notices a restarted broker within a second. */
   private static final long FIRST_PAUSE_MS = 100;
   private static final long LONGEST_PAUSE_MS = 1000;
 
   interface Call<T> {
-    T make() throws HQueueException;
+    T make(int patienceMs) throws HQueueException;
   }
 
   private Retries() {}
@@ -22,20 +25,23 @@ final class Retries {
    *
    * @param safeFor how long the call may be repeated after the start of a try whose outcome is unknown
    */
-  static <T> T call(Duration retryFor, Duration safeFor, Call<T> call) throws HQueueException {
+  static <T> T call(JobSender sender, Duration retryFor, Duration safeFor, Call<T> call) throws HQueueException {
     long startNanos = System.nanoTime();
     Duration limit = retryFor;
     HQueueException uncertain = null;
+    int silences = 0;
     for (int failures = 0;; failures++) {
       Duration triedAt = since(startNanos);
+      int patienceMs = sender.patienceMs(silences, min(limit, Limits.MAX_DELAY).minus(triedAt).toMillis());
       try {
-        return call.make();
+        return call.make(safeFor.toMillis() > triedAt.toMillis() + patienceMs ? patienceMs : UNLIMITED_PATIENCE);
       } catch (HQueueException error) {
+        silences += error.getCode() == Code.TIMEOUT ? 1 : 0;
         if (uncertain == null && error.mayHaveTakenEffect()) {
           uncertain = error;
           limit = min(limit, triedAt.plus(safeFor));
         }
-        if (!isOutage(error) || !pause(failures, limit.minus(since(startNanos)))) {
+        if (!JobSender.isOutage(error) || !pause(failures, limit.minus(since(startNanos)))) {
           if (uncertain == null || uncertain == error) {
             throw error;
           }
@@ -50,11 +56,6 @@ final class Retries {
   static long pauseMs(int failures) {
     long fullMs = (long) Math.min(LONGEST_PAUSE_MS, FIRST_PAUSE_MS * Math.pow(2, failures));
     return ThreadLocalRandom.current().nextLong(fullMs / 2, fullMs + 1);
-  }
-
-  /** A queue can stay full for days, so the application hears of that at once. */
-  private static boolean isOutage(HQueueException error) {
-    return error.isRetryable() && error.getCode() != Code.NO_SPACE;
   }
 
   /** Returns false if no time is left or the thread is interrupted. */

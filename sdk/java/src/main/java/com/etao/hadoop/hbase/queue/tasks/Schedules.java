@@ -45,7 +45,7 @@ final class Schedules {
   <T> void add(Task<T> task, T argument, JobOptions options) {
     Limits.require(options.isSchedule(), "a schedule needs setCron or setEvery");
     Limits.require(options.name == null && options.key == null, "a worker's schedule has its task's name: use enqueue for one with a name or key");
-    Job job = new Job(task, task.write(argument), options.copy().setName(task.getName()));
+    Job job = task.job(argument, options.copy().setName(task.getName()));
     Limits.require(scheduled.add(task.getName()), "task " + task.getName() + " already has a schedule");
     jobs.add(job);
     undeclared.add(job);

@@ -35,14 +35,24 @@ public final class Task<T> {
   /**
    * Enqueues a job, which is durable when this returns. It retries while the broker is unavailable, and stores the job at most once.
    *
-   * @throws IllegalArgumentException if the argument is not written as a JSON object, or the options do not fit together
+   * @throws IllegalArgumentException if the argument is not written as a JSON object or would arrive changed, or the options do not fit together
    * @throws HQueueException if the broker refuses the job, or stays unavailable. See {@link HQueueException#mayHaveTakenEffect}.
    */
   public Job enqueue(T argument, JobOptions options) throws HQueueException {
-    return tasks.enqueue(new Job(this, write(argument), options));
+    return tasks.enqueue(job(argument, options));
   }
 
-  byte[] write(T argument) {
+  /** Makes a job for {@link Tasks#enqueueMany}, without enqueuing it. */
+  public Job job(T argument) {
+    return job(argument, new JobOptions());
+  }
+
+  /** Like {@link #job(Object)}, with options. It checks them and the argument as {@link #enqueue(Object, JobOptions)} does. */
+  public Job job(T argument, JobOptions options) {
+    return new Job(this, write(argument), options);
+  }
+
+  private byte[] write(T argument) {
     if (type == Void.class) {
       return "{}".getBytes(UTF_8);
     }
@@ -55,6 +65,10 @@ public final class Task<T> {
     }
     if (!JsonSyntax.isObject(json)) {
       throw new IllegalArgumentException("the argument of task " + name + " must be written as a JSON object, but " + argument.getClass() + " is not");
+    }
+    String fault = ArgumentCheck.findFault(this, argument, json);
+    if (fault != null) {
+      throw new IllegalArgumentException("cannot write the argument of task " + name + ": " + fault);
     }
     return json;
   }

@@ -50,6 +50,16 @@ public final class Tasks implements Closeable {
     return new Task<>(this, name, type, policy);
   }
 
+  /**
+   * Enqueues jobs from {@link Task#job} in batches, and returns their number once all are durable. It reads the iterable on this thread, holds
+   * at most about 2,000 jobs, and keeps each key's order. It is not atomic. For a stream, pass {@code stream::iterator}.
+   *
+   * @throws EnqueueManyException if a job or the iterable fails. It says which jobs are stored.
+   */
+  public long enqueueMany(Iterable<Job> jobs) throws EnqueueManyException {
+    return new BulkEnqueue(this).run(Objects.requireNonNull(jobs, "jobs"));
+  }
+
   /** Like {@link #cancel(String, String)}, for a job that was enqueued without a key. */
   public boolean cancel(String name) throws HQueueException {
     return cancel(name, null);
@@ -91,10 +101,16 @@ public final class Tasks implements Closeable {
     Recording current = recording.get();
     if (current != null) {
       current.enqueue(job);
+    } else if (job.getTransaction() != null) {
+      SqlOutbox.put(queue.name, job);
     } else {
       job.setReceipt(queue.put(job));
     }
     return job;
+  }
+
+  boolean isRecording() {
+    return recording.get() != null;
   }
 
   void endRecording(Recording ended) {

@@ -21,6 +21,8 @@ public final class Worker implements AutoCloseable {
   /** Null until it is started. */
   private volatile Startup startup;
   private volatile boolean closed;
+  /** The task of the hung job that has stopped the worker, or null. */
+  private volatile String hungTask;
 
   Worker(Tasks tasks) {
     this.tasks = tasks;
@@ -67,6 +69,14 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
+   * Whether the worker drains its other jobs and stops when a job hangs, which is when it still runs 1 s after it was given up. {@link #run}
+   * then throws {@link HungJobException}, so that a supervisor can restart the process. Default: false.
+   */
+  public Worker setExitOnHungJob(boolean exits) {
+    return configure(() -> subscription.stopOnHungJob(exits ? task -> hungTask = task : null));
+  }
+
+  /**
    * Starts the worker, for a framework that will {@link #close} it. If the broker is unavailable, this returns and the worker keeps trying.
    * A permanent error that it meets later is logged, and leaves it {@link State#STOPPED}.
    *
@@ -85,6 +95,7 @@ public final class Worker implements AutoCloseable {
    * example on SIGTERM, it drains as in {@link HQueueSubscriber#awaitStop}. An interrupt closes it too.
    *
    * @throws HQueueException on a permanent error, such as an invalid option or a denied grant
+   * @throws HungJobException if a job hangs, with {@link #setExitOnHungJob}
    */
   public void run() throws HQueueException, InterruptedException {
     Startup started = begin();
@@ -95,6 +106,9 @@ public final class Worker implements AutoCloseable {
       // This also covers the wait for the broker, so that a shutdown drains the very first job.
       started.subscriber.awaitStop();
       started.throwIfFailed();
+      if (hungTask != null) {
+        throw new HungJobException(hungTask);
+      }
     } catch (UncheckedIOException crash) {
       throw started.subscriber.getLastError();
     } finally {
@@ -109,7 +123,7 @@ public final class Worker implements AutoCloseable {
    */
   public <T> void call(Task<T> task, T argument) throws Exception {
     Limits.require(handlers.has(own(task).getName()), "task " + task.getName() + " has no handler");
-    handlers.onMessage(new Job(task, task.write(argument), new JobOptions()).getMessage());
+    handlers.onMessage(task.job(argument).getMessage());
   }
 
   /** For health checks. It is {@link State#CONNECTING} until the worker has reached the broker. */

@@ -1,0 +1,73 @@
+package com.etao.hadoop.hbase.queue;
+
+import static com.etao.hadoop.hbase.queue.Fixtures.await;
+import static com.etao.hadoop.hbase.queue.Fixtures.drain;
+import static com.etao.hadoop.hbase.queue.Fixtures.failure;
+import static com.etao.hadoop.hbase.queue.Fixtures.text;
+import static com.etao.hadoop.hbase.queue.Fixtures.values;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
+import com.etao.hadoop.hbase.queue.tasks.Job;
+import com.etao.hadoop.hbase.queue.tasks.JobOptions;
+import com.etao.hadoop.hbase.queue.tasks.Task;
+import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+class TaskTransactionTest {
+  private static final String AWKWARD = "o'Zo\u00eb \"\\\n";
+
+  @Test
+  void onlyCommittedJobsReachTheQueue() throws Exception {
+    try (Postgres postgres = new Postgres();
+        Connection connection = postgres.connect();
+        Statement sql = connection.createStatement();
+        TestBroker broker = new TestBroker("--outbox", postgres.url())) {
+      broker.start();
+      Queue queue = broker.createQueue("jobs", 1);
+      // Any call to the broker would fail.
+      HQueueClient closed = HQueueClient.builder().connect(broker.getAddress()).buildClient();
+      closed.close();
+      Task<Mail> mail = TaskFixtures.builder("jobs").client(closed).build().define("mail", Mail.class);
+      HQueueException noOutbox = failure(Code.FAILED, () -> mail.enqueue(Mail.to("early"), in(connection)));
+      assertInstanceOf(SQLException.class, noOutbox.getCause());
+      assertFalse(noOutbox.mayHaveTakenEffect());
+      sql.execute(broker.run("outbox", "sql"));
+
+      connection.setAutoCommit(false);
+      mail.enqueue(Mail.to("rolled back"), in(connection));
+      connection.rollback();
+      mail.enqueue(Mail.to("delay"), in(connection).setDelay(Duration.ofDays(366)));
+      mail.enqueue(Mail.to("time"), in(connection).setDeliverAt(Instant.now().plus(Duration.ofDays(200))));
+      Job keyless = mail.enqueue(Mail.to("a"), in(connection));
+      mail.enqueue(Mail.to("b"), in(connection).setKey(AWKWARD).setHeader("h", AWKWARD));
+      ResultSet hours = sql.executeQuery(
+          "SELECT string_agg(round(extract(epoch FROM deliver_at - now()) / 3600)::text, ' ' ORDER BY id) FROM hqueue_outbox.messages");
+      hours.next();
+      assertEquals(366 * 24 + " " + 200 * 24, hours.getString(1));
+      connection.commit();
+
+      await(() -> drain(queue.getQueueScanner(new Scan())).size() >= 2);
+      List<Message> stored = drain(queue.getQueueScanner(new Scan()));
+      assertEquals("{\"to\":\"a\"} {\"to\":\"b\"}", values(stored));
+      assertEquals(List.of(keyless.getKey(), AWKWARD, AWKWARD),
+          List.of(text(stored.get(0).getKey()), text(stored.get(1).getKey()), text(stored.get(1).getHeaders().get("h"))));
+      assertNull(keyless.getReceipt());
+    }
+  }
+
+  private static JobOptions in(Connection connection) {
+    return new JobOptions().setTransaction(connection);
+  }
+}
