@@ -1,8 +1,7 @@
 """Stands in for a broker up to 0.1.3, which ignores a worker's list of tasks."""
 
-import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Callable
 
 from .._errors import Busy, Reject
 from .._job import current_job
@@ -21,17 +20,16 @@ def unknown_task(message: Message) -> Busy:
     return Busy(f"unknown task {message.topic}", retry_after=min(max(age, _MIN_DEFER_SECONDS), _MAX_DEFER_SECONDS))
 
 
-@contextlib.contextmanager
-def limiting_attempts(message: Message, policy: Policy | None) -> Iterator[None]:
-    """Turns the last failure into a rejection, unless the broker counts the task's attempts."""
+def limit_attempts(run: Callable[[Message], None], message: Message, policy: Policy | None) -> None:
+    """Runs the job, and turns its last failure into a rejection, unless the broker counts the task's attempts."""
     if policy is None or policy.attempts is None or current_job()._is_last_attempt is not None:
-        yield
+        run(message)
         return
     # An attempt that timed out or crashed its worker had no failure to turn into a rejection.
     if message.attempt > policy.attempts:
         raise Reject(f"task {message.topic} has used up its attempts ({policy.attempts})")
     try:
-        yield
+        run(message)
     except (Busy, Reject):
         raise
     except BaseException as error:

@@ -1,0 +1,76 @@
+"""The values that an argument can have: those of JSON, and a few types that travel as strings."""
+
+import re
+from collections.abc import Callable
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+SCALARS = frozenset((str, int, float, bool, type(None)))
+TYPES: dict[str, type] = {"UUID": UUID, "Decimal": Decimal, "datetime": datetime, "date": date, "time": time}
+"""`datetime` comes before `date`, which is its base class."""
+
+
+def _iso(text: str) -> str:
+    """Python 3.10 reads neither the Z nor the nanoseconds that other languages write."""
+    return re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0")[:7], text.replace("Z", "+00:00"))
+
+
+_PARSERS: dict[str, Callable[[str], object]] = {
+    "UUID": UUID,
+    "Decimal": Decimal,
+    "datetime": lambda text: datetime.fromisoformat(_iso(text)),
+    "date": date.fromisoformat,
+    "time": lambda text: time.fromisoformat(_iso(text)),
+}
+
+
+def type_of(argument: object) -> str | None:
+    """Returns which of `TYPES` the argument is or contains. Raises TypeError if it would not arrive as it is."""
+    found: set[str] = set()
+    _collect(argument, found)
+    if len(found) > 1:
+        raise TypeError(f"one list or dict cannot mix {' and '.join(sorted(found))}, which all travel as strings: use separate arguments")
+    found.discard("str")
+    return found.pop() if found else None
+
+
+def _collect(value: object, found: set[str]) -> None:
+    if isinstance(value, str):
+        found.add("str")
+    elif value is None or isinstance(value, (int, float)):
+        return
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            # `json` would turn the key 1 into "1".
+            if not isinstance(key, str):
+                raise TypeError(f"the keys of a dict must be str, not {type(key).__name__}")
+            _collect(item, found)
+    elif isinstance(value, (list, tuple)):
+        for item in value:
+            _collect(item, found)
+    else:
+        found.add(_name_of(value))
+
+
+def _name_of(value: object) -> str:
+    for name, each in TYPES.items():
+        if isinstance(value, each):
+            return name
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+def to_text(value: object) -> str:
+    return value.isoformat() if isinstance(value, (date, time)) else str(value)
+
+
+def restore(value: Any, type_name: str) -> Any:
+    """Converts each string in `value`. Raises ValueError or ArithmeticError if one has another form."""
+    if isinstance(value, str):
+        return _PARSERS[type_name](value)
+    if isinstance(value, list):
+        return [restore(item, type_name) for item in value]
+    if isinstance(value, dict):
+        return {key: restore(item, type_name) for key, item in value.items()}
+    return value
