@@ -17,7 +17,7 @@ from ._target import Identity
 Options = Mapping[str, str | int | timedelta]
 
 
-def _option_text(name: object, value: object) -> str:
+def option_text(name: object, value: object) -> str:
     if not isinstance(name, str) or not isinstance(value, str | int | timedelta):
         raise TypeError(f'invalid option {name!r}: expected a name with a str, int or timedelta, as in {{"max-attempts": 5}}')
     if isinstance(value, timedelta):
@@ -41,7 +41,7 @@ class Registration:
             + _encode.partitions(_fields.REGISTRATION_PARTITIONS, partitions)
         )
         self._start = position_text(start)
-        self._options = {option: _option_text(option, value) for option, value in options.items()}
+        self._options = {option: option_text(option, value) for option, value in options.items()}
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
         self._worker_id = os.urandom(16).hex()
         self._queue_id: str | None = None

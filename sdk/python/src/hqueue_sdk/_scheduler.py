@@ -35,6 +35,7 @@ class Member:
         self.running: dict[Push, float] = {}
         self.hung: set[Push] = set()
         """The running pushes that were given up and have not stopped."""
+        self.on_hung: Callable[[Push], None] | None = None
         self.waiting: dict[Push, asyncio.TimerHandle | None] = {}
         self.last_duration = 0.0
         self.starved_since: float | None = None
@@ -89,6 +90,8 @@ class Scheduler:
     def note_hung(self, member: Member, push: Push) -> None:
         member.hung.add(push)
         self._hung += 1
+        if member.on_hung is not None:
+            member.on_hung(push)
 
     def is_blocked(self, member: Member) -> bool:
         """Returns whether hung jobs, perhaps of other members, fill every slot that it could use. Any thread may call this."""

@@ -5,7 +5,7 @@ import contextvars
 import functools
 import math
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from . import _decode, _exit, _runtime
 from ._client import BaseQueue, Draining
@@ -13,16 +13,17 @@ from ._dispatcher import MAX_CONCURRENCY, Dispatcher
 from ._errors import Error
 from ._filter import Filter
 from ._health import Health, State
-from ._message import Data, Position, duration_ms
+from ._message import Data, Message, Position, duration_ms
 from ._push import Listener, Push
 from ._registration import Options, Registration
+from ._scheduler import Scheduler
 from ._settings import check_timeout
 from ._stream import Stream
 from ._streams import Streams
 from ._threads import Action
 from ._waiting import Changes
 
-_DEFAULT_CONCURRENCY = 16
+DEFAULT_CONCURRENCY = 16
 _LAST_RESULTS_SECONDS = 0.5
 _CALL_TIMEOUT_SECONDS = 10
 """How long the subscription's call timeout is used before it is read again."""
@@ -59,7 +60,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         self._listener = listener
         self._drain_timeout = drain_timeout
         self._registration = Registration(queue.name, name, Filter(topics, topic_prefixes, match), partitions, start, options or {})
-        self._registration.connections = min(concurrency or _DEFAULT_CONCURRENCY, self._client._max_concurrency or MAX_CONCURRENCY)
+        self._registration.connections = min(concurrency or DEFAULT_CONCURRENCY, self._client._max_concurrency or MAX_CONCURRENCY)
         self._registration.connections_is_default = concurrency is None
         super().__init__()
 
@@ -67,13 +68,29 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         """In a forked child this leaves a stopped subscriber: the streams stay with the parent."""
         self._health = Health(self._registration.queue, self.name, self._client._on_error)
         self._streams = Streams(self._client._brokers, self._registration, self._health, self)
-        self._dispatcher = Dispatcher(self._client._scheduler, self._registration.connections, self._health, self._run_push, self._interrupt)
+        self._use_scheduler(self._client._scheduler)
         self._changes = Changes()
         self._fatal: Error | None = None
         self._is_out_of_time = False
+        self._is_retiring = False
+        """It is draining, but its drain timeout has not started."""
         self._closing_listeners = 0
         """How many of its listeners are waiting for another subscriber to drain."""
         self._call_timeout_expires = 0.0
+
+    def _use_scheduler(self, scheduler: Scheduler) -> None:
+        """Subscribers with the same scheduler share its slots. This must precede `_prepare`."""
+        self._scheduler = scheduler
+        self._dispatcher = Dispatcher(scheduler, self._registration.connections, self._health, self._run_push, self._interrupt)
+
+    def _report_hung_jobs(self, report: Callable[[Message], None]) -> None:
+        """For a process that ends with this subscriber, whose drain therefore does not wait for hung jobs."""
+
+        def on_hung(push: Push) -> None:
+            report(push.current())
+            self._changes.notify()
+
+        self._dispatcher.member.on_hung = on_hung
 
     @property
     def state(self) -> State:
@@ -88,7 +105,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
 
     def _is_blocked(self) -> bool:
         is_running = self._health.state not in (State.STOPPING, State.STOPPED)
-        return is_running and self._client._scheduler.is_blocked(self._dispatcher.member)
+        return is_running and self._scheduler.is_blocked(self._dispatcher.member)
 
     def stop(self) -> None:
         """Starts draining, which ends `run`, and returns at once. It can be called from any thread, a listener or a signal handler."""
@@ -122,7 +139,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         is_current = self._registration.connections_is_default and stream in self._streams.open
         if is_current and stream.connections:
             self._dispatcher.member.concurrency = max(1, min(stream.connections, MAX_CONCURRENCY))
-        self._client._scheduler.review(self._dispatcher.member)
+        self._scheduler.review(self._dispatcher.member)
         self._changes.notify()
 
     def _on_push(self, stream: Stream, pushed: _decode.Pushed) -> None:
@@ -140,7 +157,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         with contextlib.suppress(Error):
             options = (await self._client._brokers.subscription(self._registration.queue, self.name)).options or {}
             if seconds := duration_ms(options.get("call-timeout", "")) / 1000:
-                self._client._scheduler.set_call_timeout(self._dispatcher.member, seconds)
+                self._scheduler.set_call_timeout(self._dispatcher.member, seconds)
         self._call_timeout_expires = time.monotonic() + _CALL_TIMEOUT_SECONDS
 
     def _run_push(self, push: Push) -> None:
@@ -161,7 +178,15 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
             self._health.note_fatal(error)
         self._begin_drain()
 
+    def _retire(self) -> None:
+        """Drains for as long as the running jobs take. A later `stop` starts the drain timeout."""
+        if self._health.state not in (State.STOPPING, State.STOPPED):
+            self._begin_drain()
+            self._is_retiring = True
+
     def _begin_drain(self) -> None:
+        self._is_retiring = False
+        self._changes.notify()
         if self._health.state not in (State.STOPPING, State.STOPPED):
             self._health.state = State.STOPPING
             _runtime.spawn(self._drain(), self._die)
@@ -169,11 +194,17 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
             self._streams.detach()
 
     async def _drain(self) -> None:
+        member = self._dispatcher.member
+
+        def has_jobs() -> bool:
+            return len(self._dispatcher.unfinished) > (len(member.hung) if member.on_hung else 0)
+
         def is_drained() -> bool:
-            return not self._streams.open and not self._dispatcher.unfinished
+            return not self._streams.open and not has_jobs()
 
         try:
-            self._client._scheduler.leave(self._dispatcher.member)
+            self._scheduler.leave(member)
+            await self._changes.until(lambda: not (self._is_retiring and has_jobs()))
             await self._changes.until(lambda: is_drained() or self._is_out_of_time, self._drain_timeout)
             if not is_drained():
                 self._health.warn("it did not drain in time, so its unfinished messages will be delivered again")

@@ -1,11 +1,12 @@
 """Keeps subscribers running until it is stopped. They start on threads of their own, so that a stop never waits for a broker."""
 
 import functools
+import itertools
 import queue
 import threading
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from .._blocking import Queue, Subscriber, _open
@@ -15,6 +16,7 @@ from .._message import Message
 from .._policy import Policy
 from .._registration import Options
 from .._runtime import backoffs, block_on, call_soon
+from .._scheduler import Scheduler
 from .._signals import stopping
 from .._threads import logger
 from ._sender import Sender
@@ -39,12 +41,28 @@ class Subscription:
     concurrency: int | None
     drain_timeout: float
     options: Options | None
+    scheduler: Scheduler | None = None
+    """Replaces the client's, so that subscriptions with different clients can share their slots."""
+    on_hung: Callable[[Message], None] | None = None
+    """Called on the I/O thread. With it, the worker ends without waiting for hung jobs."""
+    on_attaching: Callable[[], None] = lambda: None
+    """Called before each try to attach for the first time."""
     on_attached: Callable[[], None] = lambda: None
     refresh: Callable[[], None] = lambda: None
     """Called after each reconnection, and whenever `refresh_seconds` have passed."""
     refresh_seconds: Callable[[], float | None] = lambda: None
 
-    def open(self, jobs: Queue) -> Subscriber:
+    def announcing(self, announce: Callable[[str], None]) -> "Subscription":
+        """Returns a copy that reports its queue and tasks when it is ready."""
+
+        def on_attached() -> None:
+            self.on_attached()
+            names = ", ".join(sorted(self.tasks)) or "none"
+            announce(f"Running the tasks of queue {self.sender.name}\n  Tasks: {names}")
+
+        return replace(self, on_attached=on_attached)
+
+    def subscriber(self, jobs: Queue) -> Subscriber:
         subscriber = Subscriber(
             jobs,
             SUBSCRIBER,
@@ -55,7 +73,11 @@ class Subscription:
             options={"ordering": "key", **(self.options or {})},
         )
         subscriber._registration.tasks = self.tasks
-        return _open(subscriber)
+        if self.scheduler is not None:
+            subscriber._use_scheduler(self.scheduler)
+        if self.on_hung is not None:
+            subscriber._report_hung_jobs(self.on_hung)
+        return subscriber
 
 
 class Worker:
@@ -63,22 +85,35 @@ class Worker:
 
     def __init__(self) -> None:
         self.is_started = False
+        self.is_retiring = False
         self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
         self._stopped = threading.Event()
         self._subscribers: list[Subscriber] = []
+        self._opened: dict[int, Subscriber] = {}
+        """The latest subscriber of each subscription. It can run jobs before it is in `_subscribers`."""
+        self._subscription_count = 0
+        self._drained = itertools.count(1)
 
     @property
     def state(self) -> State:
-        if self._subscribers:
-            return self._subscribers[0].state
+        states = [each.state for each in self._subscribers]
+        if states and len(states) == self._subscription_count:
+            return next((state for state in states if state is not State.ACTIVE), State.ACTIVE)
         return State.CONNECTING if self.is_started else State.STOPPED
 
     def stop(self) -> None:
         self._ends.put(None)
 
+    def retire(self) -> None:
+        """Takes no further jobs, and ends `run` when the running ones have finished or are hung. Call it on the I/O thread."""
+        self.is_retiring = True
+        for subscriber in self._opened.copy().values():
+            subscriber._retire()
+
     def run(self, subscriptions: Sequence[Subscription]) -> None:
         self.is_started = True
+        self._subscription_count = len(subscriptions)
         with stopping(self.stop):
             try:
                 for each in subscriptions:
@@ -120,12 +155,20 @@ class Worker:
             self._stopped.wait(next(pauses))
 
     def _serve(self, subscription: Subscription) -> None:
+        def attach(jobs: Queue) -> Subscriber:
+            subscription.on_attaching()
+            self.check_running()
+            self._opened[id(subscription)] = subscription.subscriber(jobs)
+            return _open(self._opened[id(subscription)])
+
         sender = subscription.sender
         try:
-            with self.retrying(sender, functools.partial(sender.with_queue, subscription.open)) as subscriber:
+            with self.retrying(sender, functools.partial(sender.with_queue, attach)) as subscriber:
                 self._subscribers.append(subscriber)
                 # `run` may have stopped the other subscribers before this one was in the list.
                 self.check_running()
+                if self.is_retiring:
+                    call_soon(self.retire)
                 self.follow_tasks()
                 logger.info("the worker of queue %r is ready", sender.name)
                 subscription.on_attached()
@@ -134,7 +177,8 @@ class Worker:
         except BaseException as error:  # noqa: BLE001 - `run` raises it
             self._ends.put(error)
         else:
-            self.stop()
+            if next(self._drained) == self._subscription_count or not self.is_retiring:
+                self.stop()
 
     def _watch(self, subscription: Subscription, subscriber: Subscriber) -> None:
         seen = 1
