@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
-from helpers import TIMEOUT, rows, wait, wait_until_consumed
+from helpers import TIMEOUT, rows, run_python, wait, wait_until_consumed
 from postgres import Postgres
 
 import hqueue_sdk
@@ -122,6 +122,7 @@ def test_a_project(project):
         check_the_keys(project, client)
         check_the_outbox(project, queue)
         check_a_restart_of_the_database(project, client)
+        check_an_ordinary_function_and_a_schedule(project)
         check_that_only_tasks_run(project, queue)
         check_a_late_import(project, queue)
         worker.terminate()
@@ -158,6 +159,14 @@ def check_a_restart_of_the_database(project, client):
     wait(lambda: project.notes().count("restarted") == 2)
 
 
+def check_an_ordinary_function_and_a_schedule(project):
+    """A receiver raises SystemExit after the job, whose retry would wait for an hour."""
+    project.shell("from shop.ordinary import decorated; decorated.enqueue({1: b'a'})")
+    wait(lambda: "decorated {'1': 'a'} 1" in project.notes())
+    wait_until_consumed(project.broker, "shop-default")
+    wait(lambda: "shop.ordinary.yearly" in project.broker.run("delayed", "list", "shop-mail", "--schedules"))
+
+
 def check_that_only_tasks_run(project, queue):
     topics = ("shop.tasks.note", "shop.tasks.write.func", "shop.unloaded.anything", "shop.tasks.not_deployed")
     receipts = {topic: queue.put(topic, '{"text": "not a task"}', key=topic) for topic in topics}
@@ -174,6 +183,25 @@ def check_a_late_import(project, queue):
 def test_invalid_policies_are_refused(policies):
     with pytest.raises(ImproperlyConfigured, match="polic"):
         Settings.read("default", {"policies": policies})
+
+
+@pytest.mark.parametrize("schedule", ["@daily", {}, {"every": 60, "delay": 1}, {"every": 60, "time_zone": "UTC"}], ids=str)
+def test_invalid_schedules_are_refused(schedule):
+    with pytest.raises(ImproperlyConfigured, match="schedules"):
+        Settings.read("default", {"schedules": {"shop.tasks.write": schedule}})
+
+
+def test_an_older_backport_is_refused():
+    done = run_python("""
+import django.conf, django.core.exceptions, django_tasks
+django.conf.settings.configure(INSTALLED_APPS=["django_tasks"])
+django_tasks.__version__ = "0.9.0"
+try:
+    import hqueue_sdk.django.backend
+except django.core.exceptions.ImproperlyConfigured as error:
+    print(error)
+""")
+    assert "0.12 or later, but 0.9.0 is installed" in done.stdout
 
 
 def test_a_key_must_be_text():

@@ -23,7 +23,8 @@ TASKS = {
         "OPTIONS": {
             "queue_prefix": "shop-",
             "partitions": 1,
-            "imports": ["shop.reports"],
+            "imports": ["shop.reports", "shop.ordinary"],
+            "schedules": {"shop.ordinary.yearly": {"every": 365 * 86400}},
             "subscription": {"retry-min": "1h", "retry-max": "1h", "concurrency-per-key": 3},
             "policies": {"shop.tasks.retried": {"attempts": 2, "retry_max": 0.01}},
         },

@@ -1,6 +1,7 @@
 """Runs the Django task that a message names, with its context and signals."""
 
 import contextlib
+import functools
 import os
 import socket
 import traceback
@@ -13,10 +14,11 @@ from django.utils import timezone
 
 from .._errors import Busy
 from .._message import Message
-from ..tasks import _arguments, _fallback
-from ..tasks._listener import handling
+from .._threads import logger
+from ..tasks import _fallback
+from ..tasks._listener import current_message, running_message
 from ._framework import base, signals
-from ._lookup import ID_HEADER, find_task, signature_of
+from ._lookup import ID_HEADER, arguments_of, find_task
 
 
 class Listener:
@@ -29,13 +31,22 @@ class Listener:
         task = find_task(message.topic)
         if task is None:
             raise _fallback.unknown_task(message)
-        with _fallback.limiting_attempts(message, self._backend._settings.policies.get(message.topic)):
-            result = self._running(task.using(backend=self._backend.alias, queue_name=self._queue_name), message)
-            with handling(message), _usable_connections():
+        _fallback.limit_attempts(functools.partial(self._handle, task), message, self._backend._settings.policies.get(message.topic))
+
+    def _handle(self, task: Any, message: Message) -> None:
+        # `using` validates the task again, which costs more than a short job.
+        if (task.backend, task.queue_name) != (self._backend.alias, self._queue_name):
+            task = task.using(backend=self._backend.alias, queue_name=self._queue_name)
+        result = self._running(task, message)
+        token = running_message.set(message)
+        try:
+            with _usable_connections():
                 self._run(result)
+        finally:
+            running_message.reset(token)
 
     def _running(self, task: Any, message: Message) -> Any:
-        args, kwargs = _arguments.decode(signature_of(task), message.value)
+        args, kwargs = arguments_of(task).decode(message.value, message.headers)
         now = timezone.now()
         return base.TaskResult(
             task=task,
@@ -54,21 +65,26 @@ class Listener:
         )
 
     def _run(self, result: Any) -> None:
-        """A receiver of a signal that fails is logged by Django, and does not change the outcome of the job."""
-        signals.task_started.send_robust(type(self._backend), task_result=result)
+        with _bookkeeping():
+            signals.task_started.send_robust(type(self._backend), task_result=result)
         context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
         try:
             value = result.task.call(*context, *result.args, **result.kwargs)
-        except Busy:
-            self._finish(result, base.TaskResultStatus.READY)
-            raise
         except BaseException as error:
-            path = f"{type(error).__module__}.{type(error).__qualname__}"
-            result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(error))))
-            self._finish(result, base.TaskResultStatus.FAILED)
+            with _bookkeeping():
+                self._fail(result, error)
             raise
-        object.__setattr__(result, "_return_value", value)
-        self._finish(result, base.TaskResultStatus.SUCCESSFUL)
+        with _bookkeeping():
+            object.__setattr__(result, "_return_value", value)
+            self._finish(result, base.TaskResultStatus.SUCCESSFUL)
+
+    def _fail(self, result: Any, error: BaseException) -> None:
+        if isinstance(error, Busy):
+            self._finish(result, base.TaskResultStatus.READY)
+            return
+        path = f"{type(error).__module__}.{type(error).__qualname__}"
+        result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(error))))
+        self._finish(result, base.TaskResultStatus.FAILED)
 
     def _finish(self, result: Any, status: Any) -> None:
         # A result is frozen, and Django's own backends update it in this way.
@@ -89,4 +105,15 @@ def _usable_connections() -> Iterator[None]:
     try:
         yield
     finally:
-        db.close_old_connections()
+        with _bookkeeping():
+            db.close_old_connections()
+
+
+@contextlib.contextmanager
+def _bookkeeping() -> Iterator[None]:
+    """Only the task decides the outcome of its job. An error that escaped from here would run a finished job again."""
+    try:
+        yield
+    except BaseException:  # noqa: BLE001 - `send_robust` lets a receiver's SystemExit through
+        with contextlib.suppress(Exception):
+            logger.exception("the bookkeeping for %r failed, which does not change the job's outcome", current_message())

@@ -1,12 +1,15 @@
 """Maps between Django's tasks and the topics and values of jobs."""
 
-import inspect
+import functools
+import json
 import sys
+from collections.abc import Callable, Mapping, Sequence
 from types import ModuleType
 from typing import Any
 
 from django.dispatch import Signal
 
+from ..tasks._arguments import Arguments, Headers
 from ._framework import base
 
 ID_HEADER = "django-task-id"
@@ -33,8 +36,28 @@ def loaded_topics() -> list[str]:
     return [topic for topic in topics if find_task(topic) is not None]
 
 
-def signature_of(task: Any) -> inspect.Signature:
-    """Leaves out the context, which the worker supplies."""
-    signature = inspect.signature(task.func)
-    parameters = list(signature.parameters.values())
-    return signature.replace(parameters=parameters[1:]) if task.takes_context else signature
+def arguments_of(task: Any) -> Arguments:
+    return _arguments(task.module_path, task.func, task.takes_context)
+
+
+@functools.cache
+def _arguments(topic: str, function: Callable[..., Any], takes_context: bool) -> Arguments:
+    """Django's own backends ignore annotations, and a task must get the same values from this one."""
+    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False)
+
+
+def encode_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any], headers: Headers) -> tuple[bytes, Headers]:
+    """Takes the arguments of a TaskResult, which Django has normalized."""
+    return arguments_of(task).encode(_with_text_keys(args), _with_text_keys(kwargs), headers)
+
+
+def _with_text_keys(value: Any) -> Any:
+    """Django accepts keys such as 1, which a backend that stores JSON turns into "1"."""
+    if isinstance(value, list):
+        return [_with_text_keys(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    converted = {key if isinstance(key, str) else json.dumps(key): _with_text_keys(item) for key, item in value.items()}
+    if len(converted) < len(value):
+        raise TypeError("two keys of a dict are the same in JSON, such as 1 and '1'")
+    return converted

@@ -1,6 +1,6 @@
 """The OPTIONS of a backend in the TASKS setting."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from typing import Any
@@ -10,6 +10,7 @@ from django.core.exceptions import ImproperlyConfigured
 from .._blocking import Client
 from .._policy import Policy
 from .._registration import Options
+from ..tasks._request import Request
 from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender, client_timeout
 
 _clients: dict[str, Client] = {}
@@ -27,6 +28,7 @@ class Settings:
     imports: Sequence[str] = ()
     subscription: Options = field(default_factory=dict)
     policies: Mapping[str, Policy] = field(default_factory=dict)
+    schedules: Mapping[str, Request] = field(default_factory=dict)
 
     @classmethod
     def read(cls, alias: str, options: Mapping[str, Any]) -> "Settings":
@@ -35,7 +37,9 @@ class Settings:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has the unknown option {unknown[0]!r}: expected one of {', '.join(known)}")
         if isinstance(options.get("imports"), str):
             raise ImproperlyConfigured(f"the option 'imports' of TASKS[{alias!r}] must be a list of modules")
-        return cls(**{**options, "policies": _read_policies(alias, options.get("policies", {}))})
+        policies = _read_by_task(alias, options, "policies", lambda _, arguments: Policy(**arguments))
+        schedules = _read_by_task(alias, options, "schedules", _schedule)
+        return cls(**{**options, "policies": policies, "schedules": schedules})
 
     def queue(self, queue_name: str) -> str:
         """Returns the broker's name for one of Django's queues."""
@@ -48,13 +52,23 @@ class Settings:
         return Sender(self.queue(queue_name), client, self.partitions, self.ttl, self.retry_for)
 
 
-def _read_policies(alias: str, given: object) -> dict[str, Policy]:
+def _read_by_task(alias: str, options: Mapping[str, Any], option: str, read: Callable[[str, Any], object]) -> dict[str, Any]:
+    given = options.get(option, {})
     if not isinstance(given, Mapping):
-        raise ImproperlyConfigured(f"the option 'policies' of TASKS[{alias!r}] must be a dict by the module path of each task")
-    policies = {}
+        raise ImproperlyConfigured(f"the option {option!r} of TASKS[{alias!r}] must be a dict by the module path of each task")
+    entries = {}
     for topic, arguments in given.items():
         try:
-            policies[topic] = Policy(**arguments)
+            entries[topic] = read(topic, arguments)
         except (TypeError, ValueError) as error:
-            raise ImproperlyConfigured(f"TASKS[{alias!r}] has an invalid policy for {topic}: {error}") from None
-    return policies
+            raise ImproperlyConfigured(f"the option {option!r} of TASKS[{alias!r}] is invalid for {topic}: {error}") from None
+    return entries
+
+
+def _schedule(topic: str, arguments: Any) -> Request:
+    if isinstance(arguments, Mapping) and arguments.keys() <= {"cron", "time_zone", "every"}:
+        request = Request(task=topic, name=topic, **arguments)
+        if request.is_schedule:
+            request.check()
+            return request
+    raise ValueError("expected a dict with 'every', or with 'cron' and an optional 'time_zone'")

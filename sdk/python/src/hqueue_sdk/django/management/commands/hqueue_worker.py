@@ -1,7 +1,10 @@
 """`manage.py hqueue_worker`."""
 
+import contextlib
 import importlib
+import os
 from argparse import ArgumentParser
+from collections.abc import Iterator
 from typing import Any
 
 from django import db
@@ -12,8 +15,12 @@ from hqueue_sdk import Error
 from hqueue_sdk._policy import Policy
 from hqueue_sdk.django._framework import tasks
 from hqueue_sdk.django._listener import Listener
-from hqueue_sdk.django._lookup import loaded_topics, task_defined
+from hqueue_sdk.django._lookup import arguments_of, find_task, loaded_topics, task_defined
 from hqueue_sdk.django.backend import HQueueBackend
+from hqueue_sdk.tasks import _schedules
+from hqueue_sdk.tasks._child import CANNOT_RUN, Child, inherited_channel
+from hqueue_sdk.tasks._flags import add_flags
+from hqueue_sdk.tasks._supervisor import Supervisor
 from hqueue_sdk.tasks._worker import Subscription, Worker
 
 
@@ -23,14 +30,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", default=tasks.DEFAULT_TASK_BACKEND_ALIAS, help="The alias in TASKS. Default: %(default)s.")
         parser.add_argument("--queue", action="append", dest="queues", metavar="NAME", help="Can be repeated. Default: all of QUEUES.")
-        parser.add_argument("--concurrency", type=int, metavar="N", help="Run this many jobs of each queue at a time. Default: 16.")
-        parser.add_argument(
-            "--drain-timeout",
-            type=float,
-            default=30.0,
-            metavar="SECONDS",
-            help="After a signal, wait this long for the running jobs. Default: %(default)g.",
-        )
+        add_flags(parser, "Run this many jobs of each queue at a time in each process. Default: 16.")
 
     def handle(self, *args: Any, **options: Any) -> None:
         backend = _backend(options["backend"])
@@ -40,39 +40,71 @@ class Command(BaseCommand):  # type: ignore[misc]
             importlib.import_module(module)
         # Jobs run on other threads, so a connection that an import has opened would stay idle.
         db.connections.close_all()
-        worker = Worker()
         policies = _policies(backend)
+        _check_schedules(backend)
+        self._is_quiet = not options["verbosity"]
+        channel = inherited_channel()
+        # A child repeats the command line, which after `call_command` is that of some other program.
+        if channel is None and self._called_from_command_line and os.name == "posix":
+            if Supervisor(options["processes"] or 1, options["drain_timeout"], self._announce).run() != 0:
+                raise CommandError("the worker cannot run")
+        elif channel is None and (options["processes"] or options["max_jobs"]):
+            raise CommandError("--processes and --max-jobs work only from the command line of a POSIX system")
+        else:
+            worker = Worker()
+            subscriptions = [_subscription(worker, backend, name, policies, options) for name in queues]
+            with _following_imports(worker, policies):
+                self._work(worker, subscriptions, channel, options["max_jobs"])
 
-        def add_task(topic: str, **_: Any) -> None:
-            if topic not in policies:
-                policies[topic] = Policy()
-                worker.follow_tasks()
-
-        task_defined.connect(add_task)
+    def _work(self, worker: Worker, subscriptions: list[Subscription], channel: int | None, max_jobs: int | None) -> None:
         try:
-            worker.run([self._subscription(backend, name, policies, options) for name in queues])
+            if channel is None:
+                worker.run([each.announcing(self._announce) for each in subscriptions])
+            else:
+                Child(channel, worker, max_jobs).run(subscriptions)
         except (Error, TypeError, ValueError) as error:
-            raise CommandError(str(error)) from error
-        finally:
-            task_defined.disconnect(add_task)
+            raise CommandError(str(error), returncode=1 if channel is None else CANNOT_RUN) from error
 
-    def _subscription(self, backend: HQueueBackend, queue_name: str, policies: dict[str, Policy], options: dict[str, Any]) -> Subscription:
-        sender = backend._settings.sender(queue_name)
+    def _announce(self, text: str) -> None:
+        if not self._is_quiet:
+            self.stdout.write(text)
+            self.stdout.flush()
 
-        def announce() -> None:
-            if options["verbosity"]:
-                self.stdout.write(f"Running the tasks of queue {sender.name}")
-                self.stdout.flush()
 
-        return Subscription(
-            sender=sender,
-            listener=Listener(backend, queue_name),
-            tasks=policies,
-            concurrency=options["concurrency"],
-            drain_timeout=options["drain_timeout"],
-            options=backend._settings.subscription,
-            on_attached=announce,
-        )
+@contextlib.contextmanager
+def _following_imports(worker: Worker, policies: dict[str, Policy]) -> Iterator[None]:
+    def add_task(topic: str, **_: Any) -> None:
+        if topic not in policies:
+            policies[topic] = Policy()
+            worker.follow_tasks()
+
+    task_defined.connect(add_task)
+    try:
+        yield
+    finally:
+        task_defined.disconnect(add_task)
+
+
+def _subscription(worker: Worker, backend: HQueueBackend, queue: str, policies: dict[str, Policy], options: dict[str, Any]) -> Subscription:
+    sender = backend._settings.sender(queue)
+    schedules = {topic: request for topic, request in backend._settings.schedules.items() if find_task(topic).queue_name == queue}
+    declarations = _schedules.Declarations(worker, sender, schedules)
+
+    def update_schedules() -> None:
+        declarations.declare()
+        _schedules.report_stale(worker, sender, policies, policies.keys() - schedules.keys())
+
+    return Subscription(
+        sender=sender,
+        listener=Listener(backend, queue),
+        tasks=policies,
+        concurrency=options["concurrency"],
+        drain_timeout=options["drain_timeout"],
+        options=backend._settings.subscription,
+        on_attached=update_schedules,
+        refresh=declarations.restore,
+        refresh_seconds=declarations.restore_seconds,
+    )
 
 
 def _backend(alias: str) -> HQueueBackend:
@@ -87,10 +119,21 @@ def _backend(alias: str) -> HQueueBackend:
 def _policies(backend: HQueueBackend) -> dict[str, Policy]:
     """Every queue gets the same list, because `using` can put a job into any of them."""
     policies = dict.fromkeys(loaded_topics(), Policy())
-    if unknown := backend._settings.policies.keys() - policies.keys():
-        names = ", ".join(sorted(unknown))
-        raise CommandError(f"TASKS[{backend.alias!r}] has policies for unknown tasks: {names}. Correct the path, or add the module to 'imports'")
+    if unknown := {*backend._settings.policies, *backend._settings.schedules} - policies.keys():
+        problem = f"TASKS[{backend.alias!r}] has policies or schedules for unknown tasks: {', '.join(sorted(unknown))}"
+        raise CommandError(f"{problem}. Correct the path, or add the module to 'imports'")
     return {**policies, **backend._settings.policies}
+
+
+def _check_schedules(backend: HQueueBackend) -> None:
+    for topic in backend._settings.schedules:
+        task = find_task(topic)
+        if backend.queues and task.queue_name not in backend.queues:
+            raise CommandError(f"TASKS[{backend.alias!r}] has a schedule for {topic}, but not its queue {task.queue_name!r}")
+        try:
+            arguments_of(task).encode((), {})
+        except TypeError as error:
+            raise CommandError(f"a schedule passes no arguments: {error}") from None
 
 
 def _queues(backend: HQueueBackend, wanted: list[str] | None) -> list[str]:
