@@ -17,6 +17,9 @@ from ._threads import Action, native
 
 T = TypeVar("T")
 
+_READ_BYTES = 120 << 10
+"""Each read allocates this much. From 128 KiB, as with asyncio's default, glibc needs three system calls and two page faults for that."""
+
 
 def _selector() -> selectors.BaseSelector:
     """Uses poll, because forked children would share an epoll instance and could unregister the parent's sockets."""
@@ -68,6 +71,19 @@ class Loop(asyncio.SelectorEventLoop):
                 self.run_forever()
             except BaseException as error:  # noqa: BLE001 - every caller of the SDK depends on this thread
                 self.call_exception_handler({"message": "the event loop was interrupted", "exception": error})
+
+    # These two replace private methods of asyncio only to save system calls.
+    def _make_socket_transport(self, *args: Any, **kwargs: Any) -> Any:
+        transport = super()._make_socket_transport(*args, **kwargs)  # type: ignore[misc]
+        transport.max_size = _READ_BYTES
+        return transport
+
+    def _read_from_self(self) -> None:
+        """asyncio would read until that fails, to find signals, which this loop does not handle."""
+        try:
+            self._ssock.recv(256)  # type: ignore[attr-defined]
+        except BlockingIOError:
+            return
 
     def post(self, action: Action) -> None:
         """Like `call_soon_threadsafe`, but a burst of actions shares the system call that wakes the I/O thread."""

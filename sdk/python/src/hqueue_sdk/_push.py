@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import inspect
 import logging
+import struct
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
@@ -30,6 +31,7 @@ _MAX_REASON_BYTES = 1024
 _REMEMBER_SECONDS = 600
 _MAX_REMEMBERED = 100_000
 """Per partition. A message that is not remembered is merely repeated."""
+_pack_result_head = struct.Struct(">bhqbhi").pack
 
 Listener = Callable[[Any], object]
 
@@ -197,7 +199,7 @@ class Push:
     def result(self) -> bytes:
         """The encoded TPushResult."""
         consumed = self.consumed
-        fields = _encode.number(PUSH_RESULT_PUSH_ID, I64, self.id) + _encode.number(PUSH_RESULT_CONSUMED, I32, consumed - self.reported)
+        fields = _pack_result_head(I64, PUSH_RESULT_PUSH_ID, self.id, I32, PUSH_RESULT_CONSUMED, consumed - self.reported)
         if self.is_given_back:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         elif consumed < self.end:
@@ -241,10 +243,10 @@ class Ledger:
         if not push.messages:
             return False
         others = self.unfinished.get(push.partition, ())
-        if any(push.retries_hung(other) for other in others):
+        if others and any(push.retries_hung(other) for other in others):
             push.decline("an earlier run of this job was given up and has not returned", _FAILED)
             return False
-        if any(push.conflicts_with(other) for other in others):
+        if others and any(push.conflicts_with(other) for other in others):
             push.decline("the listener is still handling an earlier push")
             return False
         if self._consumed.get(push.partition):

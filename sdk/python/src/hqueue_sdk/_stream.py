@@ -13,6 +13,7 @@ ALL_SLOTS = 256
 _SILENT_INTERVALS = 5
 _RESULTS_PER_FRAME = 512
 """With reasons of 1 KiB, these stay within a frame's limit of 1 MiB."""
+_ONE_RESULT = _encode.sequence_head(_fields.CONSUMER_FRAME_RESULTS, STRUCT, 1)
 
 
 class Stream:
@@ -38,19 +39,22 @@ class Stream:
 
     async def read(self, on_frame: Callable[["Stream", _decode.BrokerFrame], None]) -> None:
         """Runs until the stream ends, and raises the reason."""
+
+        def handle(data: bytes) -> None:
+            frame = _decode.broker_frame(data)
+            if frame.owners is not None:
+                self.owners = frame.owners
+            self.connections = frame.connections or self.connections
+            on_frame(self, frame)
+            if self.lease.note_received():
+                self._send_soon()
+            self.unconfirmed.clear()
+            if frame.error is not None:
+                raise frame.error.public()
+
         self._beat()
         try:
-            while True:
-                frame = _decode.broker_frame(await self.connection.receive())
-                if frame.owners is not None:
-                    self.owners = frame.owners
-                self.connections = frame.connections or self.connections
-                on_frame(self, frame)
-                if self.lease.note_received():
-                    self._send_soon()
-                self.unconfirmed.clear()
-                if frame.error is not None:
-                    raise frame.error.public()
+            await self.connection.receive_all(handle)
         finally:
             self.connection.close()
 
@@ -58,7 +62,11 @@ class Stream:
         self.unanswered.pop(push.id, None)
         if push.is_slow and push.consumed == push.end and not push.job.is_abandoned:
             self.unconfirmed[push.id] = push
-        self.report(push.result())
+        # A result waits for the end of the turn only if another result, or a change of slots, may join it.
+        if self.unanswered or self._is_send_scheduled or push.consumed < push.end:
+            self.report(push.result())
+        else:
+            self.connection.send(_encode.frame(_ONE_RESULT, push.result()))
 
     def report(self, result: bytes) -> None:
         self._send_soon()

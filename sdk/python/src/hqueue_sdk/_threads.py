@@ -30,6 +30,9 @@ def native(module: str, name: str) -> Any:
     return saved.get(name) or getattr(sys.modules.get(module) or importlib.import_module(module), name)
 
 
+_allocate_lock = native("_thread", "allocate_lock")
+
+
 def has_greenlets() -> bool:
     """Whether gevent has patched the standard library, so that a blocking call would hold up the other greenlets."""
     monkey = sys.modules.get("gevent.monkey")
@@ -49,16 +52,21 @@ class Waiter:
 
     def __init__(self) -> None:
         self.wake: Action
-        if gevent := _cooperative_gevent():
+        gevent = _cooperative_gevent()
+        self._needs_timer = gevent is not None
+        """Without one, gevent takes the wait for a deadlock."""
+        if gevent:
             event = native("gevent.event", "Event")()
             self.wake, self._wait = functools.partial(gevent.get_hub().loop.run_callback_threadsafe, event.set), event.wait
         else:
-            lock = native("_thread", "allocate_lock")()
+            lock = _allocate_lock()
             lock.acquire()
             self.wake, self._wait = lock.release, lock.acquire
 
     def wait(self, timeout: float | None = None) -> bool:
         """Returns False after `timeout` seconds."""
+        if timeout is None and not self._needs_timer:
+            return bool(self._wait())
         deadline = math.inf if timeout is None else time.monotonic() + timeout
         while (left := deadline - time.monotonic()) > 0:
             if self._wait(timeout=min(left, _LONGEST_WAIT_SECONDS)):
