@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/backoff"
+	"hqueue.invalid/sdk/go/internal/patience"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
@@ -26,8 +27,10 @@ type partition struct {
 	lastSequence int64
 	// isEnlisted means that it waits in a lane, is in a call, or pauses after a failure.
 	isEnlisted bool
-	isFailing  bool
-	pauses     backoff.Backoff
+	// failure is why the last request is being repeated, or nil.
+	failure      *Error
+	avoidedUntil time.Time
+	pauses       backoff.Backoff
 }
 
 type batch struct {
@@ -38,25 +41,32 @@ type batch struct {
 	maybeStored bool
 }
 
+func newBatch(deliveries []*Delivery) *batch {
+	b := &batch{deliveries: slices.Clone(deliveries)}
+	for _, d := range deliveries {
+		d.batch = b
+	}
+	return b
+}
+
 // A lane carries the requests for one owner's partitions, one call at a time, through a configured broker. It has a connection of
 // its own, so that an owner that is down delays no other.
 type lane struct {
 	link   *link
 	ready  []*partition
 	isBusy bool
+	// patience belongs to the goroutine that makes the call.
+	patience patience.Patience
 }
 
-// Except for call, the methods of Producer in this file need its mutex.
+// Except for call and send, the methods of Producer in this file need its mutex.
 
 func (p *Producer) enlist(part *partition) {
 	if part.isEnlisted || len(part.batches)+len(part.waiting) == 0 {
 		return
 	}
 	part.isEnlisted = true
-	owner := ""
-	if part.number < len(p.layout.owners) {
-		owner = p.layout.owners[part.number]
-	}
+	owner := p.layout.ownerOf(part.number)
 	l := p.layout.lanes[owner]
 	if l == nil {
 		l = &lane{link: newLink(p.queue.client.brokers)}
@@ -77,23 +87,34 @@ func (p *Producer) closeUnusedLanes() {
 // dispatch starts a call in every idle lane that has something to send.
 func (p *Producer) dispatch() {
 	for _, l := range p.layout.lanes {
-		if l.isBusy || len(l.ready) == 0 {
+		if !l.isBusy && len(l.ready) > 0 {
+			l.isBusy = true
+			go p.call(l)
+		}
+	}
+}
+
+// takeRequests takes as many partitions from a lane as fit into a call.
+func (p *Producer) takeRequests(l *lane) (requests []publishRequest) {
+	size := 0
+	for ; len(l.ready) > 0; l.ready = l.ready[1:] {
+		part := l.ready[0]
+		if part == p.layout.keyless {
+			p.layout.keyless = nil
+		}
+		p.dropWithdrawn(part)
+		if len(part.batches)+len(part.waiting) == 0 {
+			p.proceed(part, nil)
 			continue
 		}
-		var requests []publishRequest
-		size := 0
-		for _, part := range l.ready {
-			request := part.nextRequest()
-			if size += request.size; size > maxCallBytes && len(requests) > 0 {
-				break
-			}
-			request.batch.isInFlight = true
-			requests = append(requests, request)
+		request := part.nextRequest()
+		if size += request.size; size > maxCallBytes && len(requests) > 0 {
+			break
 		}
-		l.ready = l.ready[len(requests):]
-		l.isBusy = true
-		go p.call(l, requests)
+		request.batch.isInFlight = true
+		requests = append(requests, request)
 	}
+	return requests
 }
 
 // A publishRequest holds what a call needs of a batch, so that it can be encoded without the mutex.
@@ -130,31 +151,38 @@ func (part *partition) cutBatch() {
 		}
 		count++
 	}
-	part.batches = []*batch{{deliveries: slices.Clone(part.waiting[:count])}}
+	part.batches = []*batch{newBatch(part.waiting[:count])}
 	clear(part.waiting[:count])
 	part.waiting = part.waiting[count:]
 }
 
-func (p *Producer) call(l *lane, requests []publishRequest) {
+func (p *Producer) send(l *lane, requests []publishRequest) ([]wire.Outcome, error) {
 	encoded := make([]wire.Fields, len(requests))
-	size := 0
 	for i, r := range requests {
-		size += r.size
 		encoded[i] = make(wire.Fields, 0, r.size).Structs(wire.PublishRequestMessages, r.messages...).
 			I16(wire.PublishRequestPartitionID, r.partition.number).
 			String(wire.PublishRequestProducerID, p.id).
 			I64(wire.PublishRequestSequenceNumber, r.batch.sequence)
 	}
-	arguments := make(wire.Fields, 0, size+requestBytes+len(p.queue.name)).
-		String(wire.PublishManyArgsQueueName, p.queue.name).
-		Structs(wire.PublishManyArgsRequests, encoded...)
-	outcomes, err := invoke(p.life, l.link, "publishMany", arguments, wire.DecodeOutcomes)
-	if err == nil && len(outcomes) != len(requests) {
-		err = badReply("publishMany")
+	outcomes, err := p.queue.publishMany(patience.With(p.life, &l.patience), l.link, encoded)
+	if err == nil {
+		l.patience = patience.Patience{}
 	}
+	return outcomes, err
+}
 
+// call connects before it takes the batches, so that a job which is withdrawn meanwhile is certainly not stored.
+func (p *Producer) call(l *lane) {
+	_, err := l.link.get(p.life)
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
+	requests := p.takeRequests(l)
+	var outcomes []wire.Outcome
+	if err == nil && len(requests) > 0 {
+		p.mutex.Unlock()
+		outcomes, err = p.send(l, requests)
+		p.mutex.Lock()
+	}
 	if p.life.Err() != nil {
 		return
 	}
@@ -179,7 +207,7 @@ func (p *Producer) handleSuccess(part *partition, ids []wire.ID) {
 	for i, d := range part.batches[0].deliveries {
 		p.finish(d, Receipt{Partition: part.number, ID: ID(ids[i])}, nil)
 	}
-	part.isFailing = false
+	part.failure = nil
 	part.pauses = backoff.Backoff{}
 	p.proceed(part, part.batches[1:])
 }
@@ -188,9 +216,13 @@ func (p *Producer) handleFailure(part *partition, err *Error) {
 	b := part.batches[0]
 	b.maybeStored = b.maybeStored || err.MaybeStored
 	count := len(b.deliveries)
+	mayBeAboutOne := err.Code == CodeTooLarge || err.Code == CodeNoSpace || (p.isForJobs && err.Code == CodeInvalid)
 	switch {
-	case (err.Code == CodeTooLarge || err.Code == CodeNoSpace) && count > 1 && !b.maybeStored:
-		halves := []*batch{{deliveries: b.deliveries[:count/2]}, {deliveries: b.deliveries[count/2:]}}
+	case p.isForJobs && err.mayBeAboutPartitionCount() && !b.maybeStored && !b.deliveries[0].isRecounted:
+		p.recount(part)
+		p.proceed(part, part.batches)
+	case mayBeAboutOne && count > 1 && !b.maybeStored:
+		halves := []*batch{newBatch(b.deliveries[:count/2]), newBatch(b.deliveries[count/2:])}
 		p.proceed(part, append(halves, part.batches[1:]...))
 	case !err.isTransient():
 		// The queue may have been created again with fewer partitions.
@@ -202,10 +234,12 @@ func (p *Producer) handleFailure(part *partition, err *Error) {
 		part.waiting = p.failExpired(part.waiting, err)
 		p.proceed(part, part.batches[1:])
 	default:
-		part.isFailing = true
+		part.failure = err
+		p.layout.avoid(part.number)
 		time.AfterFunc(part.pauses.Next(), func() {
 			p.mutex.Lock()
 			defer p.mutex.Unlock()
+			p.placeAgain(part, func(d *Delivery) bool { return d.isMovable })
 			p.proceed(part, part.batches)
 			p.dispatch()
 		})
@@ -216,8 +250,9 @@ func (p *Producer) handleFailure(part *partition, err *Error) {
 func (p *Producer) proceed(part *partition, batches []*batch) {
 	part.batches = slices.Clone(batches)
 	part.isEnlisted = false
-	// Messages without a key would otherwise avoid an idle partition for ever.
-	part.isFailing = part.isFailing && len(part.batches)+len(part.waiting) > 0
+	if len(part.batches)+len(part.waiting) == 0 {
+		part.failure = nil
+	}
 	p.enlist(part)
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"hqueue.invalid/sdk/go/internal/patience"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
@@ -30,6 +31,8 @@ type Client struct {
 	isClosing bool
 	workers   map[*Worker]bool
 	producers map[*Producer]bool
+	// jobProducers has one for each queue to which package tasks has enqueued.
+	jobProducers map[string]*Producer
 }
 
 // NewClient checks the settings and reads the credentials, but connects only on first use.
@@ -47,12 +50,13 @@ func NewClient(config Config) (*Client, error) {
 	}
 	b := &brokers{addresses: addresses, credentials: credentials, timeout: cmp.Or(config.Timeout, defaultTimeout)}
 	return &Client{
-		brokers:   b,
-		reporter:  &reporter{configured: config.Logger, onError: config.OnError},
-		puts:      newLink(b),
-		calls:     newLink(b),
-		workers:   map[*Worker]bool{},
-		producers: map[*Producer]bool{},
+		brokers:      b,
+		reporter:     &reporter{configured: config.Logger, onError: config.OnError},
+		puts:         newLink(b),
+		calls:        newLink(b),
+		workers:      map[*Worker]bool{},
+		producers:    map[*Producer]bool{},
+		jobProducers: map[string]*Producer{},
 	}, nil
 }
 
@@ -101,7 +105,8 @@ func (c *Client) EnsureQueue(ctx context.Context, name string, options QueueOpti
 	if partitions < 1 || partitions > math.MaxInt16 || ttl < time.Second {
 		return nil, errorf("a queue needs 1 to %d partitions, and a TTL of at least one second", math.MaxInt16)
 	}
-	_, err := request(ctx, c.calls, repeatable, "describeQueue", wire.Fields{}.String(wire.DescribeQueueArgsQueueName, name), wire.Void)
+	lookup := patience.With(ctx, &patience.Patience{})
+	_, err := request(lookup, c.calls, repeatable, "describeQueue", wire.Fields{}.String(wire.DescribeQueueArgsQueueName, name), wire.Void)
 	if CodeOf(err) == CodeNotFound {
 		spec := wire.Fields{}.String(wire.QueueSpecName, name).
 			I32(wire.QueueSpecPartitions, partitions).
@@ -136,6 +141,8 @@ func (c *Client) Close() error {
 	c.mutex.Lock()
 	producers := slices.Collect(maps.Keys(c.producers))
 	c.producers = nil
+	jobProducers := c.jobProducers
+	c.jobProducers = nil
 	c.mutex.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), c.brokers.timeout)
 	defer cancel()
@@ -144,6 +151,9 @@ func (c *Client) Close() error {
 	}
 	for _, p := range producers {
 		failures = append(failures, p.Close(ctx))
+	}
+	for _, p := range jobProducers {
+		p.end(errorf("%w", ErrClosed))
 	}
 	c.puts.close()
 	c.calls.close()

@@ -51,6 +51,7 @@ const (
 	ReasonNoSession
 	ReasonEarlierFailed
 	ReasonOwnerTooOld
+	ReasonNotStored
 )
 
 // Causes of an [Error], for [errors.Is].
@@ -133,6 +134,7 @@ func brokerError(refusal *wire.BrokerError) *Error {
 	default:
 		return e
 	}
+	e.MaybeStored = e.MaybeStored && e.Reason != ReasonNotStored
 	e.Retryable = true
 	return e
 }
@@ -162,6 +164,11 @@ func isAboutCertificate(err error) bool {
 // isTransient reports whether the SDK retries the error by itself.
 func (e *Error) isTransient() bool {
 	return e.Retryable && e.Code != CodeNoSpace && e.Code != CodeFailed
+}
+
+// mayBeAboutPartitionCount reports whether a put to a partition that no longer exists can fail in this way.
+func (e *Error) mayBeAboutPartitionCount() bool {
+	return e.Code == CodeNotFound || e.Code == CodeInvalid
 }
 
 // isRefusal reports whether a worker cannot go on until its credentials or settings change. A missing or disabled queue is waited out.

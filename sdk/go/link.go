@@ -90,6 +90,7 @@ func (l *link) currentOrRenewal() (*pipeline, *renewal) {
 	if l.current != nil {
 		isOpen, idleFor := l.current.status()
 		if !isOpen {
+			l.current.retire()
 			l.current = nil
 		} else if idleFor < trustIdleFor {
 			return l.current, nil
@@ -104,7 +105,7 @@ func (l *link) renew(idle *pipeline, r *renewal) {
 	if idle != nil && l.isAlive(idle) {
 		r.pipeline = idle
 	} else if s, err := l.brokers.connect(l.life); err == nil {
-		r.pipeline = newPipeline(s, l.brokers)
+		r.pipeline = newPipeline(l.life, s, l.brokers)
 	} else {
 		r.err = err
 	}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
+	"hqueue.invalid/sdk/go/internal/patience"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
@@ -18,7 +20,13 @@ const (
 	probeAfter   = 500 * time.Millisecond
 	// maxSpareBytes keeps one large request from holding its memory for the life of the connection.
 	maxSpareBytes = 256 << 10
+	// watchEvery is the precision of the watchdog's times.
+	watchEvery = probeAfter / 2
+	// A broker up to 0.1.3 closes a connection after this many UNAUTHENTICATED in a row, and has started no later call.
+	maxRefusals = 3
 )
+
+var errSilent = fmt.Errorf("the connection is silent: %w", os.ErrDeadlineExceeded)
 
 // A pipeline carries the calls of many goroutines on one socket. Calls that are ready together share a write.
 type pipeline struct {
@@ -28,7 +36,9 @@ type pipeline struct {
 	// hasOutput wakes the writer, and hasCalls the watchdog.
 	hasOutput chan struct{}
 	hasCalls  chan struct{}
-	ended     chan struct{}
+	// retired is closed when it stops taking calls, and ended when it is closed.
+	retired chan struct{}
+	ended   chan struct{}
 
 	mutex  sync.Mutex
 	output []byte
@@ -36,6 +46,12 @@ type pipeline struct {
 	pending   []*pendingCall
 	sequence  uint32
 	lastHeard time.Time
+	// unwritten counts the calls in output, which are the last of pending.
+	unwritten int
+	// refusals counts the latest replies that were UNAUTHENTICATED.
+	refusals int
+	// isSilent makes the link replace the pipeline if another call comes before the next reply.
+	isSilent bool
 	// isRetired means that it closes once its calls are answered.
 	isRetired bool
 	failure   error
@@ -47,21 +63,35 @@ type pendingCall struct {
 	done     chan struct{}
 	reply    wire.Reply
 	err      error
+	// maxSilence is zero for a call that is not safe to repeat.
+	maxSilence time.Duration
+	isDone     bool
 }
 
-func newPipeline(s *socket, b *brokers) *pipeline {
+// finish ignores the reply to a call that has left. It needs the pipeline's mutex.
+func (c *pendingCall) finish(reply wire.Reply, err error) {
+	if !c.isDone {
+		c.isDone = true
+		c.reply = reply
+		c.err = err
+		close(c.done)
+	}
+}
+
+func newPipeline(life context.Context, s *socket, b *brokers) *pipeline {
 	p := &pipeline{
 		socket:    s,
 		brokers:   b,
 		slots:     make(chan struct{}, maxPipelined),
 		hasOutput: make(chan struct{}, 1),
 		hasCalls:  make(chan struct{}, 1),
+		retired:   make(chan struct{}),
 		ended:     make(chan struct{}),
 		lastHeard: time.Now(),
 	}
 	go p.read()
 	go p.write()
-	go p.watch()
+	go p.watch(life)
 	return p
 }
 
@@ -71,29 +101,39 @@ func (p *pipeline) call(ctx context.Context, method string, arguments wire.Field
 	case p.slots <- struct{}{}:
 	case <-p.ended:
 		return wire.Reply{}, callError(p.socket.address, p.failure, false)
+	case <-p.retired:
+		return wire.Reply{}, callError(p.socket.address, net.ErrClosed, false)
 	case <-ctx.Done():
 		return wire.Reply{}, callError(p.socket.address, ctx.Err(), false)
 	}
-	pending, err := p.enqueue(method, arguments)
+	allowance := patience.From(ctx)
+	pending, err := p.enqueue(method, arguments, allowance.Limit())
 	if err != nil {
 		return wire.Reply{}, callError(p.socket.address, err, false)
 	}
 	select {
 	case <-pending.done:
+		if errors.Is(pending.err, errSilent) {
+			allowance.Double()
+		}
 		return pending.reply, pending.err
 	case <-ctx.Done():
 		return wire.Reply{}, callError(p.socket.address, ctx.Err(), true)
 	}
 }
 
-func (p *pipeline) enqueue(method string, arguments wire.Fields) (*pendingCall, error) {
+func (p *pipeline) enqueue(method string, arguments wire.Fields, maxSilence time.Duration) (*pendingCall, error) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if p.failure != nil {
 		return nil, p.failure
 	}
+	if p.isRetired {
+		return nil, net.ErrClosed
+	}
 	p.sequence++
-	pending := &pendingCall{sequence: p.sequence, sentAt: time.Now(), done: make(chan struct{})}
+	p.unwritten++
+	pending := &pendingCall{sequence: p.sequence, sentAt: time.Now(), done: make(chan struct{}), maxSilence: maxSilence}
 	p.pending = append(p.pending, pending)
 	p.output = wire.AppendCall(p.output, method, p.sequence, arguments)
 	signal(p.hasOutput)
@@ -120,9 +160,11 @@ func (p *pipeline) write() {
 		p.mutex.Lock()
 		output := p.output
 		p.output = spare[:0]
+		p.unwritten = 0
 		p.mutex.Unlock()
-		if _, err := p.socket.conn.Write(output); err != nil {
-			p.fail(err)
+		if err := p.socket.write(output); err != nil {
+			// The reader ends the pipeline, after the replies that have arrived.
+			p.retire()
 			return
 		}
 		if spare = output; cap(spare) > maxSpareBytes {
@@ -156,30 +198,44 @@ func (p *pipeline) deliver(frame []byte) error {
 	if errors.Is(err, wire.ErrMalformed) {
 		return err
 	}
-	pending.reply = reply
 	if err != nil {
-		pending.err = callError(p.socket.address, err, true)
+		err = callError(p.socket.address, err, true)
+	}
+	if err != nil && CodeOf(err) == CodeUnauthenticated {
+		p.refusals++
+	} else {
+		p.refusals = 0
 	}
 	p.pending[0] = nil
 	p.pending = p.pending[1:]
 	p.lastHeard = time.Now()
-	close(pending.done)
+	p.isSilent = false
+	pending.finish(reply, err)
 	<-p.slots
-	if p.isRetired && len(p.pending) == 0 {
+	if p.isRetired && !p.isAwaited() {
 		return net.ErrClosed
 	}
 	return nil
 }
 
 // watch ends the connection if its oldest call times out, or if its broker is frozen and there are others. It sleeps while there are no calls.
-func (p *pipeline) watch() {
+func (p *pipeline) watch(life context.Context) {
 	for {
 		select {
 		case <-p.hasCalls:
 		case <-p.ended:
 			return
 		}
+		// Counting rounds instead of reading the clock leaves out a stall of this process.
+		var silentFor time.Duration
 		for oldest := p.oldest(); oldest != nil; oldest = p.oldest() {
+			silentFor += watchEvery
+			if p.socket.hasMoved.Swap(false) {
+				silentFor = 0
+			}
+			if silentFor >= patience.First {
+				p.noteSilence(oldest, silentFor)
+			}
 			switch waited := time.Since(oldest.sentAt); {
 			case waited >= p.brokers.timeout:
 				p.fail(fmt.Errorf("no reply within %v: %w", p.brokers.timeout, os.ErrDeadlineExceeded))
@@ -187,11 +243,37 @@ func (p *pipeline) watch() {
 				p.fail(fmt.Errorf("the broker does not answer: %w", os.ErrDeadlineExceeded))
 			}
 			select {
-			case <-time.After(probeAfter / 2):
+			case <-time.After(watchEvery):
+			case <-life.Done():
+				p.fail(ErrClosed)
 			case <-p.ended:
 			}
 		}
 	}
+}
+
+// noteSilence fails the calls whose patience has run out, so that they are repeated on another connection.
+func (p *pipeline) noteSilence(oldest *pendingCall, silentFor time.Duration) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if len(p.pending) == 0 || p.pending[0] != oldest {
+		return
+	}
+	p.isSilent = true
+	for _, pending := range p.pending {
+		if pending.maxSilence != 0 && silentFor >= pending.maxSilence {
+			pending.finish(wire.Reply{}, callError(p.socket.address, errSilent, true))
+		}
+	}
+	// A lone call may belong to a slow scan, which needs its connection afterwards.
+	if len(p.pending) > 1 || oldest.isDone {
+		p.retireLocked()
+	}
+}
+
+// isAwaited needs the mutex.
+func (p *pipeline) isAwaited() bool {
+	return slices.ContainsFunc(p.pending, func(c *pendingCall) bool { return !c.isDone })
 }
 
 func (p *pipeline) oldest() *pendingCall {
@@ -210,14 +292,21 @@ func (p *pipeline) status() (isOpen bool, idleFor time.Duration) {
 	if len(p.pending) == 0 {
 		idleFor = time.Since(p.lastHeard)
 	}
-	return p.failure == nil && !p.isRetired, idleFor
+	return p.failure == nil && !p.isRetired && !p.isSilent, idleFor
 }
 
 func (p *pipeline) retire() {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	p.isRetired = true
-	if len(p.pending) == 0 {
+	p.retireLocked()
+}
+
+func (p *pipeline) retireLocked() {
+	if !p.isRetired {
+		p.isRetired = true
+		close(p.retired)
+	}
+	if !p.isAwaited() {
 		p.failLocked(net.ErrClosed)
 	}
 }
@@ -238,9 +327,9 @@ func (p *pipeline) failLocked(err error) {
 	p.failure = err
 	p.socket.close()
 	close(p.ended)
-	for _, pending := range p.pending {
-		pending.err = callError(p.socket.address, err, true)
-		close(pending.done)
+	for i, pending := range p.pending {
+		mayHaveStarted := i < len(p.pending)-p.unwritten && p.refusals < maxRefusals
+		pending.finish(wire.Reply{}, callError(p.socket.address, err, mayHaveStarted))
 	}
 	p.pending = nil
 }

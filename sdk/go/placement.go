@@ -3,11 +3,13 @@ package hqueue
 import (
 	"context"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/backoff"
+	"hqueue.invalid/sdk/go/internal/patience"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	trustLayoutFor = time.Second
 	// readLayoutWithin bounds how long messages wait for a new count. It is long enough to leave a frozen broker.
 	readLayoutWithin = 3 * time.Second
+	// avoidFor is how long messages without a key stay away after a failure. Each new try can cost them 2 s.
+	avoidFor = 5 * time.Second
 )
 
 // A layout is what a producer knows about its queue's partitions.
@@ -22,18 +26,51 @@ type layout struct {
 	// owners has an address for each partition. It is used only to group requests, and is never dialed.
 	owners []string
 	readAt time.Time
+	// failure is why the last read has failed, if that is worth a retry.
+	failure *Error
+	// keyless is where the messages without a key gather until its next batch is cut, or nil.
+	keyless *partition
 	// partitions holds those that have been used. They outlast a smaller count, so that no sequence number is used twice.
 	partitions map[int]*partition
 	lanes      map[string]*lane
+	// avoidedOwners says until when each is avoided.
+	avoidedOwners map[string]time.Time
+}
+
+func (l *layout) isFresh() bool {
+	return time.Since(l.readAt) < trustLayoutFor
+}
+
+func (l *layout) partition(number int) *partition {
+	if l.partitions[number] == nil {
+		l.partitions[number] = &partition{number: number}
+	}
+	return l.partitions[number]
+}
+
+func (l *layout) ownerOf(number int) string {
+	if number >= len(l.owners) {
+		return ""
+	}
+	return l.owners[number]
+}
+
+// startPlacing needs the mutex.
+func (p *Producer) startPlacing() {
+	if !p.isPlacing && len(p.unplaced) > 0 {
+		p.isPlacing = true
+		go p.place()
+	}
 }
 
 // place moves the unplaced messages to their partitions, until none is left.
 func (p *Producer) place() {
+	ctx := patience.With(p.life, &patience.Patience{})
 	var pauses backoff.Backoff
 	for {
 		p.mutex.Lock()
-		isKnown := p.layout.owners != nil
-		if time.Since(p.layout.readAt) < trustLayoutFor {
+		p.unplaced = p.withoutWithdrawn(p.unplaced)
+		if p.layout.isFresh() {
 			p.placeAll()
 		}
 		p.isPlacing = len(p.unplaced) > 0
@@ -42,15 +79,30 @@ func (p *Producer) place() {
 		if !goesOn {
 			return
 		}
-		if !p.readLayout(isKnown) {
-			backoff.Sleep(p.life, pauses.Next())
+		if err := p.readLayout(ctx); err != nil && p.failUnplaced(err) {
+			backoff.Sleep(ctx, pauses.Next())
 		}
 	}
 }
 
-// readLayout returns false if it is to be tried again after a pause.
-func (p *Producer) readLayout(isKnown bool) bool {
-	ctx := p.life
+// failUnplaced fails the messages that cannot wait for another read of the layout, and reports whether any are left.
+func (p *Producer) failUnplaced(err *Error) bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if err.isTransient() {
+		p.unplaced = p.failExpired(p.unplaced, err)
+	} else {
+		p.fail(p.unplaced, err, false)
+		p.unplaced = nil
+	}
+	return len(p.unplaced) > 0
+}
+
+// readLayout keeps a known layout while no broker answers.
+func (p *Producer) readLayout(ctx context.Context) *Error {
+	p.mutex.Lock()
+	isKnown := p.layout.owners != nil
+	p.mutex.Unlock()
 	if isKnown {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, readLayoutWithin)
@@ -59,20 +111,20 @@ func (p *Producer) readLayout(isKnown bool) bool {
 	owners, err := p.queue.owners(ctx, p.queue.client.calls)
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	switch {
-	case err == nil:
+	p.layout.failure = nil
+	if err == nil {
 		p.layout.owners = owners
+		p.layout.keyless = nil
 		p.closeUnusedLanes()
-	case !asError(err).isTransient():
-		p.fail(p.unplaced, asError(err), false)
-		p.unplaced = nil
-		return true
-	case !isKnown:
-		p.unplaced = p.failExpired(p.unplaced, asError(err))
-		return false
+	} else if failure := asError(err); !isKnown || !failure.isTransient() {
+		failure.MaybeStored = false
+		if failure.isTransient() {
+			p.layout.failure = failure
+		}
+		return failure
 	}
 	p.layout.readAt = time.Now()
-	return true
+	return nil
 }
 
 // failExpired fails the unsent messages whose time is up, and returns the others.
@@ -87,22 +139,24 @@ func (p *Producer) failExpired(deliveries []*Delivery, err *Error) []*Delivery {
 }
 
 func (p *Producer) placeAll() {
-	keyless := p.layout.anyPartition()
 	for _, d := range p.unplaced {
-		number := keyless
-		if d.key != "" {
-			number = partitionOf(d.key, len(p.layout.owners))
-		}
-		part := p.layout.partitions[number]
-		if part == nil {
-			part = &partition{number: number}
-			p.layout.partitions[number] = part
-		}
+		part := p.layout.partitionFor(d)
+		d.partition = part
 		part.waiting = append(part.waiting, d)
 		p.enlist(part)
 	}
 	p.unplaced = nil
 	p.dispatch()
+}
+
+func (l *layout) partitionFor(d *Delivery) *partition {
+	if d.key != "" && !d.isMovable {
+		return l.partition(partitionOf(d.key, len(l.owners)))
+	}
+	if l.keyless == nil {
+		l.keyless = l.partition(l.anyPartition())
+	}
+	return l.keyless
 }
 
 func partitionOf(key string, partitions int) int {
@@ -111,14 +165,30 @@ func partitionOf(key string, partitions int) int {
 	return int(hash.Sum64() % uint64(partitions))
 }
 
-// anyPartition chooses a partition for the messages without a key that are placed together. It prefers one that is not failing.
+// avoid keeps messages without a key away from a partition for a while, and from its owner if there are others.
+func (l *layout) avoid(number int) {
+	until := time.Now().Add(avoidFor)
+	l.partition(number).avoidedUntil = until
+	maps.DeleteFunc(l.avoidedOwners, func(_ string, end time.Time) bool { return time.Now().After(end) })
+	l.avoidedOwners[l.ownerOf(number)] = until
+	l.keyless = nil
+}
+
+// anyPartition chooses a partition for messages without a key.
 func (l *layout) anyPartition() int {
+	now := time.Now()
 	first := rand.N(len(l.owners))
+	fallback := first
 	for i := range l.owners {
 		number := (first + i) % len(l.owners)
-		if part := l.partitions[number]; l.owners[number] != "" && (part == nil || !part.isFailing) {
+		owner := l.owners[number]
+		if part := l.partitions[number]; owner == "" || (part != nil && now.Before(part.avoidedUntil)) {
+			continue
+		}
+		if now.After(l.avoidedOwners[owner]) {
 			return number
 		}
+		fallback = number
 	}
-	return first
+	return fallback
 }

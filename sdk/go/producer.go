@@ -37,6 +37,8 @@ type Producer struct {
 	capacity int
 	retryFor time.Duration
 	drops    *drops
+	// isForJobs means that each message has a caller who waits for it, and who alone is told of its failure.
+	isForJobs bool
 	// life ends when Close has finished or given up.
 	life    context.Context
 	endLife context.CancelFunc
@@ -73,6 +75,16 @@ type Delivery struct {
 	key      string
 	message  wire.Fields
 	deadline time.Time
+
+	// The remaining fields matter only for jobs, and need the producer's mutex.
+	partition *partition
+	batch     *batch
+	// isMovable means that the key is invented, so that any partition will do.
+	isMovable bool
+	// isRecounted means that the job was refused once, and placed again by a new partition count.
+	isRecounted bool
+	// isWithdrawn means that the caller has stopped waiting.
+	isWithdrawn bool
 }
 
 // unseen counts the failed messages that neither a flush nor their own Wait has reported.
@@ -128,6 +140,17 @@ func (q *Queue) NewProducer(options ProducerOptions) (*Producer, error) {
 	if options.BufferBytes < 0 || options.RetryFor < 0 || options.RetryFor > maxRetryFor {
 		return nil, errorf("BufferBytes must not be negative, and RetryFor must be 0 to %v", maxRetryFor)
 	}
+	p := q.newProducer(options)
+	q.client.mutex.Lock()
+	defer q.client.mutex.Unlock()
+	if q.client.producers == nil {
+		return nil, errorf("%w", ErrClosed)
+	}
+	q.client.producers[p] = true
+	return p, nil
+}
+
+func (q *Queue) newProducer(options ProducerOptions) *Producer {
 	p := &Producer{
 		queue:    q,
 		id:       rand.Text(),
@@ -137,16 +160,10 @@ func (q *Queue) NewProducer(options ProducerOptions) (*Producer, error) {
 		turn:     make(chan struct{}, 1),
 		hasRoom:  make(chan struct{}, 1),
 		flushes:  map[*flush]bool{},
-		layout:   layout{partitions: map[int]*partition{}, lanes: map[string]*lane{}},
+		layout:   layout{partitions: map[int]*partition{}, lanes: map[string]*lane{}, avoidedOwners: map[string]time.Time{}},
 	}
 	p.life, p.endLife = context.WithCancel(context.Background())
-	q.client.mutex.Lock()
-	defer q.client.mutex.Unlock()
-	if q.client.producers == nil {
-		return nil, errorf("%w", ErrClosed)
-	}
-	q.client.producers[p] = true
-	return p, nil
+	return p
 }
 
 // Send copies a message into the buffer, and waits only while that is full. The context covers only that wait. If Send fails, the
@@ -206,17 +223,19 @@ func (p *Producer) accept(d *Delivery) (bool, error) {
 	if p.used > 0 && p.used+d.cost() > p.capacity {
 		return false, nil
 	}
+	p.admit(d)
+	p.startPlacing()
+	return true, nil
+}
+
+// admit needs the mutex.
+func (p *Producer) admit(d *Delivery) {
 	p.used += d.cost()
 	p.unfinished++
 	p.lastNumber++
 	d.number = p.lastNumber
 	d.deadline = time.Now().Add(p.retryFor)
 	p.unplaced = append(p.unplaced, d)
-	if !p.isPlacing {
-		p.isPlacing = true
-		go p.place()
-	}
-	return true, nil
 }
 
 // finish gives a message its result. It needs the mutex.
@@ -224,6 +243,7 @@ func (p *Producer) finish(d *Delivery, receipt Receipt, err error) {
 	p.used -= d.cost()
 	p.unfinished--
 	d.message = nil
+	d.batch = nil
 	d.receipt = receipt
 	d.err = err
 	close(d.done)
@@ -252,7 +272,9 @@ func (p *Producer) fail(deliveries []*Delivery, err *Error, maybeStored bool) {
 	if count := int64(len(deliveries)); p.unseen.count.Add(count) == count {
 		p.unseen.err = failure
 	}
-	p.drops.add(len(deliveries), failure)
+	if !p.isForJobs {
+		p.drops.add(len(deliveries), failure)
+	}
 	for _, d := range deliveries {
 		d.unseen.Store(p.unseen)
 		p.finish(d, Receipt{}, failure)
@@ -310,18 +332,22 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.mutex.Unlock()
 
 	err := p.Flush(ctx)
+	p.end(errorf("the producer was closed: %w", ctx.Err()))
+	p.drops.log()
+	p.queue.client.locked(func() { delete(p.queue.client.producers, p) })
+	return err
+}
 
+// end fails the unfinished messages, and closes the connections.
+func (p *Producer) end(err *Error) {
 	p.mutex.Lock()
+	defer p.mutex.Unlock()
 	p.endLife()
 	if p.unfinished > 0 {
-		p.abandon(errorf("the producer was closed: %w", ctx.Err()))
+		p.abandon(err)
 		p.unreported = nil
 	}
 	for _, l := range p.layout.lanes {
 		l.link.close()
 	}
-	p.mutex.Unlock()
-	p.drops.log()
-	p.queue.client.locked(func() { delete(p.queue.client.producers, p) })
-	return err
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"hqueue.invalid/sdk/go/internal/patience"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
 
@@ -136,11 +137,18 @@ func (q *Queue) Put(ctx context.Context, put Put) (Receipt, error) {
 	if err := put.Validate(); err != nil {
 		return Receipt{}, err
 	}
+	if put.IdempotencyKey != "" {
+		ctx = patience.With(ctx, &patience.Patience{})
+	}
 	method, arguments := put.call(q.name)
 	result, err := request(ctx, q.client.puts, repetition(put.IdempotencyKey != ""), method, arguments, wire.DecodePublished)
 	if err != nil {
 		return Receipt{}, err
 	}
+	return receiptOf(method, result)
+}
+
+func receiptOf(method string, result wire.Published) (Receipt, error) {
 	receipt := Receipt{
 		Partition: result.Partition,
 		Handle:    result.Handle,
@@ -154,6 +162,20 @@ func (q *Queue) Put(ctx context.Context, put Put) (Receipt, error) {
 		return Receipt{}, badReply(method)
 	}
 	return receipt, nil
+}
+
+// publishMany makes one try, and returns an outcome for each request.
+func (q *Queue) publishMany(ctx context.Context, via *link, requests []wire.Fields) ([]wire.Outcome, error) {
+	size := requestBytes + len(q.name)
+	for _, request := range requests {
+		size += len(request) + 1
+	}
+	arguments := make(wire.Fields, 0, size).String(wire.PublishManyArgsQueueName, q.name).Structs(wire.PublishManyArgsRequests, requests...)
+	outcomes, err := invoke(ctx, via, "publishMany", arguments, wire.DecodeOutcomes)
+	if err == nil && len(outcomes) != len(requests) {
+		return nil, badReply("publishMany")
+	}
+	return outcomes, err
 }
 
 // Cancel cancels the pending put or the schedule with this name and key, and reports whether there was one. The key may be empty.

@@ -36,10 +36,7 @@ func retry[T any](ctx context.Context, limit time.Duration, kind repetition, try
 			return result, failure
 		}
 		if !backoff.Sleep(ctx, pause) {
-			if !errors.Is(failure, ctx.Err()) {
-				failure.cause = fmt.Errorf("%w, after: %w", ctx.Err(), failure.cause)
-			}
-			return result, failure
+			return result, interruptedAfter(ctx, failure)
 		}
 	}
 }
@@ -54,4 +51,13 @@ func request[T any](
 // interrupted returns the error of an operation whose context ended while it was waiting, before it had done anything.
 func interrupted(ctx context.Context) *Error {
 	return &Error{Retryable: true, cause: ctx.Err()}
+}
+
+// interruptedAfter returns the error of an operation whose context ended after a failed try.
+func interruptedAfter(ctx context.Context, last error) *Error {
+	failure := asError(last)
+	if !errors.Is(failure, ctx.Err()) {
+		failure.cause = fmt.Errorf("%w, after: %w", ctx.Err(), failure.cause)
+	}
+	return failure
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
@@ -16,6 +17,8 @@ const (
 	connectTimeout = 5 * time.Second
 	// readBufferBytes lets one system call fetch hundreds of small replies.
 	readBufferBytes = 64 << 10
+	// writePieceBytes takes under 3 s even at 1 Mbit/s.
+	writePieceBytes = 256 << 10
 	// lastLook is how long a reader that has timed out looks for bytes that arrived while this process was frozen.
 	lastLook = 100 * time.Millisecond
 )
@@ -29,6 +32,8 @@ type socket struct {
 	reader *bufio.Reader
 	// maxSilence, unless zero, fails a read after so long without a byte.
 	maxSilence time.Duration
+	// hasMoved is set when bytes arrive, or a long write makes progress.
+	hasMoved atomic.Bool
 }
 
 func (c *credentials) dial(ctx context.Context, address string) (s *socket, err error) {
@@ -81,6 +86,7 @@ func (s *socket) startTLS(ctx context.Context, settings *tls.Config) error {
 
 // Read implements io.Reader.
 func (s *socket) Read(buffer []byte) (int, error) {
+	defer s.hasMoved.Store(true)
 	if s.maxSilence == 0 {
 		return s.conn.Read(buffer)
 	}
@@ -96,6 +102,18 @@ func (s *socket) readWithin(buffer []byte, limit time.Duration) (int, error) {
 		return 0, err
 	}
 	return s.conn.Read(buffer)
+}
+
+// write does not count a short write as movement, because the kernel accepts that even on a dead connection.
+func (s *socket) write(data []byte) error {
+	for ; len(data) > writePieceBytes; data = data[writePieceBytes:] {
+		if _, err := s.conn.Write(data[:writePieceBytes]); err != nil {
+			return err
+		}
+		s.hasMoved.Store(true)
+	}
+	_, err := s.conn.Write(data)
+	return err
 }
 
 // call closes the socket if the context ends. It is for calls that change no message, so its errors never have MaybeStored.

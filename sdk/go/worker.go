@@ -40,8 +40,10 @@ type Worker struct {
 	cancels    map[*worker.Job]context.CancelFunc
 	isTickDue  bool
 	isDraining bool
-	owners     owners
-	health     health
+	// isEndedByHang means that the drain does not wait for hung jobs.
+	isEndedByHang bool
+	owners        owners
+	health        health
 }
 
 func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler, options SubscribeOptions) *Worker {
@@ -116,6 +118,10 @@ func (w *Worker) tick() {
 	defer w.unlock()
 	w.isTickDue = false
 	w.machine.Tick(time.Now())
+	if w.tasks != nil && w.tasks.HungError != nil && w.machine.Hung() > 0 {
+		w.isEndedByHang = true
+		w.stop()
+	}
 }
 
 // runJob runs the messages of a job in order. If verdict is not nil, it continues after a message that has ended with that.
@@ -202,6 +208,9 @@ func (w *Worker) drainWhenStopped(timeout time.Duration) {
 func (w *Worker) finishDrain(isLate bool) bool {
 	w.mutex.Lock()
 	active := w.machine.Active()
+	if w.isEndedByHang {
+		active -= w.machine.Hung()
+	}
 	if !isLate && active+len(w.streams) > 0 {
 		w.mutex.Unlock()
 		return false
@@ -209,6 +218,9 @@ func (w *Worker) finishDrain(isLate bool) bool {
 	defer w.unlock()
 	if active > 0 {
 		w.result = errorf("subscriber %s of queue %s left %d jobs unfinished: %w", w.subscriber, w.queue.name, active, context.DeadlineExceeded)
+	}
+	if w.isEndedByHang {
+		w.result = errors.Join(errorf("queue %s: %w", w.queue.name, w.tasks.HungError), w.result)
 	}
 	w.machine.GiveUp(time.Now())
 	w.endLife()

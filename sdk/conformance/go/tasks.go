@@ -3,14 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"time"
 
-	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/tasks"
 )
 
@@ -29,7 +30,8 @@ func serveTasks(ctx context.Context, queue string, declarations []string) error 
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	s := &service{registry: tasks.New(queue, tasks.Config{}), declared: map[string]*tasks.Task[argument]{}}
+	config := tasks.Config{RetryFor: milliseconds(os.Getenv("RETRY_MS"))}
+	s := &service{registry: tasks.New(queue, config), declared: map[string]*tasks.Task[argument]{}}
 	for _, declaration := range declarations {
 		words := strings.Split(declaration, ",")
 		if err := s.declare(words[0], pairs(words[1:])); err != nil {
@@ -39,7 +41,7 @@ func serveTasks(ctx context.Context, queue string, declarations []string) error 
 	for words := range input() {
 		if results, err := s.call(ctx, words[0], words[1:]); err != nil {
 			log.Print(err)
-			say("raise", hqueue.CodeOf(err))
+			say("raise", describe(err))
 		} else {
 			say(append([]any{"return"}, results...)...)
 		}
@@ -59,6 +61,10 @@ func (s *service) declare(name string, options map[string]string) (err error) {
 			err = fmt.Errorf("%v", value)
 		}
 	}()
+	if _, isUntyped := options["untyped"]; isUntyped {
+		tasks.Define[map[string]any](s.registry, name).Handle(sayNumber, tasks.HandleOptions{Attempts: number(options["attempts"])})
+		return nil
+	}
 	s.declared[name] = tasks.Define[argument](s.registry, name)
 	if _, isEnqueueOnly := options["enqueue-only"]; isEnqueueOnly {
 		return nil
@@ -75,6 +81,11 @@ func (s *service) declare(name string, options map[string]string) (err error) {
 	return nil
 }
 
+func sayNumber(_ context.Context, given map[string]any) error {
+	say("number", given["number"])
+	return nil
+}
+
 func runScript(ctx context.Context, given argument) error {
 	message := *tasks.Message(ctx)
 	message.Value = []byte(cmp.Or(given.Script, message.Topic))
@@ -84,37 +95,32 @@ func runScript(ctx context.Context, given argument) error {
 func (s *service) call(ctx context.Context, call string, words []string) ([]any, error) {
 	switch call {
 	case "enqueue":
-		_, err := s.declared[words[0]].EnqueueWith(ctx, argument{Script: words[1]}, parseJobOptions(words[2:]))
-		return nil, err
+		return s.enqueue(ctx, words)
+	case "together":
+		s.enqueueTogether(ctx, words[0])
+		return nil, nil
+	case "many":
+		return s.enqueueMany(ctx, words[0])
 	case "cancel":
 		wasPending, err := s.registry.Cancel(ctx, words[0], strings.Join(words[1:], ""))
 		return []any{wasPending}, err
 	case "work":
-		s.worker.Go(func() {
-			exitOnError(s.registry.Run(ctx, tasks.RunOptions{Concurrency: number(words[0]), Options: pairs(words[1:])}))
-		})
+		s.worker.Go(func() { s.work(ctx, number(words[0]), pairs(words[1:])) })
 		return nil, nil
 	default:
 		return nil, fmt.Errorf("unknown call %s", call)
 	}
 }
 
-func parseJobOptions(words []string) tasks.JobOptions {
-	var headers []string
-	for _, word := range words {
-		if header, isHeader := strings.CutPrefix(word, "header="); isHeader {
-			headers = append(headers, header)
-		}
+func (s *service) work(ctx context.Context, concurrency int, options map[string]string) {
+	endsWhenHung := options["hung"] == "end"
+	delete(options, "hung")
+	err := s.registry.Run(ctx, tasks.RunOptions{Concurrency: concurrency, Options: options, EndWhenHung: endsWhenHung})
+	if errors.Is(err, tasks.ErrHung) {
+		say("fatal", "HUNG")
+		os.Exit(1)
 	}
-	options := pairs(words)
-	return tasks.JobOptions{
-		Key:         options["key"],
-		Name:        options["name"],
-		Delay:       milliseconds(options["delay"]),
-		Every:       milliseconds(options["every"]),
-		KeepPending: options["if-pending"] == "keep",
-		Headers:     pairs(headers),
-	}
+	exitOnError(err)
 }
 
 // pairs splits each word NAME=VALUE.

@@ -3,40 +3,98 @@ package tasks
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
+	"slices"
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/backoff"
+	"hqueue.invalid/sdk/go/internal/bridge"
+	"hqueue.invalid/sdk/go/internal/patience"
 )
 
 // releaseMargin is how long before a named job is due its last repeat must be sent. Its release frees the name, so a repeat that
 // arrived after that would store a second job. This is the client's default timeout.
 const releaseMargin = 30 * time.Second
 
-// inventedKeyPrefix tells a broker that a job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ.
-const inventedKeyPrefix = "hq-any-"
+var storeJobs = bridge.StoreJobs.(func(context.Context, *hqueue.Queue, []hqueue.Put) ([]hqueue.Receipt, []error))
 
-func (r *Registry) put(ctx context.Context, put hqueue.Put) (hqueue.Receipt, error) {
+func (r *Registry) enqueue(ctx context.Context, job Job) (hqueue.Receipt, error) {
+	switch recording := r.currentRecording(); {
+	case job.registry != r:
+		return hqueue.Receipt{}, usagef("the job was not made by a task of this registry")
+	case job.err != nil:
+		return hqueue.Receipt{}, job.err
+	case recording != nil:
+		recording.addJob(RecordedJob{Task: job.Task(), Argument: job.argument, Value: job.put.Value, Options: job.options})
+		return hqueue.Receipt{}, nil
+	case job.options.Transaction != nil:
+		return hqueue.Receipt{}, job.options.Transaction.put(ctx, r.queue, job.put)
+	case job.put.Name != "":
+		return r.storeNamed(ctx, job.put)
+	default:
+		receipts, failures := r.store(ctx, []hqueue.Put{job.put})
+		return receipts[0], failures[0]
+	}
+}
+
+// store returns a receipt or an error for each job. It creates the queue if that is missing.
+func (r *Registry) store(ctx context.Context, puts []hqueue.Put) ([]hqueue.Receipt, []error) {
+	client, end, err := r.beginCall()
+	if err != nil {
+		return make([]hqueue.Receipt, len(puts)), slices.Repeat([]error{err}, len(puts))
+	}
+	defer end()
+	ctx, cancel := context.WithTimeout(ctx, r.config.RetryFor)
+	defer cancel()
+	queue := client.Queue(r.queue)
+	receipts, failures := storeJobs(ctx, queue, puts)
+	// A job can share a lookup that began before the queue was created, so one repeat is not always enough.
+	for range 2 {
+		var indexes []int
+		var refused []hqueue.Put
+		for i, failure := range failures {
+			if isQueueMissing(failure) {
+				indexes = append(indexes, i)
+				refused = append(refused, puts[i])
+			}
+		}
+		if len(refused) == 0 {
+			break
+		}
+		if err := r.createQueue(ctx, client); err != nil {
+			for _, i := range indexes {
+				failures[i] = err
+			}
+			break
+		}
+		newReceipts, newFailures := storeJobs(ctx, queue, refused)
+		for n, i := range indexes {
+			receipts[i] = newReceipts[n]
+			failures[i] = newFailures[n]
+		}
+	}
+	return receipts, failures
+}
+
+func (r *Registry) storeNamed(ctx context.Context, put hqueue.Put) (hqueue.Receipt, error) {
 	client, end, err := r.beginCall()
 	if err != nil {
 		return hqueue.Receipt{}, err
 	}
 	defer end()
-	if put.Name == "" {
-		put.IdempotencyKey = inventedKeyPrefix + rand.Text()
-	}
-	put.Key = cmp.Or(put.Key, put.Name, put.IdempotencyKey)
-	return retry(ctx, r.config.RetryFor, lastRepeat(put), func(ctx context.Context) (hqueue.Receipt, error) {
-		return withQueue(ctx, r, client, func(queue *hqueue.Queue) (hqueue.Receipt, error) { return queue.Put(ctx, put) })
+	allowance := &patience.Patience{LastRepeat: lastRepeat(put)}
+	return retry(ctx, r.config.RetryFor, allowance.LastRepeat, func(ctx context.Context) (hqueue.Receipt, error) {
+		return withQueue(ctx, r, client, func(queue *hqueue.Queue) (hqueue.Receipt, error) {
+			return queue.Put(patience.With(ctx, allowance), put)
+		})
 	})
 }
 
-// lastRepeat returns until when a put that may have been stored can be sent again, or the zero time if there is no limit.
+// lastRepeat returns until when a named put that may have been stored can be sent again, or the zero time if there is no limit.
 func lastRepeat(put hqueue.Put) time.Time {
 	switch {
-	case put.Name == "" || put.Cron != "" || put.Every != 0:
+	case put.Cron != "" || put.Every != 0:
 		return time.Time{}
 	case put.DeliverAt.IsZero():
 		return time.Now().Add(put.Delay).Add(-releaseMargin)
@@ -59,6 +117,7 @@ func (r *Registry) Cancel(ctx context.Context, name, key string) (bool, error) {
 		return false, err
 	}
 	defer end()
+	ctx = patience.With(ctx, &patience.Patience{})
 	wasPending, err := retry(ctx, r.config.RetryFor, time.Time{}, func(ctx context.Context) (bool, error) {
 		return client.Queue(r.queue).Cancel(ctx, name, cmp.Or(key, name))
 	})

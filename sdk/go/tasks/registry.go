@@ -135,12 +135,27 @@ func (r *Registry) logger() *slog.Logger {
 // withQueue creates the queue only if the call finds it missing, so that an existing one needs no further grant or round trip.
 func withQueue[T any](ctx context.Context, r *Registry, client *hqueue.Client, call func(*hqueue.Queue) (T, error)) (T, error) {
 	result, err := call(client.Queue(r.queue))
-	if hqueue.CodeOf(err) != hqueue.CodeNotFound || maybeStored(err) {
+	if !isQueueMissing(err) {
 		return result, err
 	}
-	queue, err := client.EnsureQueue(ctx, r.queue, r.config.Queue)
-	if err != nil {
+	if err := r.createQueue(ctx, client); err != nil {
 		return result, err
 	}
-	return call(queue)
+	return call(client.Queue(r.queue))
+}
+
+func isQueueMissing(err error) bool {
+	return err != nil && hqueue.CodeOf(err) == hqueue.CodeNotFound && !maybeStored(err)
+}
+
+// createQueue stores no job, so its error never has MaybeStored.
+func (r *Registry) createQueue(ctx context.Context, client *hqueue.Client) error {
+	_, err := client.EnsureQueue(ctx, r.queue, r.config.Queue)
+	var failure *hqueue.Error
+	if !errors.As(err, &failure) {
+		return err
+	}
+	certain := *failure
+	certain.MaybeStored = false
+	return &certain
 }

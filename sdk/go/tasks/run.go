@@ -19,11 +19,16 @@ const (
 	repeatLogAfter = 30 * time.Second
 )
 
-// RunOptions are the settings of a worker. The fields are as in [hqueue.SubscribeOptions].
+// ErrHung ends a worker that has [RunOptions.EndWhenHung].
+var ErrHung = errors.New("a job was given up and has not returned")
+
+// RunOptions are the settings of a worker. The first three fields are as in [hqueue.SubscribeOptions].
 type RunOptions struct {
 	Concurrency  int
 	Options      map[string]string
 	DrainTimeout time.Duration
+	// EndWhenHung makes Run drain the other jobs and return [ErrHung] when a job hangs, so that a supervisor can restart the process.
+	EndWhenHung bool
 }
 
 // running is one call of Run.
@@ -60,6 +65,9 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 	maps.Copy(subscription.Options, options.Options)
 	attached := make(chan struct{}, 1)
 	link := r.newLink(attached)
+	if options.EndWhenHung {
+		link.HungError = ErrHung
+	}
 	var worker *hqueue.Worker
 	err = r.untilAnswered(ctx, func() (err error) {
 		worker, err = withQueue(ctx, r, client, func(queue *hqueue.Queue) (*hqueue.Worker, error) {

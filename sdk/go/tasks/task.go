@@ -1,9 +1,7 @@
 package tasks
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -65,11 +63,8 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		panic(fmt.Sprintf("tasks: invalid options of task %q: %v", t.name, err))
 	}
 	h := &handler{attempts: options.Attempts, run: func(ctx context.Context, value []byte) error {
-		var argument A
-		decoder := json.NewDecoder(bytes.NewReader(value))
-		// A field that a newer producer has added must not be lost silently. The retry may reach a newer worker.
-		decoder.DisallowUnknownFields()
-		if err := decoder.Decode(&argument); err != nil {
+		argument, err := decode[A](value)
+		if err != nil {
 			return fmt.Errorf("the arguments do not fit task %s: %w", t.name, err)
 		}
 		return run(ctx, argument)
@@ -110,6 +105,11 @@ type JobOptions struct {
 	Cron        string
 	TimeZone    string
 	Every       time.Duration
+	// IdempotencyKey makes a repeat within the queue's deduplication window store nothing. It excludes Name.
+	IdempotencyKey string
+	// Transaction puts the job into the outbox, so that it is stored only if the transaction commits. The receipt is then empty.
+	// It excludes Name and IdempotencyKey.
+	Transaction Transaction
 }
 
 // Enqueue stores a job to run now, and returns when it is durable. It retries while no broker answers, and never stores the job twice.
@@ -120,37 +120,18 @@ func (t *Task[A]) Enqueue(ctx context.Context, argument A) (hqueue.Receipt, erro
 
 // EnqueueWith is like [Task.Enqueue], with options.
 func (t *Task[A]) EnqueueWith(ctx context.Context, argument A, options JobOptions) (hqueue.Receipt, error) {
-	value, err := json.Marshal(argument)
-	if err != nil {
-		return hqueue.Receipt{}, usagef("the argument of task %s: %w", t.name, err)
-	}
-	if !isObject(value) {
-		return hqueue.Receipt{}, usagef("the argument of task %s must be a JSON object, and this %T is not", t.name, argument)
-	}
-	put := hqueue.Put{
-		Topic:       t.name,
-		Value:       value,
-		Key:         options.Key,
-		Headers:     options.Headers,
-		Delay:       options.Delay,
-		DeliverAt:   options.DeliverAt,
-		Name:        options.Name,
-		KeepPending: options.KeepPending,
-		Cron:        options.Cron,
-		TimeZone:    options.TimeZone,
-		Every:       options.Every,
-	}
-	if err := put.Validate(); err != nil {
-		return hqueue.Receipt{}, err
-	}
-	if recording := t.registry.currentRecording(); recording != nil {
-		recording.addJob(RecordedJob{Task: t.name, Argument: argument, Value: value, Options: options})
-		return hqueue.Receipt{}, nil
-	}
-	return t.registry.put(ctx, put)
+	return t.registry.enqueue(ctx, t.Job(argument, options))
 }
 
-// isObject reports whether valid JSON is an object.
-func isObject(value []byte) bool {
-	return bytes.HasPrefix(bytes.TrimSpace(value), []byte("{"))
+// Call runs the task's handler for a unit test, without a broker or the hook Around. The argument goes through JSON, as for a worker.
+func (t *Task[A]) Call(ctx context.Context, argument A) error {
+	h := t.registry.handlerOf(t.name)
+	if h == nil {
+		return usagef("task %s has no handler", t.name)
+	}
+	job := t.Job(argument, JobOptions{})
+	if job.err != nil {
+		return job.err
+	}
+	return h.run(ctx, job.put.Value)
 }

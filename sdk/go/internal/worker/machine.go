@@ -289,9 +289,14 @@ func (m *Machine) Active() int {
 	return len(m.active)
 }
 
+// Hung returns the number of hung jobs.
+func (m *Machine) Hung() int {
+	return m.countActive(func(job *Job) bool { return job.isHung })
+}
+
 // IsBlocked reports whether hung jobs fill every slot.
 func (m *Machine) IsBlocked() bool {
-	return m.countActive(func(job *Job) bool { return job.isHung }) >= m.limit
+	return m.Hung() >= m.limit
 }
 
 func (m *Machine) countActive(matches func(*Job) bool) int {

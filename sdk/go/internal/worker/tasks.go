@@ -20,6 +20,8 @@ type Tasks struct {
 	Attempts func(topic string) int
 	// OnAttach is called after each successful attach.
 	OnAttach func(knowsTasks bool)
+	// HungError, unless it is nil, makes a hung job end the worker with this error.
+	HungError error
 	// Logger gets the final failures. If it is nil, the client's logger does.
 	Logger *slog.Logger
 }

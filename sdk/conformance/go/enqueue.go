@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/tasks"
+)
+
+func (s *service) enqueue(ctx context.Context, words []string) ([]any, error) {
+	receipt, err := s.declared[words[0]].EnqueueWith(ctx, argument{Script: words[1]}, parseJobOptions(words[2:]))
+	if receipt.Duplicate {
+		return []any{"duplicate"}, err
+	}
+	return nil, err
+}
+
+func (s *service) enqueueTogether(ctx context.Context, path string) {
+	var callers sync.WaitGroup
+	for index, words := range readJobs(path) {
+		callers.Go(func() {
+			if _, err := s.enqueue(ctx, words); err != nil {
+				say("failed", index, describe(err))
+			}
+		})
+	}
+	callers.Wait()
+}
+
+func (s *service) enqueueMany(ctx context.Context, path string) ([]any, error) {
+	count, err := s.registry.EnqueueMany(ctx, func(yield func(tasks.Job) bool) {
+		for _, words := range readJobs(path) {
+			if !yield(s.declared[words[0]].Job(argument{Script: words[1]}, parseJobOptions(words[2:]))) {
+				return
+			}
+		}
+	})
+	var failure *tasks.ManyError
+	if errors.As(err, &failure) {
+		say("taken", failure.Taken)
+		for _, failed := range failure.Failed {
+			say("failed", failed.Index, describe(failed.Err))
+		}
+	}
+	return []any{count}, err
+}
+
+func readJobs(path string) (jobs [][]string) {
+	text, err := os.ReadFile(path)
+	exitOnError(err)
+	for line := range strings.Lines(string(text)) {
+		jobs = append(jobs, strings.Fields(line))
+	}
+	return jobs
+}
+
+func describe(err error) string {
+	var failure *hqueue.Error
+	if errors.As(err, &failure) && failure.MaybeStored {
+		return failure.Code.String() + " maybe"
+	}
+	return hqueue.CodeOf(err).String()
+}
+
+func parseJobOptions(words []string) tasks.JobOptions {
+	var headers []string
+	for _, word := range words {
+		if header, isHeader := strings.CutPrefix(word, "header="); isHeader {
+			headers = append(headers, header)
+		}
+	}
+	options := pairs(words)
+	var transaction tasks.Transaction
+	if options["transaction"] == "fake" {
+		transaction = tasks.SQL(fakeTransaction{})
+	}
+	return tasks.JobOptions{
+		Key:            options["key"],
+		Name:           options["name"],
+		Delay:          milliseconds(options["delay"]),
+		Every:          milliseconds(options["every"]),
+		KeepPending:    options["if-pending"] == "keep",
+		Headers:        pairs(headers),
+		IdempotencyKey: options["idempotency"],
+		Transaction:    transaction,
+	}
+}
+
+type fakeTransaction struct{}
+
+func (fakeTransaction) ExecContext(_ context.Context, statement string, parameters ...any) (any, error) {
+	say("statement", statement)
+	for _, parameter := range parameters {
+		if parameter != nil {
+			say("parameter", parameter)
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,121 @@
+package tasks_test
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"math/big"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/testbed"
+	"hqueue.invalid/sdk/go/tasks"
+)
+
+func TestAnArgumentArrivesUnchangedOrFails(t *testing.T) {
+	type account struct {
+		ID      int64
+		Extra   any
+		Ignored string `json:"-"`
+	}
+	var got account
+	erase := tasks.Define[account](tasks.New("q", tasks.Config{}), "erase")
+	erase.Handle(func(_ context.Context, given account) error {
+		got = given
+		return nil
+	}, tasks.HandleOptions{})
+	const odd int64 = 1<<53 + 1
+	for given, expected := range map[any]any{
+		7:                     7.0,
+		1e18:                  1e18,
+		1.0 / 3:               1.0 / 3,
+		"\ufffd \\ud800":      "\ufffd \\ud800",
+		big.NewInt(5):         5.0,
+		time.Unix(0, 0).UTC(): "1970-01-01T00:00:00Z",
+	} {
+		if err := erase.Call(t.Context(), account{odd, given, "\xff"}); err != nil || got != (account{ID: odd, Extra: expected}) {
+			t.Error(given, got, err)
+		}
+	}
+	if err := erase.Call(t.Context(), account{Extra: json.RawMessage(`"\ud83d\ude00"`)}); err != nil || got.Extra != "😀" {
+		t.Error(got, err)
+	}
+	for _, given := range []any{odd, []int64{-odd}, math.NaN(), "\xff", map[string]int{"\xff": 1}, json.RawMessage(`"\ud800"`), errors.New("lost")} {
+		if erase.Call(t.Context(), account{Extra: given}) == nil {
+			t.Error(given, "has arrived as", got.Extra)
+		}
+	}
+}
+
+func TestARecordingSeesManyJobsAndTouchesNoDatabase(t *testing.T) {
+	jobs := tasks.New("q", tasks.Config{})
+	recording := jobs.Record()
+	send := tasks.Define[mail](jobs, "send")
+	count, err := jobs.EnqueueMany(t.Context(), slices.Values([]tasks.Job{
+		send.Job(mail{}, tasks.JobOptions{IdempotencyKey: "i"}),
+		send.Job(mail{}, tasks.JobOptions{Transaction: tasks.SQL((*sql.Tx)(nil))}),
+		{},
+		send.Job(mail{}, tasks.JobOptions{}),
+	}))
+	var failure *tasks.ManyError
+	if count != 2 || !errors.As(err, &failure) || failure.Taken != 3 || failure.Failed[0].Index != 2 {
+		t.Error(count, err)
+	}
+	if got := recording.Jobs(); len(got) != 2 || got[0].Options.IdempotencyKey != "i" || got[1].Options.Transaction == nil {
+		t.Error(got)
+	}
+}
+
+func TestCancelledEnqueuesTellTheTruthAndHarmNoOthers(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	queue := broker.Queue()
+	proxy := testbed.NewProxy(t, broker.Address)
+	var replies atomic.Int64
+	proxy.Tamper(func(frame []byte) []byte {
+		if bytes.Contains(frame, []byte("publishMany")) && replies.Add(1)%3 == 0 {
+			return nil
+		}
+		return frame
+	})
+	jobs, _ := newRegistry(broker, hqueue.Config{URL: proxy.Address}, tasks.Config{})
+	send := tasks.Define[mail](jobs, "send")
+	receipts := make([]hqueue.Receipt, 400)
+	failures := make([]error, len(receipts))
+	var callers sync.WaitGroup
+	for caller := range 40 {
+		callers.Go(func() {
+			for n := caller * 10; n < (caller+1)*10; n += 2 {
+				hasty, cancel := context.WithTimeout(t.Context(), time.Duration(n)*100*time.Microsecond)
+				receipts[n], failures[n] = send.Enqueue(hasty, mail{To: fmt.Sprint(n)})
+				cancel()
+				receipts[n+1] = testbed.Must(send.Enqueue(t.Context(), mail{To: fmt.Sprint(n + 1)}))
+			}
+		})
+	}
+	callers.Wait()
+	stored := map[string][]hqueue.ID{}
+	for message, err := range queue.Scan(t.Context(), hqueue.ScanOptions{}) {
+		value := string(testbed.Must(message, err).Value)
+		stored[value] = append(stored[value], message.ID)
+	}
+	for n, err := range failures {
+		ids := stored[fmt.Sprintf(`{"to":"%d"}`, n)]
+		isTrue := slices.Equal(ids, []hqueue.ID{receipts[n].ID})
+		var failure *hqueue.Error
+		if errors.As(err, &failure) {
+			isTrue = errors.Is(err, context.DeadlineExceeded) && (len(ids) == 0 || (len(ids) == 1 && failure.MaybeStored))
+		}
+		if !isTrue {
+			t.Error(n, ids, receipts[n], err)
+		}
+	}
+}

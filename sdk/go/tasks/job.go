@@ -1,0 +1,70 @@
+package tasks
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+
+	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/bridge"
+)
+
+// derivedKeyBytes is how much of the hash of an idempotency key every SDK uses for a job without a key.
+const derivedKeyBytes = 16
+
+// A Job is a call of a task that is ready for [Registry.EnqueueMany].
+type Job struct {
+	registry *Registry
+	argument any
+	options  JobOptions
+	// put has no key if the job can go to any partition.
+	put hqueue.Put
+	// err says why the job is invalid.
+	err error
+}
+
+// Job encodes a job without enqueueing it. If it is invalid, [Registry.EnqueueMany] reports that.
+func (t *Task[A]) Job(argument A, options JobOptions) Job {
+	options.Headers = maps.Clone(options.Headers)
+	value, err := encode(argument)
+	job := Job{registry: t.registry, argument: argument, options: options, put: options.put(t.name, value)}
+	if err != nil {
+		job.err = usagef("the argument of task %s: %w", t.name, err)
+	} else {
+		job.err = cmp.Or(options.checkTransaction(), job.put.Validate())
+	}
+	return job
+}
+
+// Task returns the name of the job's task.
+func (j Job) Task() string {
+	return j.put.Topic
+}
+
+// Argument returns the argument as it was given.
+func (j Job) Argument() any {
+	return j.argument
+}
+
+func (o JobOptions) put(task string, value []byte) hqueue.Put {
+	key := cmp.Or(o.Key, o.Name)
+	if key == "" && o.IdempotencyKey != "" {
+		hash := sha256.Sum256([]byte(o.IdempotencyKey))
+		key = bridge.NoKeyPrefix + hex.EncodeToString(hash[:derivedKeyBytes])
+	}
+	return hqueue.Put{
+		Topic:          task,
+		Value:          value,
+		Key:            key,
+		Headers:        o.Headers,
+		IdempotencyKey: o.IdempotencyKey,
+		Delay:          o.Delay,
+		DeliverAt:      o.DeliverAt,
+		Name:           o.Name,
+		KeepPending:    o.KeepPending,
+		Cron:           o.Cron,
+		TimeZone:       o.TimeZone,
+		Every:          o.Every,
+	}
+}

@@ -1,0 +1,144 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	hqueue "hqueue.invalid/sdk/go"
+)
+
+// Larger chunks are hardly faster, and take longer to repeat. A single larger job goes alone.
+const (
+	maxChunkJobs  = 1000
+	maxChunkBytes = 1 << 20
+)
+
+// ErrNotSent is the error of a job that [Registry.EnqueueMany] had taken when an earlier one failed.
+var ErrNotSent = errors.New("not sent, because an earlier job has failed")
+
+// A ManyError says how far [Registry.EnqueueMany] has got. Every taken job that is not in Failed is stored.
+type ManyError struct {
+	// Taken counts the jobs that were taken from the sequence.
+	Taken int
+	// Failed is in the order of the sequence.
+	Failed []FailedJob
+}
+
+// A FailedJob is not known to be stored.
+type FailedJob struct {
+	// Index is the job's position in the sequence, from 0.
+	Index       int
+	Job         Job
+	Err         error
+	MaybeStored bool
+}
+
+func (e *ManyError) Error() string {
+	return fmt.Sprintf("%d of the first %d jobs have failed: %v", len(e.Failed), e.Taken, e.Unwrap())
+}
+
+// Unwrap returns the error of the first failed job.
+func (e *ManyError) Unwrap() error {
+	if len(e.Failed) == 0 {
+		return nil
+	}
+	return e.Failed[0].Err
+}
+
+// EnqueueMany stores jobs in chunks, keeps the order of each key, and returns how many are stored, including duplicates. RetryFor applies
+// to each chunk. It is not atomic: after a failure it stops, and returns a [*ManyError].
+func (r *Registry) EnqueueMany(ctx context.Context, jobs iter.Seq[Job]) (int, error) {
+	b := &bulk{registry: r, isIdempotent: map[string]bool{}}
+	b.takeAll(ctx, jobs)
+	if len(b.failed) > 0 {
+		return b.taken - len(b.failed), &ManyError{Taken: b.taken, Failed: b.failed}
+	}
+	return b.taken, nil
+}
+
+// A bulk is one call of EnqueueMany.
+type bulk struct {
+	registry *Registry
+	taken    int
+	failed   []FailedJob
+	// chunk holds the last jobs taken, which are not sent yet.
+	chunk []Job
+	bytes int
+	// isIdempotent says how each key's undelayed jobs in the chunk are sent. There is no order between the two ways.
+	isIdempotent map[string]bool
+}
+
+func (b *bulk) takeAll(ctx context.Context, jobs iter.Seq[Job]) {
+	// The earlier jobs are stored even if the sequence panics.
+	defer b.flush(ctx)
+	for job := range jobs {
+		b.take(ctx, job)
+		if len(b.chunk) == maxChunkJobs || ctx.Err() != nil {
+			b.flush(ctx)
+		}
+		if len(b.failed) > 0 {
+			return
+		}
+	}
+}
+
+func (b *bulk) take(ctx context.Context, job Job) {
+	r := b.registry
+	put := job.put
+	size := sizeOf(put)
+	goesAlone := job.registry != r || job.err != nil || put.Name != "" || job.options.Transaction != nil || r.currentRecording() != nil
+	isOrdered := put.Key != "" && put.Delay == 0 && put.DeliverAt.IsZero()
+	isIdempotent := put.IdempotencyKey != ""
+	earlier, hasEarlier := b.isIdempotent[put.Key]
+	if goesAlone || b.bytes+size > maxChunkBytes || (isOrdered && hasEarlier && earlier != isIdempotent) {
+		b.flush(ctx)
+	}
+	switch {
+	case len(b.failed) > 0:
+		b.note(b.taken, job, usageError{ErrNotSent})
+	case goesAlone:
+		_, err := r.enqueue(ctx, job)
+		b.note(b.taken, job, err)
+	default:
+		b.chunk = append(b.chunk, job)
+		b.bytes += size
+		if isOrdered {
+			b.isIdempotent[put.Key] = isIdempotent
+		}
+	}
+	b.taken++
+}
+
+func (b *bulk) flush(ctx context.Context) {
+	if len(b.chunk) == 0 {
+		return
+	}
+	puts := make([]hqueue.Put, len(b.chunk))
+	for i, job := range b.chunk {
+		puts[i] = job.put
+	}
+	_, failures := b.registry.store(ctx, puts)
+	for i, job := range b.chunk {
+		b.note(b.taken-len(b.chunk)+i, job, failures[i])
+	}
+	clear(b.chunk)
+	b.chunk = b.chunk[:0]
+	b.bytes = 0
+	clear(b.isIdempotent)
+}
+
+func (b *bulk) note(index int, job Job, err error) {
+	if err != nil {
+		b.failed = append(b.failed, FailedJob{Index: index, Job: job, Err: err, MaybeStored: maybeStored(err)})
+	}
+}
+
+func sizeOf(put hqueue.Put) int {
+	size := len(put.Topic) + len(put.Key) + len(put.Value)
+	for name, value := range put.Headers {
+		size += len(name) + len(value)
+	}
+	return size
+}
