@@ -4,14 +4,39 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import hqueue_sdk
 from events import code, follow, say
-from hqueue_sdk.tasks import Tasks, current_message
+from hqueue_sdk.tasks import EnqueueManyError, PreparedJob, Task, Tasks, current_message
 
 DURATIONS = ("retry-min", "retry-max", "timeout", "expires", "every", "delay")
+
+
+class FakeConnection:
+    def cursor(self) -> "FakeConnection":
+        return self
+
+    def execute(self, statement: str, parameters: Sequence[object]) -> None:
+        say("statement", statement)
+        for each in parameters:
+            if each is not None:
+                say("parameter", each)
+
+    def close(self) -> None:
+        pass
+
+
+def describe(error: Exception) -> list[object]:
+    is_uncertain = isinstance(error, hqueue_sdk.Error) and error.maybe_stored
+    return [code(error), "maybe"] if is_uncertain else [code(error)]
+
+
+def read_jobs(file: str) -> list[list[str]]:
+    return [line.split() for line in Path(file).read_text().splitlines()]
 
 
 def keywords(words: Sequence[str]) -> dict[str, Any]:
@@ -22,6 +47,10 @@ def keywords(words: Sequence[str]) -> dict[str, Any]:
         keyword = name.replace("-", "_")
         if name == "header":
             found.setdefault("headers", {}).update([text.split("=", 1)])
+        elif name == "idempotency":
+            found["idempotency_key"] = text
+        elif name == "transaction":
+            found[keyword] = FakeConnection()
         elif name == "attempts":
             found[keyword] = int(text)
         elif name in DURATIONS:
@@ -37,17 +66,46 @@ def handle(script: object = "") -> None:
     follow(script or current_message().topic, current_message())
 
 
+def handle_untyped(number: object) -> None:
+    say("number", number)
+
+
 class Service:
     def __init__(self, queue: str, declarations: Sequence[str]) -> None:
-        self._tasks = Tasks(queue)
+        self._tasks = Tasks(queue, retry_for=int(os.environ["RETRY_MS"]) / 1000) if "RETRY_MS" in os.environ else Tasks(queue)
         self._worker: threading.Thread | None = None
-        self._declared = {}
+        self._declared: dict[str, Task[..., None]] = {}
         for declaration in declarations:
             name, *words = declaration.split(",")
-            self._declared[name] = self._tasks.task(name=name, **keywords(words))(handle)
+            options = keywords(words)
+            handler = handle_untyped if options.pop("untyped", False) else handle
+            self._declared[name] = self._tasks.task(name=name, **options)(handler)
 
-    def enqueue(self, task: str, value: str, *words: str) -> None:
-        self._declared[task].using(**keywords(words)).enqueue(value)
+    def enqueue(self, task: str, value: str, *words: str) -> str | None:
+        receipt = self._declared[task].using(**keywords(words)).enqueue(value)
+        return "duplicate" if receipt.duplicate else None
+
+    def together(self, file: str) -> None:
+        jobs = read_jobs(file)
+        with ThreadPoolExecutor(len(jobs)) as pool:
+            results = [pool.submit(self.enqueue, *words) for words in jobs]
+        for index, result in enumerate(results):
+            if isinstance(error := result.exception(), Exception):
+                print(error, file=sys.stderr)
+                say("failed", index, *describe(error))
+
+    def many(self, file: str) -> str:
+        def jobs() -> Iterator[PreparedJob]:
+            for task, value, *words in read_jobs(file):
+                yield self._declared[task].using(**keywords(words)).job(value)
+
+        try:
+            return str(self._tasks.enqueue_many(jobs()))
+        except EnqueueManyError as error:
+            say("taken", error.taken)
+            for each in error.failed:
+                say("failed", each.index, *describe(each.error))
+            raise
 
     def cancel(self, name: str, key: str | None = None) -> str:
         return str(self._tasks.cancel(name, key=key)).lower()
@@ -78,6 +136,6 @@ def main(queue: str, *declarations: str) -> None:
             say("return", *filter(None, [getattr(service, call)(*arguments)]))
         except (hqueue_sdk.Error, ValueError) as error:
             print(error, file=sys.stderr)
-            say("raise", code(error))
+            say("raise", *(describe(error) if call == "enqueue" else [code(error)]))
     service.close()
     say("closed")

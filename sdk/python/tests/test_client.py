@@ -95,9 +95,9 @@ def test_errors_say_what_a_retry_can_do(broker):
     assert error_of("q") == (hqueue_sdk.ClosedError, None, False, False)
 
 
-@pytest.mark.parametrize(("code", "harmless_reasons"), [(ErrorCode.OFFLINE, [1, 2]), (ErrorCode.BUSY, [3]), (ErrorCode.FAILED, [])])
+@pytest.mark.parametrize(("code", "harmless_reasons"), [(ErrorCode.OFFLINE, [1, 2, 5]), (ErrorCode.BUSY, [3, 5]), (ErrorCode.FAILED, [5])])
 def test_only_some_reasons_say_that_nothing_was_stored(code, harmless_reasons):
-    assert [reason for reason in (None, 1, 2, 3, 99) if not BrokerError("", code, reason).maybe_stored] == harmless_reasons
+    assert [reason for reason in (None, 1, 2, 3, 5, 99) if not BrokerError("", code, reason).maybe_stored] == harmless_reasons
 
 
 def test_an_idempotent_put_outlasts_a_restart(broker, queue):

@@ -13,6 +13,8 @@ import hqueue_sdk
 from hqueue_sdk import BrokerError, ErrorCode, NetworkError
 from hqueue_sdk.testing import Broker
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 
 @pytest.fixture(autouse=True)
 def never_stale(monkeypatch):

@@ -22,6 +22,7 @@ async def enqueues() -> int:
     double.enqueue("1")  # type: ignore[arg-type]
     send.using(delay=1).enqueue(too="a")  # type: ignore[call-arg]
     tasks.queue.explain(await send.aenqueue(to="a")).state.upper()
+    tasks.enqueue_many([double.job("1")])  # type: ignore[arg-type]
     await send("a")
     return double(1)
 

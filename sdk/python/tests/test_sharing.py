@@ -20,6 +20,8 @@ from hqueue_sdk._runtime import block_on
 from hqueue_sdk._target import Target
 from hqueue_sdk.testing import Broker
 
+pytestmark = pytest.mark.usefixtures("patient")
+
 
 class Service:
     """A producer and a subscriber for each of several queues."""
@@ -196,6 +198,7 @@ def test_shared_connections_follow_the_token_file(hqueue_broker: Broker, tmp_pat
 
 FORKING = """
 import os, queue, sys, hqueue_sdk
+hqueue_sdk._silence.SILENCE_SECONDS = 3600
 with hqueue_sdk.connect(sys.argv[1]) as client:
     queues = [client.ensure_queue(name, partitions=1, ttl=3600) for name in "abc"]
     producers = [each.producer() for each in queues]

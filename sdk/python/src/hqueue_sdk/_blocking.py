@@ -118,7 +118,7 @@ class Subscriber(BaseSubscriber, _Closing):
     def _prepare(self) -> None:
         if inspect.iscoroutinefunction(self._listener):
             raise TypeError("an async listener needs hqueue_sdk.aio")
-        shared = self._client._scheduler.shared_workers()
+        shared = self._scheduler.shared_workers()
         self._workers, self._owns_workers = shared or Workers(self.name), shared is None
         if self._owns_workers:
             self._workers.start()

@@ -1,6 +1,7 @@
 """Chooses a broker for each call, and pools the connections. Everything here runs on the I/O thread."""
 
 import asyncio
+import functools
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
@@ -26,6 +27,7 @@ from ._link import Caller, Link
 from ._loans import Loan, Loans
 from ._multiplexer import Multiplexer
 from ._sharing import Sharing
+from ._silence import Patience
 from ._target import Identity, Target
 from ._watchdog import PATIENCE_SECONDS, Watchdog
 
@@ -35,6 +37,19 @@ C = TypeVar("C", bound=Caller)
 _MAX_CALLS = 64
 """Calls in flight per broker and client, each on its own connection. Those on a shared connection do not count."""
 _OPEN_CHANNELS_SECONDS = 5
+
+
+class Progress:
+    """How far one call has got."""
+
+    def __init__(self) -> None:
+        self.loans: list[Loan] = []
+        """The connection on which an application's thread has sent the call, if any. `Brokers.call` takes it, and continues there."""
+        self.maybe_stored = False
+        """Tells a caller that cancels the call whether it may have taken effect."""
+
+    def check_wanted(self) -> None:
+        """Runs when a connection is ready, just before the call is written. It can raise to prevent that."""
 
 
 class Brokers(_runtime.ForkAware):
@@ -81,10 +96,10 @@ class Brokers(_runtime.ForkAware):
         found = await self._channels.find(lambda: target, lambda: self.dial(target))
         return found.open() if isinstance(found, Channels) else found or await self.dial(target)
 
-    async def _find_multiplexer(self, target: Target | None) -> Multiplexer | None:
+    async def _find_multiplexer(self, target: Target | None, patience: Patience | None) -> Multiplexer | None:
         """Returns None for a broker that answers only in order. Its calls use the pool, so that one queue cannot delay another."""
         while True:
-            found = await self._multiplexers.find(lambda: target or Target(self.preferred), lambda: self.acquire(target))
+            found = await self._multiplexers.find(lambda: target or Target(self.preferred), lambda: self.acquire(target), patience)
             if not isinstance(found, Multiplexer):
                 if found is not None:
                     self.release(found)
@@ -206,8 +221,8 @@ class Brokers(_runtime.ForkAware):
         """Makes calls on a connection of their own."""
         return await self._use(self.acquire, calls, target)
 
-    async def _acquire_shared(self, target: Target | None) -> Caller:
-        return await self._find_multiplexer(target) or await self.acquire(target)
+    async def _acquire_shared(self, patience: Patience | None, target: Target | None) -> Caller:
+        return await self._find_multiplexer(target, patience) or await self.acquire(target)
 
     async def _use(self, acquire: Callable[[Target | None], Awaitable[C]], calls: Callable[[C], Awaitable[T]], target: Target | None) -> T:
         """Makes calls on one connection. Repeats them only if the broker did nothing, and another broker or new credentials may help."""
@@ -241,17 +256,41 @@ class Brokers(_runtime.ForkAware):
         target: Target | None = None,
         errors_in: Callable[[Any], Iterable[Error]] = lambda _: (),
         may_share: bool = False,
+        patience: Patience | None = None,
+        progress: Progress | None = None,
     ) -> Any:
-        """Makes one call. `errors_in` lists the errors inside its result."""
+        """Makes one call. `errors_in` lists the errors inside its result. A caller that would repeat the call passes `patience`."""
+        state = progress or Progress()
+        begun = state.loans.pop() if state.loans else None
+
+        async def acquire_begun(target: Target | None) -> Connection:
+            return begun.connection if begun else await self.acquire(target)
+
+        async def exchange(connection: Caller) -> Any:
+            nonlocal begun
+            if begun is None:
+                state.check_wanted()
+                return await connection.call(method, returns, arguments, self.timeout, patience)
+            loan = begun
+            begun = None
+            return await loan.connection.reply(method, returns, self.timeout, patience, time.monotonic() - loan.sent_at)
 
         async def call(connection: Caller) -> Any:
-            result = await connection.call(method, returns, arguments, self.timeout)
+            state.maybe_stored = True
+            try:
+                result = await exchange(connection)
+            except Error as error:
+                state.maybe_stored = error.maybe_stored
+                raise
             for each in errors_in(result):
                 self.note_failure(connection.target, each)
             return result
 
-        if may_share and await self._find_multiplexer(target):
-            return await self._use(self._acquire_shared, call, target)
+        if begun:
+            self._watched(self.loans.take_back(begun))
+            return await self._use(acquire_begun, call, None)
+        if may_share and await self._find_multiplexer(target, patience):
+            return await self._use(functools.partial(self._acquire_shared, patience), call, target)
         slots = self._slots[target.address if target else None]
         try:
             await (asyncio.wait_for(slots.acquire(), self.timeout) if slots.locked() else slots.acquire())
@@ -261,20 +300,6 @@ class Brokers(_runtime.ForkAware):
             return await self.use(call, target)
         finally:
             slots.release()
-
-    async def finish_call(self, loan: Loan, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
-        """Like `call`, if a thread has already sent the first attempt on a lent connection."""
-        unanswered = [self._watched(self.loans.take_back(loan))]
-
-        async def acquire(target: Target | None) -> Connection:
-            return unanswered[0] if unanswered else await self.acquire(target)
-
-        async def call(connection: Connection) -> Any:
-            if unanswered:
-                return await unanswered.pop().reply(method, returns, self.timeout, time.monotonic() - loan.sent_at)
-            return await connection.call(method, returns, arguments, self.timeout)
-
-        return await self._use(acquire, call, None)
 
     async def retrying(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Retries something that is safe to repeat."""
@@ -299,20 +324,22 @@ class Brokers(_runtime.ForkAware):
                     raise
                 await retries.pause_or_raise(error)
 
-    async def owners(self, queue: str, may_share: bool = False) -> list[str]:
+    async def owners(self, queue: str, may_share: bool = False, patience: Patience | None = None) -> list[str]:
         """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
         named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
-        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), named, may_share=may_share))
+        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), named, may_share=may_share, patience=patience))
 
     async def locate(self, queue: str, may_share: bool = False) -> tuple[Identity, list[str]]:
         """Returns the identity of a configured broker, and the owner that it names for each partition."""
+        patience = Patience()
+        acquire_shared = functools.partial(self._acquire_shared, patience)
 
         async def calls(connection: Caller) -> tuple[Identity, list[str]]:
             named = _encode.string(_fields.GET_QUEUE_LOCATIONS_ARGS_QUEUE_NAME, queue)
-            owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [named], self.timeout)
-            return await identify(connection, queue, self.timeout), list(owners)
+            owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [named], self.timeout, patience)
+            return await identify(connection, queue, self.timeout, patience), list(owners)
 
-        return await self.retrying(lambda: self._use(self._acquire_shared, calls, None) if may_share else self.use(calls))
+        return await self.retrying(lambda: self._use(acquire_shared, calls, None) if may_share else self.use(calls))
 
     async def subscription(self, queue: str, name: str) -> _decode.Subscription:
         arguments = _encode.string(_fields.SUBSCRIBER_STATUS_ARGS_QUEUE_NAME, queue)

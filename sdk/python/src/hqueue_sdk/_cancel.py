@@ -35,11 +35,13 @@ async def _by_handle(brokers: Brokers, queue: str, handle: str) -> bool:
 
 
 async def _by_name(brokers: Brokers, queue: str, name: str, key: Data | None) -> bool:
-    was_pending: bool = await brokers.call_at_most_once(
-        "cancelNamed",
-        _decode.BOOL,
+    was_pending: bool = await brokers.call_at_most_once("cancelNamed", _decode.BOOL, *encode_named(queue, name, key))
+    return was_pending
+
+
+def encode_named(queue: str, name: str, key: Data | None) -> list[bytes]:
+    return [
         _encode.string(_fields.CANCEL_NAMED_ARGS_QUEUE_NAME, queue),
         _encode.text(_fields.CANCEL_NAMED_ARGS_NAME, "name", name),
         _encode.string(_fields.CANCEL_NAMED_ARGS_KEY, b"" if key is None else key),
-    )
-    return was_pending
+    ]

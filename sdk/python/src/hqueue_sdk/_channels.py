@@ -8,6 +8,7 @@ import struct
 from ._connection import Connection
 from ._link import Link
 from ._sharing import Shared
+from ._silence import Traffic
 
 _MAX_NUMBER = (1 << 31) - 1
 _header = struct.Struct(">II").pack
@@ -66,6 +67,10 @@ class _Channel(Link):
         self.is_reused = number > 1
         self._channels = channels
         self._number = number
+
+    @property
+    def traffic(self) -> Traffic:
+        return self._channels.connection.traffic
 
     def send(self, frame: bytes) -> None:
         if self.is_open:

@@ -2,17 +2,15 @@
 
 import asyncio
 import inspect
-import math
 import ssl
 import time
 import weakref
 from datetime import timedelta
 
-from . import _decode, _encode, _fields, _runtime, _settings
+from . import _create, _runtime, _settings
 from ._brokers import Brokers
 from ._credentials import Credentials
-from ._encode import I32, I64
-from ._errors import ClosedError, Error, ErrorCode, has_code
+from ._errors import ClosedError, Error
 from ._message import Lag
 from ._scheduler import Scheduler
 from ._waiting import Changes
@@ -156,32 +154,7 @@ class BaseClient(Resource, _runtime.ForkAware):
             raise ClosedError("the client is closed")
 
     async def _ensure_queue(self, name: str, partitions: int, ttl: float | timedelta) -> None:
-        seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
-        if not (isinstance(seconds, int | float) and 1 <= seconds < math.inf):
-            raise ValueError(f"invalid ttl {ttl!r}: expected seconds or a timedelta, at least 1 s")
-        if not (isinstance(partitions, int) and 1 <= partitions <= 32767):
-            raise ValueError("partitions must be 1 to 32767")
-        call = self._brokers.call_with_retries
-        named = _encode.string(_fields.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name)
-        spec = _encode.nested(
-            _fields.CREATE_QUEUE_ARGS_SPEC,
-            _encode.string(_fields.QUEUE_SPEC_NAME, name),
-            _encode.number(_fields.QUEUE_SPEC_PARTITIONS, I32, partitions),
-            _encode.number(_fields.QUEUE_SPEC_TTL_SECONDS, I64, round(seconds)),
-            _encode.options(_fields.QUEUE_SPEC_CONFIGURATION, {}),
-        )
-        try:
-            # Unlike creating a queue, this needs no admin grant.
-            await call("describeQueue", _decode.struct(_decode.Described), named)
-            return
-        except Error as error:
-            if not has_code(error, ErrorCode.NOT_FOUND):
-                raise
-        try:
-            await call("createQueue", _decode.list_of(_decode.TEXT), spec)
-        except Error as error:
-            if not has_code(error, ErrorCode.EXISTS):
-                raise
+        await _create.ensure(self._brokers, name, _create.encode(name, partitions, ttl))
 
 
 class BaseQueue:

@@ -11,6 +11,7 @@ from typing import NamedTuple, Protocol, cast
 from . import _decode, _runtime
 from ._errors import Error, NetworkError
 from ._link import Link
+from ._silence import Traffic
 from ._target import Target
 from ._tls import Tls
 
@@ -76,6 +77,10 @@ class Connection(Link, asyncio.Protocol):
             self._transport.resume_reading()
             self._write(unsent)
             self._parse(received)
+
+    @property
+    def traffic(self) -> Traffic:
+        return Traffic(self._last_heard, self._transport.get_write_buffer_size() if self._transport else 0)
 
     @property
     def is_stale(self) -> bool:

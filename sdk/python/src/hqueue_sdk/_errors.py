@@ -8,6 +8,7 @@ from datetime import timedelta
 _NOT_OWNER = 1
 _NO_SESSION = 2
 _EARLIER_FAILED = 3
+_NOT_STORED = 5
 _CERTIFICATE_REASONS = {
     "CERTIFICATE_VERIFY_FAILED",
     "SSLV3_ALERT_BAD_CERTIFICATE",
@@ -61,7 +62,7 @@ class BrokerError(Error):
         uncertain = self.code in (ErrorCode.OFFLINE, ErrorCode.BUSY, ErrorCode.FAILED)
         self.retryable = uncertain or self.code is ErrorCode.NO_SPACE
         did_nothing = ((ErrorCode.OFFLINE, _NOT_OWNER), (ErrorCode.OFFLINE, _NO_SESSION), (ErrorCode.BUSY, _EARLIER_FAILED))
-        self.maybe_stored = uncertain and (self.code, reason) not in did_nothing
+        self.maybe_stored = uncertain and reason != _NOT_STORED and (self.code, reason) not in did_nothing
 
 
 class NetworkError(Error):

@@ -3,6 +3,7 @@
 from . import _decode, _encode, _fields
 from ._errors import NetworkError, UnsupportedError
 from ._link import Caller
+from ._silence import Patience
 from ._target import Identity
 
 
@@ -10,12 +11,12 @@ class UnverifiedError(NetworkError):
     """What answers at an address could not be shown to belong to the cluster."""
 
 
-async def identify(connection: Caller, queue: str, timeout: float) -> Identity:
+async def identify(connection: Caller, queue: str, timeout: float, patience: Patience | None = None) -> Identity:
     arguments = [_encode.string(_fields.IDENTIFY_ARGS_QUEUE_NAME, queue)]
     try:
-        reply = await connection.call("identify", _decode.struct(_decode.Identified), arguments, timeout)
+        reply = await connection.call("identify", _decode.struct(_decode.Identified), arguments, timeout, patience)
         return Identity(queue, reply.cluster, reply.created_ms)
     except UnsupportedError:
         arguments = [_encode.string(_fields.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, queue)]
-        reply = await connection.call("describeQueue", _decode.struct(_decode.Described), arguments, timeout)
+        reply = await connection.call("describeQueue", _decode.struct(_decode.Described), arguments, timeout, patience)
         return Identity(queue, None, reply.created_ms)

@@ -10,6 +10,7 @@ from . import _decode, _encode, _runtime
 from ._connection import PROBE_SECONDS, Connection
 from ._errors import Error, NetworkError
 from ._sharing import Shared
+from ._silence import Patience, Silence
 from ._watchdog import CHECK_SECONDS
 
 _MAX_SEQUENCE = (1 << 31) - 1
@@ -21,6 +22,7 @@ class _Call(NamedTuple):
     method: str
     started: float
     timeout: float
+    patience: Patience | None
 
     def finish(self, outcome: bytes | Error) -> None:
         if not self.reply.cancelled():
@@ -38,6 +40,7 @@ class Multiplexer(Shared):
         self._sequence = 0
         self._probe: asyncio.Task[None] | None = None
         self._is_sweep_scheduled = False
+        self._silence = Silence(connection.traffic)
 
     @property
     def has_room(self) -> bool:
@@ -61,12 +64,13 @@ class Multiplexer(Shared):
             await self.call("ping", _decode.VOID, [], PROBE_SECONDS)
         self._probe = None
 
-    async def call(self, method: str, returns: _decode.Kind, arguments: Sequence[bytes], timeout: float) -> Any:
-        if not self.connection.is_open:
-            raise self.connection.failure()
+    async def call(
+        self, method: str, returns: _decode.Kind, arguments: Sequence[bytes], timeout: float, patience: Patience | None = None
+    ) -> Any:
+        self.connection.check_open()
         self._sequence = self._sequence % _MAX_SEQUENCE + 1
         self.connection.send_soon(_encode.call(method, *arguments, sequence_id=self._sequence))
-        call = self._calls[self._sequence] = _Call(self._loop.create_future(), method, time.monotonic(), timeout)
+        call = self._calls[self._sequence] = _Call(self._loop.create_future(), method, time.monotonic(), timeout, patience)
         self._schedule_sweep()
         if isinstance(outcome := await call.reply, Error):
             raise outcome
@@ -99,11 +103,15 @@ class Multiplexer(Shared):
 
     def _sweep(self) -> None:
         """A call that times out fails alone, but the connection may be at fault, so further calls get a new one."""
-        self._is_sweep_scheduled, now = False, time.monotonic()
+        self._is_sweep_scheduled = False
+        now = time.monotonic()
+        self._silence.add(_SWEEP_SECONDS, self.connection.traffic)
+        self.is_retired |= self._silence.is_long
         for sequence, call in list(self._calls.items()):
-            if now - call.started >= call.timeout:
+            waited = min(now - call.started, call.timeout)
+            if waited == call.timeout or (call.patience and call.patience.give_up(self._silence.seconds)):
                 del self._calls[sequence]
-                call.finish(NetworkError(f"{self.target.address}: no reply to {call.method} within {call.timeout:g} s", maybe_stored=True))
+                call.finish(NetworkError(f"{self.target.address}: no reply to {call.method} within {waited:.3g} s", maybe_stored=True))
                 self.is_retired = True
         if self.is_retired:
             self.retire()

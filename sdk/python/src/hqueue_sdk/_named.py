@@ -9,11 +9,10 @@ from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._encode import BOOL, I64, STRUCT
 from ._message import Data, Receipt, ReplacingReceipt
-from ._put import due_ms
+from ._put import PUBLISHED, due_ms
 
 IfPending = Literal["replace", "keep"]
 
-_PUBLISHED = _decode.struct(_decode.Published)
 _SHORTEST_DELAY_MS = 1
 """Zero would mean "no delay" on the wire, which the broker refuses for a name, and which starts an interval one period later."""
 
@@ -91,6 +90,9 @@ def _interval_ms(every: float | timedelta) -> int:
 
 async def publish(brokers: Brokers, arguments: bytes) -> Receipt:
     """A put that may have been stored is not repeated: it may also have been released, which frees its name."""
-    result: _decode.Published = await brokers.call_at_most_once("publishNamed", _PUBLISHED, arguments)
+    return receipt(await brokers.call_at_most_once("publishNamed", PUBLISHED, arguments))
+
+
+def receipt(result: _decode.Published) -> Receipt:
     kind = ReplacingReceipt if result.replaced else Receipt
     return kind(result.partition, None, result.duplicate, result.handle)

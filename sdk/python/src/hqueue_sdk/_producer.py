@@ -1,5 +1,6 @@
 """What the blocking and the asyncio producers share."""
 
+import functools
 import time
 from collections.abc import Mapping
 
@@ -11,6 +12,7 @@ from ._errors import ClosedError, Error, TimedOutError
 from ._message import Data, to_bytes
 from ._pipeline import Pipeline, in_callback
 from ._settings import check_timeout
+from ._silence import Patience
 
 _MAX_MESSAGE_BYTES = _encode.MAX_REQUEST_BYTES - 1024
 _FORK_CHECK_SECONDS = 50e-6
@@ -41,7 +43,7 @@ class BaseProducer(Resource, _runtime.ForkAware):
 
     async def _open(self) -> None:
         self._queue._brokers.note_producer(self._queue.name)
-        await self._queue._brokers.retrying(self._pipeline.routes.count)
+        await self._queue._brokers.retrying(functools.partial(self._pipeline.routes.count, Patience()))
         self._queue._client._producers.add(self)
 
     def _offer(

@@ -28,16 +28,17 @@ from ._fields import (
     PUBLISH_REQUEST_SEQUENCE_NUMBER,
 )
 from ._routes import Routes
+from ._silence import Patience
 from ._target import Target
 
-_OUTCOMES = _decode.list_of(_decode.struct(_decode.Outcome))
+OUTCOMES = _decode.list_of(_decode.struct(_decode.Outcome))
 _CALL_BYTES = 4 << 20
 _CALLS_PER_BROKER = 2
 _FILL_SECONDS = 1
 """A message that joined an older batch would get much less than its time for retries."""
 
 
-def _errors_in(outcomes: Sequence[_decode.Outcome]) -> list[Error]:
+def errors_in(outcomes: Sequence[_decode.Outcome]) -> list[Error]:
     return [outcome.error.public() for outcome in outcomes if outcome.result is None]
 
 
@@ -51,6 +52,7 @@ class _Lane:
         """For a reply, or for the end of a backoff."""
         self.backoffs = _runtime.backoffs()
         self.is_failing = False
+        self.patience = Patience()
 
 
 class Publisher:
@@ -141,9 +143,17 @@ class Publisher:
         results: Sequence[_decode.Published | Error]
         producer_id = self._id
         self._in_flight.update(batches)
+        patience = max((self._lanes[batch.partition].patience for batch in batches), key=lambda each: each.seconds)
+        patience.repeatable_until = min(batch.created for batch in batches) + self._retry_for
         try:
             outcomes = await self._queue._brokers.call(
-                "publishMany", _OUTCOMES, *self._request(batches), target=owner, errors_in=_errors_in, may_share=self._routes.may_share
+                "publishMany",
+                OUTCOMES,
+                *self._request(batches),
+                target=owner,
+                errors_in=errors_in,
+                may_share=self._routes.may_share,
+                patience=patience,
             )
             results = [outcome.result or outcome.error.public() for outcome in outcomes]
             if len(results) != len(batches):
@@ -187,7 +197,9 @@ class Publisher:
         self._routes.note_stored(result)
         lane = self._lanes[batch.partition]
         if lane.is_failing:
-            lane.is_failing, lane.backoffs = False, _runtime.backoffs()
+            lane.is_failing = False
+            lane.backoffs = _runtime.backoffs()
+            lane.patience = Patience()
         self._advance(lane, result.ids, 2 * len(result.ids))
         self._resume(batch.partition)
 

@@ -2,19 +2,23 @@
 
 import functools
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
+from typing import Any, TypeVar
 
 from . import _decode, _encode, _fields, _runtime
-from ._brokers import Brokers
+from ._brokers import Brokers, Progress
 from ._encode import BOOL, I16, I64, STOP, STRUCT
 from ._errors import Error
 from ._loans import CAN_LEND, Loan, Loans
 from ._message import Data, MessageId, Receipt, epoch_ms
+from ._silence import Patience
 from ._threads import has_greenlets
 from ._watchdog import CHECK_SECONDS
 
-_PUBLISHED = _decode.struct(_decode.Published)
+T = TypeVar("T")
+
+PUBLISHED = _decode.struct(_decode.Published)
 _REQUEST_HEAD = _encode.field_head(STRUCT, _fields.PUBLISH_ARGS_REQUEST) + _encode.sequence_head(_fields.PUBLISH_REQUEST_MESSAGES, STRUCT, 1)
 _CALL_HEAD = _encode.call_head("publish")
 
@@ -76,58 +80,66 @@ def _receipt(result: _decode.Published) -> Receipt:
     return Receipt(result.partition, result.ids[0].public() if result.ids else None, result.duplicate, result.handle)
 
 
-async def publish(brokers: Brokers, arguments: bytes, is_idempotent: bool, begun: list[Loan] | None = None) -> Receipt:
-    """Puts from the I/O thread. If `begun` has a connection on which the put was sent, this takes it out and continues there."""
+async def publish(brokers: Brokers, arguments: bytes, is_idempotent: bool, progress: Progress | None = None) -> Receipt:
+    """Puts from the I/O thread."""
+    patience = Patience() if is_idempotent else None
 
     async def attempt() -> Receipt:
-        if begun:
-            return _receipt(await brokers.finish_call(begun.pop(), "publish", _PUBLISHED, arguments))
-        return _receipt(await brokers.call("publish", _PUBLISHED, arguments))
+        return _receipt(await brokers.call("publish", PUBLISHED, arguments, patience=patience, progress=progress))
 
     return await (brokers.retrying(attempt) if is_idempotent else attempt())
 
 
+def can_borrow() -> bool:
+    return CAN_LEND and not has_greenlets()
+
+
 def publish_blocking(brokers: Brokers, arguments: bytes, is_idempotent: bool) -> Receipt:
     """Puts from the calling thread if it can borrow a connection."""
-    if has_greenlets() or not CAN_LEND:
+    if not can_borrow():
         return _runtime.block_on(publish(brokers, arguments, is_idempotent))
     _runtime.check_can_wait()
-    request = _encode.frame(_CALL_HEAD, arguments)
     loans = brokers.loans
-    begun: list[Loan] = []
+    progress = Progress()
     try:
-        if not brokers.is_closed:
-            loans.borrow_into(begun, brokers.preferred)
-        if begun and not begun[0].is_ready():
-            _runtime.call_soon(functools.partial(_return, brokers, begun))
-        elif begun and (receipt := _try_put(begun[0], request, min(CHECK_SECONDS, brokers.timeout))) is not None:
-            loans.give_back(begun)
-            if brokers.is_closed:
-                _runtime.call_soon(brokers.close)
-            return receipt
-        return _runtime.block_on(_publish_and_lend(brokers, arguments, is_idempotent, begun))
+        receipt = call_here(brokers, progress, _encode.frame(_CALL_HEAD, arguments), _read_receipt)
+        return receipt or _runtime.block_on(_publish_and_lend(brokers, arguments, is_idempotent, progress))
     finally:
-        if begun:
-            # The caller was interrupted, and the reply must not reach another put.
-            _runtime.call_soon(functools.partial(_abandon, loans, begun))
+        if progress.loans:
+            _runtime.call_soon(functools.partial(abandon, loans, progress.loans))
 
 
-def _return(brokers: Brokers, begun: list[Loan]) -> None:
+def call_here(brokers: Brokers, progress: Progress, request: bytes, read: Callable[[bytes], T | None]) -> T | None:
+    """Makes a call on a borrowed connection. If this returns None, the I/O thread has to make or finish the call, with `progress`."""
+    loans = brokers.loans
+    held = progress.loans
+    if not brokers.is_closed:
+        loans.borrow_into(held, brokers.preferred)
+    if not held:
+        return None
+    if not held[0].is_ready():
+        _runtime.call_soon(functools.partial(_return, brokers, held))
+        return None
+    progress.maybe_stored = True
+    reply = held[0].exchange(request, min(CHECK_SECONDS, brokers.timeout))
+    result = None if reply is None else read(reply)
+    if result is not None:
+        held[0].finish()
+        loans.give_back(held)
+        if brokers.is_closed:
+            _runtime.call_soon(brokers.close)
+    return result
+
+
+def _return(brokers: Brokers, held: list[Loan]) -> None:
     """This runs before the put's own job, which then finds the list empty."""
-    brokers.take_back(begun.pop())
+    brokers.take_back(held.pop())
 
 
-def _abandon(loans: Loans, begun: list[Loan]) -> None:
-    if begun:
-        loans.take_back(begun.pop()).close()
-
-
-def _try_put(loan: Loan, request: bytes, seconds: float) -> Receipt | None:
-    reply = loan.exchange(request, seconds)
-    receipt = None if reply is None else _read_receipt(reply)
-    if receipt is not None:
-        loan.finish()
-    return receipt
+def abandon(loans: Loans, held: list[Loan]) -> None:
+    """Closes the connection of a caller that was interrupted, because the reply must not reach another put."""
+    if held:
+        loans.take_back(held.pop()).close()
 
 
 def _read_receipt(reply: bytes) -> Receipt | None:
@@ -135,8 +147,14 @@ def _read_receipt(reply: bytes) -> Receipt | None:
     if len(reply) > _STORED.size and (found := _STORED.unpack_from(reply))[::2] == _STORED_PARTS:
         partition, timestamp, sequence, is_duplicate = found[1::2]
         return Receipt(partition, MessageId(timestamp, sequence), is_duplicate)
+    result = read_result(reply, "publish", PUBLISHED)
+    return None if result is None else _receipt(result)
+
+
+def read_result(reply: bytes, method: str, returns: _decode.Kind) -> Any:
+    """Decodes a reply on an application's thread. Returns None for an error."""
     try:
-        return _receipt(_decode.reply(reply, "publish", _PUBLISHED))
+        return _decode.reply(reply, method, returns)
     except Error as error:
         # The decoder wraps every exception, including one that a signal handler has raised.
         if error.__cause__ is not None:
@@ -144,7 +162,7 @@ def _read_receipt(reply: bytes) -> Receipt | None:
         return None
 
 
-async def _publish_and_lend(brokers: Brokers, arguments: bytes, is_idempotent: bool, begun: list[Loan]) -> Receipt:
-    receipt = await publish(brokers, arguments, is_idempotent, begun)
+async def _publish_and_lend(brokers: Brokers, arguments: bytes, is_idempotent: bool, progress: Progress) -> Receipt:
+    receipt = await publish(brokers, arguments, is_idempotent, progress)
     brokers.lend()
     return receipt

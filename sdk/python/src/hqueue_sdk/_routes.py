@@ -10,6 +10,7 @@ from . import _decode, _runtime
 from ._brokers import Brokers
 from ._errors import Error, ErrorCode, UnsupportedError, has_code, is_transient, needs_another_broker
 from ._identity import UnverifiedError
+from ._silence import Patience
 from ._target import Target
 
 _AVOID_OWNER_SECONDS = 30
@@ -46,8 +47,8 @@ class Routes:
         """An idle producer gets no replies, so it would not notice that the queue has grown or was created again."""
         return time.monotonic() >= self._count_expires
 
-    async def count(self) -> None:
-        self._names = await self._brokers.owners(self._queue, self.may_share)
+    async def count(self, patience: Patience | None = None) -> None:
+        self._names = await self._brokers.owners(self._queue, self.may_share, patience)
         self.partitions, self._lacks_owner = len(self._names), "" in self._names
         self._count_expires = time.monotonic() + _COUNT_SECONDS
 

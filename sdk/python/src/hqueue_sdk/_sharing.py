@@ -10,6 +10,7 @@ from . import _decode, _runtime
 from ._connection import Connection
 from ._errors import Error, NetworkError, UnsupportedError
 from ._identity import UnverifiedError
+from ._silence import Patience
 from ._target import Target
 
 _UNSUPPORTED_SECONDS = 60
@@ -64,7 +65,9 @@ class Sharing(Generic[S]):
         self._opening: dict[_Key, asyncio.Future[Error | None]] = {}
         self._unsupported_until: dict[_Key, float] = {}
 
-    async def find(self, choose: Callable[[], Target], connect: Callable[[], Awaitable[Connection]]) -> S | Connection | None:
+    async def find(
+        self, choose: Callable[[], Target], connect: Callable[[], Awaitable[Connection]], patience: Patience | None = None
+    ) -> S | Connection | None:
         """Returns a shared connection with room, which the caller must use before it awaits anything else.
 
         If the broker cannot share, this returns None, or the ordinary connection on which it said so. `connect` may fail over to another
@@ -79,15 +82,15 @@ class Sharing(Generic[S]):
             if (target.expected and not target.expected.cluster) or self._unsupported_until.get(key, 0) > time.monotonic():
                 return None
             if key not in self._opening:
-                return await self._open_for_all(key, connect)
+                return await self._open_for_all(key, connect, patience)
             if error := await asyncio.shield(self._opening[key]):
                 raise copy.copy(error)
 
-    async def _open_for_all(self, key: _Key, connect: Callable[[], Awaitable[Connection]]) -> S | Connection:
+    async def _open_for_all(self, key: _Key, connect: Callable[[], Awaitable[Connection]], patience: Patience | None) -> S | Connection:
         self._opening[key] = _runtime.loop().create_future()
         failure = None
         try:
-            return await self._share(await connect())
+            return await self._share(await connect(), patience)
         except Error as error:
             # The verification names the caller's queue, and may have failed only because of that.
             failure = None if isinstance(error, UnverifiedError) else copy.copy(error)
@@ -95,10 +98,10 @@ class Sharing(Generic[S]):
         finally:
             self._opening.pop(key).set_result(failure)
 
-    async def _share(self, connection: Connection) -> S | Connection:
+    async def _share(self, connection: Connection, patience: Patience | None) -> S | Connection:
         key = _key(connection.target)
         try:
-            limit = await connection.call(self._kind.method, _decode.I32, [], self._timeout)
+            limit = await connection.call(self._kind.method, _decode.I32, [], self._timeout, patience)
             if not connection.is_open:
                 raise connection.failure()
         except NetworkError as error:

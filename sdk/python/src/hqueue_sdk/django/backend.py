@@ -1,19 +1,19 @@
 """The backend to name in the TASKS setting."""
 
+import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from asgiref.sync import sync_to_async
 from django.core import checks
 from django.db import connections
 from django.utils import timezone
 
-from ..tasks import _arguments
-from ..tasks._request import Request
-from ..tasks._sender import invent_key
-from . import _outbox
+from ..tasks import _outbox
+from ..tasks._request import Request, invent_key
 from ._framework import backends, base, signals
 from ._key import current_key
-from ._lookup import ID_HEADER, find_task, signature_of, task_defined
+from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
 from ._settings import Settings
 
 __all__ = ["HQueueBackend"]
@@ -38,10 +38,25 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
 
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Returns a TaskResult that stays READY, because results are not stored. Raises TypeError if the arguments do not fit the task."""
+        result = self._new_result(task, args, kwargs)
+        self._put(task.queue_name, _request(result))
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    async def aenqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        """Uses no thread while it waits for the broker. An outbox needs the thread that has Django's database connection."""
+        if self._settings.outbox is not None:
+            return await super().aenqueue(task, args, kwargs)
+        result = self._new_result(task, args, kwargs)
+        await self._settings.sender(task.queue_name).aput(_request(result))
+        await sync_to_async(signals.task_enqueued.send)(type(self), task_result=result)
+        return result
+
+    def _new_result(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         self.validate_task(task)
         if find_task(task.module_path) is None:
             raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
-        result = base.TaskResult(
+        return base.TaskResult(
             task=task,
             id=invent_key(),
             status=base.TaskResultStatus.READY,
@@ -55,9 +70,6 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
             errors=[],
             worker_ids=[],
         )
-        self._put(task.queue_name, _request(result))
-        signals.task_enqueued.send(type(self), task_result=result)
-        return result
 
     def check(self, **kwargs: Any) -> list[Any]:
         """Reports an outbox that is not in a PostgreSQL database. It connects to nothing."""
@@ -71,7 +83,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
         if self._settings.outbox is None:
             self._settings.sender(queue_name).put(request)
         else:
-            _outbox.put(self._settings.outbox, self._settings.queue(queue_name), request)
+            _outbox.put(self._settings.queue(queue_name), dataclasses.replace(request, transaction=connections[self._settings.outbox]))
 
 
 def _request(result: Any) -> Request:
@@ -80,6 +92,6 @@ def _request(result: Any) -> Request:
     run_after = task.run_after
     if run_after is not None and timezone.is_naive(run_after):
         run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-    value = _arguments.encode(task.module_path, signature_of(task), result.args, result.kwargs)
+    value, headers = encode_arguments(task, result.args, result.kwargs, {ID_HEADER: result.id})
     key = current_key.get() or result.id
-    return Request(task=task.module_path, value=value, key=key, headers={ID_HEADER: result.id}, deliver_at=run_after)
+    return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after)

@@ -1,6 +1,5 @@
 """Takes the place of the broker in an application's unit tests."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
@@ -9,6 +8,7 @@ from typing import Any
 from .. import _encode
 from .._message import Data, MessageId, Receipt, ReplacingReceipt, to_bytes
 from .._named import IfPending
+from . import _arguments, _outbox
 from ._request import Request
 
 
@@ -28,6 +28,8 @@ class Enqueued:
     cron: str | None = None
     time_zone: str | None = None
     every: float | timedelta | None = None
+    idempotency_key: Data | None = None
+    transaction: object = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,11 +54,28 @@ class Recorder:
         self.recording = Recording()
         self._pending: dict[tuple[str, bytes], str] = {}
         """The handle for each name and key."""
+        self._receipts: dict[bytes, Receipt] = {}
+        """By idempotency key."""
 
     def put(self, request: Request) -> Receipt:
         request.check()
-        given = {each.name: getattr(request, each.name) for each in fields(request) if each.name != "value"}
-        self.recording.append(Enqueued(arguments=json.loads(request.value), **given))
+        if request.transaction is not None:
+            _outbox.parameters("", request)
+        given = {each.name: getattr(request, each.name) for each in fields(request) if each.name not in ("value", "headers")}
+        arguments, headers = _arguments.recorded(request.value, request.headers)
+        self.recording.append(Enqueued(arguments=arguments, headers=headers, **given))
+        receipt = self._receipt(request)
+        if request.idempotency_key is None:
+            return receipt
+        first = self._receipts.setdefault(to_bytes(request.idempotency_key), receipt)
+        return first._replace(duplicate=first is not receipt)
+
+    async def aput(self, request: Request) -> Receipt:
+        return self.put(request)
+
+    def _receipt(self, request: Request) -> Receipt:
+        if request.transaction is not None:
+            return _outbox.RECEIPT
         number = len(self.recording)
         handle = f"recorded-{number}"
         if request.name is not None:
@@ -77,3 +96,6 @@ class Recorder:
         slot = (name, to_bytes(key or name))
         self.recording.cancelled.append(Cancelled(name=name, key=key))
         return self._pending.pop(slot, None) is not None
+
+    async def acancel(self, name: str, key: Data | None) -> bool:
+        return self.cancel(name, key)

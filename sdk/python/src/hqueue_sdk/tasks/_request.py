@@ -1,18 +1,28 @@
 """A job that is about to be enqueued."""
 
 import math
+import os
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from .. import _named, _put
-from .._message import Data
+from .._message import Data, to_bytes
 from .._named import IfPending, Naming
 
+NO_KEY = "hq-any-"
+"""A key with this prefix tells a broker that the job has none. One before 0.1.4 runs such jobs in parallel only because their keys differ."""
 
-@dataclass(frozen=True, kw_only=True)
+
+def invent_key() -> str:
+    return NO_KEY + os.urandom(16).hex()
+
+
+@dataclass(kw_only=True)
 class Request:
+    """It is never changed. A frozen dataclass would take several times as long to create."""
+
     task: str
     value: bytes = b"{}"
     key: Data | None = None
@@ -24,6 +34,24 @@ class Request:
     cron: str | None = None
     time_zone: str | None = None
     every: float | timedelta | None = None
+    idempotency_key: Data | None = None
+    transaction: object = None
+
+    def with_value(self, value: bytes, headers: Mapping[str, Data] | None) -> "Request":
+        """A faster `dataclasses.replace`."""
+        request = object.__new__(Request)
+        request.__dict__ = self.__dict__.copy()
+        request.value = value
+        request.headers = headers
+        return request
+
+    @property
+    def has_naming(self) -> bool:
+        return not (self.name is None and self.if_pending is None and self.cron is None and self.time_zone is None and self.every is None)
+
+    @property
+    def can_share_call(self) -> bool:
+        return self.transaction is None and not self.has_naming
 
     @property
     def is_schedule(self) -> bool:
@@ -36,16 +64,32 @@ class Request:
         return self.delay if has_time or self.name is None else 0
 
     def check(self) -> None:
-        """Raises the TypeError or ValueError that `Queue.put` would raise."""
-        naming = Naming(self.name, self.if_pending, self.cron, self.time_zone, self.every)
-        if any(each is not None for each in naming):
-            _named.encode("", self.task, self.value, self.key, self.headers, None, None, self.put_delay, self.deliver_at, naming)
+        """Raises the TypeError or ValueError that an enqueue would raise."""
+        self.check_combination()
+        if self.has_naming:
+            self.encode_named("")
         else:
             _put.encode("", self.task, self.value, self.key, self.headers, None, None, self.delay, self.deliver_at)
 
+    def check_combination(self) -> None:
+        if self.idempotency_key is not None:
+            if not self.can_share_call:
+                raise ValueError("idempotency_key excludes a name, a schedule and a transaction")
+            if not 1 <= len(to_bytes(self.idempotency_key)) <= 255:
+                raise ValueError("an idempotency key has 1 to 255 bytes")
+        if self.transaction is not None and self.has_naming:
+            raise ValueError("transaction excludes a name and a schedule")
+
+    def encode_named(self, queue: str) -> bytes:
+        self.check_combination()
+        naming = Naming(self.name, self.if_pending, self.cron, self.time_zone, self.every)
+        key = self.key or self.name
+        return _named.encode(queue, self.task, self.value, key, self.headers, None, None, self.put_delay, self.deliver_at, naming)
+
     def repeatable_for(self) -> float:
         """Returns for how many seconds a repeat of this put adds no second job. The release of a named put frees its name."""
-        if self.name is None or self.is_schedule:
-            return math.inf
+        return math.inf if self.is_schedule else self.due_in()
+
+    def due_in(self) -> float:
         delay_ms, deliver_at_ms = _put.due_ms(self.delay, self.deliver_at)
         return (delay_ms or 0) / 1000 if deliver_at_ms is None else deliver_at_ms / 1000 - time.time()

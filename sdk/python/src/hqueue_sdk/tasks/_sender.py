@@ -1,16 +1,20 @@
 """Puts and cancels the jobs of one queue, and retries while the broker restarts."""
 
-import math
-import time
-import uuid
+import functools
+import weakref
 from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeVar
 
+from .. import _cancel, _create, _named
 from .._blocking import Client, Queue
-from .._errors import Error, ErrorCode, has_code, is_transient
+from .._errors import Error, ErrorCode, has_code
 from .._message import Data, Receipt
-from .._runtime import backoffs
+from .._runtime import Job, block_on, notice_fork, wait_on
+from . import _named_calls, _outbox
+from ._batcher import Batcher
+from ._destination import MIN_TIMEOUT_SECONDS, Destination
+from ._entry import Entry
 from ._request import Request
 
 T = TypeVar("T")
@@ -19,21 +23,17 @@ DEFAULT_PARTITIONS = 4
 DEFAULT_TTL = timedelta(days=7)
 DEFAULT_RETRY_SECONDS = 30.0
 _MAX_RETRY_SECONDS = 60
-"""With the client's own retries on top, the last try still falls within the default deduplication window of two minutes."""
+"""The last try of a delayed job then falls well within the default deduplication window of two minutes."""
 _TRY_SECONDS = 30
 """The client's default timeout, for which one try can wait for a broker."""
-_MIN_TIMEOUT_SECONDS = 1
-"""A healthy broker needs time to sync a put, even if the application wants no retries."""
+
+_batchers: weakref.WeakKeyDictionary[Client, dict[tuple[bytes, float], Batcher]] = weakref.WeakKeyDictionary()
+"""Senders with the same client and settings share their batches and producer ids, even if each lives for only one enqueue."""
 
 
 def client_timeout(retry_for: float) -> float:
     """A client retries by itself for its timeout, so that must not be longer than the application wants to wait."""
-    return min(max(retry_for, _MIN_TIMEOUT_SECONDS), _TRY_SECONDS)
-
-
-def invent_key() -> str:
-    """The prefix tells a broker that the job has no key. One before 0.1.4 runs such jobs in parallel only because their keys differ."""
-    return f"hq-any-{uuid.uuid4().hex}"
+    return min(max(retry_for, MIN_TIMEOUT_SECONDS), _TRY_SECONDS)
 
 
 class Sender:
@@ -43,17 +43,23 @@ class Sender:
         if not 0 <= retry_for <= _MAX_RETRY_SECONDS:
             raise ValueError(f"retry_for must be 0 to {_MAX_RETRY_SECONDS} seconds")
         self.name = name
-        self._client = client
+        self._clients = [] if client is None else [client]
+        self._batcher: Batcher | None = None
         self._partitions = partitions
         self._ttl = ttl
         self._retry_for = retry_for
 
     @property
     def client(self) -> Client:
-        """Takes no lock, which a fork could inherit. If two threads each create a client, one is closed when it is no longer used."""
-        if self._client is None:
-            self._client = Client(timeout=client_timeout(self._retry_for))
-        return self._client
+        """Takes no lock, which a fork could inherit. If two threads each create a client, both use the first."""
+        if not self._clients:
+            self._clients.append(Client(timeout=client_timeout(self._retry_for)))
+        return self._clients[0]
+
+    @property
+    def destination(self) -> Destination:
+        notice_fork()
+        return self._find_batcher().destination
 
     @property
     def queue(self) -> Queue:
@@ -69,51 +75,40 @@ class Sender:
             return call(self.client.ensure_queue(self.name, partitions=self._partitions, ttl=self._ttl))
 
     def put(self, request: Request) -> Receipt:
-        unique = invent_key()
-        return self._retrying(lambda: self.with_queue(lambda queue: _put(queue, request, unique)), request.repeatable_for() - _TRY_SECONDS)
+        if request.transaction is not None:
+            return _outbox.put(self.name, request)
+        if request.has_naming:
+            return block_on(self._put_named(request))
+        return self._find_batcher().put(Entry(request))
+
+    async def aput(self, request: Request) -> Receipt:
+        if request.transaction is not None:
+            return await _outbox.aput(self.name, request)
+        if request.has_naming:
+            return await wait_on(self._put_named(request))
+        return await self._find_batcher().aput(Entry(request))
 
     def put_once(self, request: Request) -> Receipt:
-        """Neither retries nor creates a missing queue."""
-        return _put(self.queue, request, invent_key())
+        """Puts a named job like `Queue.put`, which does not create a missing queue."""
+        return block_on(_named.publish(self.client._brokers, request.encode_named(self.name)))
 
     def cancel(self, name: str, key: Data | None) -> bool:
-        try:
-            return self._retrying(lambda: self.queue.cancel(name=name, key=key or name), math.inf)
-        except Error as error:
-            if has_code(error, ErrorCode.NOT_FOUND):
-                return False
-            raise
+        return block_on(self._cancel(name, key))
 
-    def _retrying(self, call: Callable[[], T], repeatable_for: float) -> T:
-        """Once a try may have taken effect, another starts only within `repeatable_for` seconds of the first."""
-        started = time.monotonic()
-        maybe_stored = False
-        pauses = backoffs()
-        while True:
-            try:
-                return call()
-            except Error as error:
-                maybe_stored |= error.maybe_stored
-                error.maybe_stored = maybe_stored
-                limit = min(self._retry_for, repeatable_for) if maybe_stored else self._retry_for
-                pause = next(pauses)
-                if not is_transient(error) or time.monotonic() + pause > started + limit:
-                    raise
-            time.sleep(pause)
+    async def acancel(self, name: str, key: Data | None) -> bool:
+        return await wait_on(self._cancel(name, key))
 
+    def _put_named(self, request: Request) -> Job[Receipt]:
+        return _named_calls.put(self.destination, request.encode_named(self.name), request.repeatable_for() - _TRY_SECONDS)
 
-def _put(queue: Queue, request: Request, unique: str) -> Receipt:
-    return queue.put(
-        request.task,
-        request.value,
-        key=request.key or request.name or unique,
-        headers=request.headers,
-        idempotency_key=unique if request.name is None else None,
-        delay=request.put_delay,
-        deliver_at=request.deliver_at,
-        name=request.name,
-        if_pending=request.if_pending,
-        cron=request.cron,
-        time_zone=request.time_zone,
-        every=request.every,
-    )
+    def _cancel(self, name: str, key: Data | None) -> Job[bool]:
+        return _named_calls.cancel(self.destination, _cancel.encode_named(self.name, name, key or name))
+
+    def _find_batcher(self) -> Batcher:
+        if self._batcher is None:
+            spec = _create.encode(self.name, self._partitions, self._ttl)
+            settings = (spec, self._retry_for)
+            known = _batchers.setdefault(self.client, {})
+            new_destination = functools.partial(Destination, self.client._brokers, self.name, *settings)
+            self._batcher = known.get(settings) or known.setdefault(settings, Batcher(new_destination))
+        return self._batcher

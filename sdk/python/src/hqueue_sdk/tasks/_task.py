@@ -1,17 +1,17 @@
 """A function that can be enqueued."""
 
-import asyncio
 import dataclasses
 import functools
-import inspect
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
-from typing import Generic, ParamSpec, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 
 from .._message import Data, Receipt
 from .._named import IfPending
-from . import _arguments
+from ._arguments import Arguments, recorded
+from ._recording import Recorder
 from ._request import Request
+from ._sender import Sender
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
@@ -19,12 +19,41 @@ R_co = TypeVar("R_co", covariant=True)
 Put = Callable[[Request], Receipt]
 
 
+@dataclasses.dataclass
+class Outlet:
+    """Where the jobs of one `Tasks` object go at the moment."""
+
+    target: Sender | Recorder
+
+
+class PreparedJob:
+    """A job for `Tasks.enqueue_many`, from a task's `job`. Each time that it is enqueued makes a new job."""
+
+    __slots__ = ("_outlet", "_request")
+
+    def __init__(self, outlet: Outlet, request: Request) -> None:
+        self._outlet = outlet
+        self._request = request
+
+    @property
+    def task(self) -> str:
+        return self._request.task
+
+    @property
+    def arguments(self) -> dict[str, Any]:
+        """By name, as in a recording."""
+        return recorded(self._request.value, self._request.headers)[0]
+
+    def __repr__(self) -> str:
+        return f"<PreparedJob {self.task}>"
+
+
 class Enqueuer(Generic[P]):
     """Enqueues the jobs of a task with fixed options, from `Task.using`."""
 
-    def __init__(self, put: Put, signature: inspect.Signature, request: Request) -> None:
-        self._put = put
-        self._signature = signature
+    def __init__(self, outlet: Outlet, arguments: Arguments, request: Request) -> None:
+        self._outlet = outlet
+        self._arguments = arguments
         self._request = request
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Receipt:
@@ -32,22 +61,27 @@ class Enqueuer(Generic[P]):
 
         Raises TypeError at once if the arguments do not fit the function, or are not JSON.
         """
-        return self._put(self._with_arguments(args, kwargs))
+        return self._outlet.target.put(self._with_arguments(args, kwargs))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Receipt:
-        """Like `enqueue`, but waits in a thread, so that the event loop continues. If it is cancelled, the job may still be stored."""
-        return await asyncio.to_thread(self._put, self._with_arguments(args, kwargs))
+        """Like `enqueue`, for async code. It uses no thread while it waits. If it is cancelled, a job that was sent may still be stored."""
+        return await self._outlet.target.aput(self._with_arguments(args, kwargs))
+
+    def job(self, /, *args: P.args, **kwargs: P.kwargs) -> PreparedJob:
+        """Returns a job for `Tasks.enqueue_many`, and stores nothing. It checks the arguments as `enqueue` does."""
+        return PreparedJob(self._outlet, self._with_arguments(args, kwargs))
 
     def _with_arguments(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Request:
-        return dataclasses.replace(self._request, value=_arguments.encode(self._request.task, self._signature, args, kwargs))
+        request = self._request
+        return request.with_value(*self._arguments.encode(args, kwargs, request.headers, is_sorted=request.idempotency_key is not None))
 
 
 class Task(Enqueuer[P], Generic[P, R_co]):
     """A function that `Tasks.task` has decorated. Calling it runs the function here, without a broker and without the hook."""
 
-    def __init__(self, put: Put, function: Callable[P, R_co], name: str) -> None:
+    def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str) -> None:
         functools.update_wrapper(self, function, updated=())
-        super().__init__(put, inspect.signature(function), Request(task=name))
+        super().__init__(outlet, Arguments(name, function), Request(task=name))
         self.name = name
         """The topic of its jobs."""
         self._function = function
@@ -57,6 +91,11 @@ class Task(Enqueuer[P], Generic[P, R_co]):
 
     def __repr__(self) -> str:
         return f"<Task {self.name}>"
+
+    def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co:
+        """Runs the function here, for a unit test. Unlike a plain call, it passes the arguments through JSON, as a worker does."""
+        decoded_args, decoded_kwargs = self._arguments.round_trip(args, kwargs)
+        return self._function(*decoded_args, **decoded_kwargs)
 
     def using(
         self,
@@ -70,10 +109,17 @@ class Task(Enqueuer[P], Generic[P, R_co]):
         cron: str | None = None,
         time_zone: str | None = None,
         every: float | timedelta | None = None,
+        idempotency_key: Data | None = None,
+        transaction: object = None,
     ) -> Enqueuer[P]:
         """Returns a way to enqueue with these arguments of `Queue.put`. By default, jobs with the same `key` run one at a time, in order.
 
         Without a key, a job with a `name` uses that as its key, and any other job runs in parallel with the rest of its task.
+
+        A repeat with the same `idempotency_key` within the queue's deduplication window stores nothing, and its receipt says `duplicate`.
+
+        With a PostgreSQL connection or cursor as `transaction`, the job goes to that database's outbox, and runs only after a commit. Its
+        receipt has no id, and the partition -1. A name, an idempotency key and a transaction exclude each other.
         """
         request = Request(
             task=self.name,
@@ -86,5 +132,7 @@ class Task(Enqueuer[P], Generic[P, R_co]):
             cron=cron,
             time_zone=time_zone,
             every=every,
+            idempotency_key=idempotency_key,
+            transaction=transaction,
         )
-        return Enqueuer(self._put, self._signature, request)
+        return Enqueuer(self._outlet, self._arguments, request)

@@ -1,24 +1,23 @@
 """The tasks of one queue."""
 
-import asyncio
 import contextlib
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator
 from datetime import timedelta
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from .._blocking import Client, Queue
 from .._health import State
-from .._message import Data, Receipt
+from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
-from . import _arguments, _schedules
+from . import _bulk, _schedules
 from ._async_runner import AsyncRunner
 from ._listener import Hook, Listener
 from ._recording import Recorder, Recording
 from ._request import Request
 from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender
-from ._task import Task
+from ._task import Outlet, PreparedJob, Task
 from ._worker import Subscription, Worker
 
 P = ParamSpec("P")
@@ -49,7 +48,7 @@ class Tasks:
         around: Hook | None = None,
     ) -> None:
         self._sender = Sender(queue, client, partitions, ttl, retry_for)
-        self._target: Sender | Recorder = self._sender
+        self._outlet = Outlet(self._sender)
         self._around = around
         self._tasks: dict[str, Task[..., Any]] = {}
         self._policies: dict[str, Policy] = {}
@@ -123,13 +122,13 @@ class Tasks:
         def define(function: Callable[P, R], /) -> Task[P, R]:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("a task must be a function that is not a generator; to name it, use task(name=...)")
-            task = Task(self._put, function, function.__name__ if name is None else name)
+            task = Task(self._outlet, function, function.__name__ if name is None else name)
             task._request.check()
             if task.name in self._tasks:
                 raise ValueError(f"there is already a task named {task.name!r}: give one of them another name")
             if is_scheduled:
-                value = _arguments.encode(task.name, task._signature, (), {})
-                schedule = Request(task=task.name, value=value, name=task.name, cron=cron, time_zone=time_zone, every=every)
+                value, headers = task._arguments.encode((), {})
+                schedule = Request(task=task.name, value=value, headers=headers, name=task.name, cron=cron, time_zone=time_zone, every=every)
                 schedule.check()
                 self._schedules[task.name] = schedule
             self._tasks[task.name] = task
@@ -140,16 +139,27 @@ class Tasks:
 
         return define if function is None else define(function)
 
+    def enqueue_many(self, jobs: Iterable[PreparedJob]) -> int:
+        """Stores the results of `task.job(...)` in batches, with bounded memory and in each key's order. Returns their number.
+
+        It is not atomic. If a job or the iterable fails, it stops, and `EnqueueManyError` says which jobs are stored.
+        """
+        return _bulk.enqueue(self._outlet, jobs)
+
+    async def aenqueue_many(self, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
+        """Like `enqueue_many`, for async code. If it is cancelled, any of the jobs that it has taken may be stored."""
+        return await _bulk.aenqueue(self._outlet, jobs)
+
     def cancel(self, name: str, *, key: Data | None = None) -> bool:
         """Cancels the delayed job or the schedule with this `name` and `key`, and returns whether one was pending.
 
         If a reply was lost, the result is that of the retry, which is False if the first try had cancelled the job.
         """
-        return self._target.cancel(name, key)
+        return self._outlet.target.cancel(name, key)
 
     async def acancel(self, name: str, *, key: Data | None = None) -> bool:
-        """Like `cancel`, but waits in a thread, so that the event loop continues."""
-        return await asyncio.to_thread(self.cancel, name, key=key)
+        """Like `cancel`, for async code. It uses no thread while it waits."""
+        return await self._outlet.target.acancel(name, key)
 
     def run(self, *, concurrency: int | None = None, drain_timeout: float = 30.0, options: Options | None = None) -> None:
         """Runs jobs until `stop`, or on the main thread until SIGINT or SIGTERM, and then drains. It also declares the schedules.
@@ -160,13 +170,21 @@ class Tasks:
         if worker.is_started:
             raise RuntimeError("the worker is already running")
         runner = AsyncRunner()
+        try:
+            worker.run([self._subscription(runner, concurrency, drain_timeout, options)])
+        finally:
+            runner.close()
+            self._worker = Worker()
+
+    def _subscription(self, runner: AsyncRunner, concurrency: int | None, drain_timeout: float, options: Options | None) -> Subscription:
+        worker = self._worker
         declarations = _schedules.Declarations(worker, self._sender, self._schedules)
 
         def update_schedules() -> None:
             declarations.declare()
             _schedules.report_stale(worker, self._sender, self._tasks, self._policies.keys() - self._schedules.keys())
 
-        subscription = Subscription(
+        return Subscription(
             sender=self._sender,
             listener=Listener(self._tasks, self._policies, self._around, runner),
             tasks=self._policies,
@@ -177,11 +195,6 @@ class Tasks:
             refresh=declarations.restore,
             refresh_seconds=declarations.restore_seconds,
         )
-        try:
-            worker.run([subscription])
-        finally:
-            runner.close()
-            self._worker = Worker()
 
     def stop(self) -> None:
         """Ends the current `run`, or else the next one, and returns at once. Any thread, task or signal handler can call it."""
@@ -190,13 +203,10 @@ class Tasks:
     @contextlib.contextmanager
     def recording(self) -> Iterator[Recording]:
         """Records the enqueues and cancels of all threads, for a test without a broker. No task runs."""
-        previous = self._target
+        previous = self._outlet.target
         recorder = Recorder()
-        self._target = recorder
+        self._outlet.target = recorder
         try:
             yield recorder.recording
         finally:
-            self._target = previous
-
-    def _put(self, request: Request) -> Receipt:
-        return self._target.put(request)
+            self._outlet.target = previous

@@ -1,0 +1,181 @@
+"""Enqueues the jobs of an iterable in chunks. The caller fills one chunk while the I/O thread stores the one before it."""
+
+import asyncio
+from collections.abc import AsyncIterable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from .. import _runtime
+from .._errors import Error
+from .._threads import Waiter
+from ._entry import MAX_BYTES, MAX_JOBS, Entry
+from ._sender import Sender
+from ._shipment import Shipment, not_sent
+from ._task import Outlet, PreparedJob
+
+
+@dataclass(frozen=True)
+class FailedJob:
+    """A job of `Tasks.enqueue_many` that is not known to be stored."""
+
+    index: int
+    """Its position in the iterable, from 0."""
+    job: PreparedJob
+    error: Exception
+    """An `Error`, the `TypeError` or `ValueError` of an invalid job, or the error of a transaction's database driver."""
+
+    @property
+    def maybe_stored(self) -> bool:
+        return isinstance(self.error, Error) and self.error.maybe_stored
+
+
+class EnqueueManyError(Error):
+    """`Tasks.enqueue_many` has stopped early. `__cause__` is the reason, which may be an exception from the iterable."""
+
+    taken = 0
+    """How many jobs were taken from the iterable. All of them are stored, except those in `failed`."""
+    failed: Sequence[FailedJob] = ()
+    """In the order of the iterable."""
+
+
+class _Chunk:
+    def __init__(self, start: int) -> None:
+        self.start = start
+        self.jobs: list[PreparedJob] = []
+        self.entries: list[Entry] = []
+        self._size = 0
+        self._is_idempotent: dict[int, bool] = {}
+        """By the hash of a key. The broker keeps no order between a numbered batch and an idempotent request."""
+
+    def offer(self, job: PreparedJob, entry: Entry) -> bool:
+        if self.jobs and (len(self.jobs) == MAX_JOBS or self._size + entry.size > MAX_BYTES):
+            return False
+        key = None if entry.is_delayed else entry.hash
+        if key is not None and self._is_idempotent.setdefault(key, entry.is_idempotent) != entry.is_idempotent:
+            return False
+        self.jobs.append(job)
+        self.entries.append(entry)
+        self._size += entry.size
+        return True
+
+
+def enqueue(outlet: Outlet, jobs: Iterable[PreparedJob]) -> int:
+    try:
+        _Bulk(outlet, is_blocking=True).run(iter(jobs)).send(None)
+    except StopIteration as end:
+        return int(end.value)
+    raise AssertionError("a blocking enqueue was suspended")
+
+
+async def aenqueue(outlet: Outlet, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
+    return await _Bulk(outlet, is_blocking=False).run(jobs if isinstance(jobs, AsyncIterable) else iter(jobs))
+
+
+class _Bulk:
+    """With `is_blocking`, the coroutines block instead of suspending, so they need no event loop."""
+
+    def __init__(self, outlet: Outlet, *, is_blocking: bool) -> None:
+        self._outlet = outlet
+        self._target = outlet.target
+        self._is_blocking = is_blocking
+        self._taken = 0
+        self._filling = _Chunk(0)
+        self._sent = _Chunk(0)
+        self._shipment: Shipment | None = None
+        self._done: Waiter | asyncio.Future[None]
+        self._failed: list[FailedJob] = []
+
+    async def run(self, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> int:
+        try:
+            cause = await self._read(jobs)
+            await self._flush()
+        finally:
+            for entry in self._sent.entries:
+                entry.is_withdrawn = True
+        if cause is None and not self._failed:
+            return self._taken
+        failed = sorted(self._failed, key=lambda each: each.index)
+        cause = cause or next((each.error for each in failed if not _is_retryable(each.error)), failed[0].error)
+        error = EnqueueManyError(f"stored {self._taken - len(failed)} of the first {self._taken} jobs, and stopped: {cause!r}")
+        error.taken = self._taken
+        error.failed = failed
+        error.retryable = _is_retryable(cause)
+        error.maybe_stored = len(failed) < self._taken or any(each.maybe_stored for each in failed)
+        raise error from cause
+
+    async def _read(self, jobs: Iterable[PreparedJob] | AsyncIterable[PreparedJob]) -> Exception | None:
+        """Returns the exception of the iterable. One that a signal handler raises elsewhere ends the call at once."""
+        source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
+        take: Callable[[], PreparedJob] | None = getattr(source, "__next__", None)
+        while not self._failed and not (self._shipment and self._shipment.has_failed):
+            try:
+                job = take() if take else await anext(source)  # type: ignore[arg-type]
+            except (StopIteration, StopAsyncIteration):
+                break
+            except Exception as error:  # noqa: BLE001 - it becomes the cause of the call's error
+                return error
+            await self._add(job)
+            self._taken += 1
+        return None
+
+    async def _add(self, job: PreparedJob) -> None:
+        try:
+            if not isinstance(job, PreparedJob):
+                raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
+            if job._outlet is not self._outlet:
+                raise ValueError(f"the task {job.task} belongs to another Tasks object")
+            entry = Entry(job._request) if job._request.can_share_call and isinstance(self._target, Sender) else None
+        except (TypeError, ValueError, OverflowError) as error:
+            await self._flush()
+            self._failed.append(FailedJob(self._taken, job, error))
+            return
+        if entry is None:
+            await self._flush()
+            await self._put_alone(job)
+            self._filling.start += 1
+        elif not self._filling.offer(job, entry):
+            await self._advance()
+            self._filling.offer(job, entry)
+
+    async def _put_alone(self, job: PreparedJob) -> None:
+        try:
+            if self._failed:
+                raise not_sent()
+            if self._is_blocking:
+                self._target.put(job._request)
+            else:
+                await self._target.aput(job._request)
+        except Exception as error:  # noqa: BLE001 - each database driver has its own errors
+            self._failed.append(FailedJob(self._taken, job, error))
+
+    async def _flush(self) -> None:
+        while self._filling.jobs or self._sent.jobs:
+            await self._advance()
+
+    async def _advance(self) -> None:
+        """Waits for the chunk in flight, and then sends the next one unless a job has failed."""
+        if self._shipment is not None:
+            if isinstance(self._done, Waiter):
+                self._done.wait()
+            else:
+                await self._done
+            self._shipment = None
+        for offset, entry in enumerate(self._sent.entries):
+            if entry.outcome is None or isinstance(entry.outcome, Error):
+                self._failed.append(FailedJob(self._sent.start + offset, self._sent.jobs[offset], entry.outcome or not_sent()))
+        self._sent = self._filling
+        self._filling = _Chunk(self._taken)
+        if self._sent.jobs and not self._failed:
+            self._ship()
+
+    def _ship(self) -> None:
+        assert isinstance(self._target, Sender)
+        _runtime.check_can_wait()
+        self._done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
+        wake = self._done.wake if isinstance(self._done, Waiter) else _runtime.waker(self._done)
+        self._shipment = Shipment(self._target.destination, lambda _: wake(), stops_at_failure=True)
+        self._shipment.entries = self._sent.entries
+        self._shipment.start_soon()
+
+
+def _is_retryable(error: Exception) -> bool:
+    return isinstance(error, Error) and error.retryable
