@@ -23,25 +23,38 @@ const (
 
 var (
 	// escape matches a surrogate pair, a lone surrogate as its group, or the start of any other escape.
-	escape        = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)`)
+	escape = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)`)
+	// separators undoes the two escapes that encoding/json always adds.
+	separators    = strings.NewReplacer(`\\`, `\\`, `\u2028`, "\u2028", `\u2029`, "\u2029")
 	jsonMarshaler = reflect.TypeFor[json.Marshaler]()
 	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
 )
 
 // encode fails where encoding/json would silently change the argument.
 func encode(argument any) ([]byte, error) {
-	var buffer bytes.Buffer
-	encoder := json.NewEncoder(&buffer)
-	// The other SDKs do not escape HTML, and a repeat with an idempotency key must have the same bytes.
-	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(argument); err != nil {
+	value, err := json.Marshal(argument)
+	if err != nil {
 		return nil, err
 	}
-	value := bytes.TrimSpace(buffer.Bytes())
 	if !isObject(value) {
 		return nil, fmt.Errorf("it must be a JSON object, and this %T is not", argument)
 	}
 	return value, cmp.Or(walk(argument, checkEncodable), checkUnicode(value))
+}
+
+// canonical rewrites JSON as every SDK does for an idempotency key: with sorted fields, and only the escapes that are required.
+func canonical(value []byte) ([]byte, error) {
+	var tree any
+	decoder := json.NewDecoder(bytes.NewReader(value))
+	decoder.UseNumber()
+	if err := decoder.Decode(&tree); err != nil {
+		return nil, err
+	}
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(tree)
+	return []byte(separators.Replace(strings.TrimSpace(text.String()))), err
 }
 
 // decode fails where encoding/json would silently change the value.

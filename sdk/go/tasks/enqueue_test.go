@@ -119,3 +119,17 @@ func TestCancelledEnqueuesTellTheTruthAndHarmNoOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIdempotentJobHasTheBytesOfTheOtherSDKs(t *testing.T) {
+	type order struct {
+		Z int64
+		A string
+	}
+	jobs := tasks.New("q", tasks.Config{})
+	recording := jobs.Record()
+	charge := tasks.Define[order](jobs, "charge")
+	testbed.Must(charge.EnqueueWith(t.Context(), order{1<<53 + 1, "<\u2028\\u2028"}, tasks.JobOptions{IdempotencyKey: "i"}))
+	if got := string(recording.Jobs()[0].Value); got != `{"A":"<`+"\u2028"+`\\u2028","Z":9007199254740993}` {
+		t.Error(got)
+	}
+}

@@ -28,6 +28,9 @@ type Job struct {
 func (t *Task[A]) Job(argument A, options JobOptions) Job {
 	options.Headers = maps.Clone(options.Headers)
 	value, err := encode(argument)
+	if err == nil && options.IdempotencyKey != "" {
+		value, err = canonical(value)
+	}
 	job := Job{registry: t.registry, argument: argument, options: options, put: options.put(t.name, value)}
 	if err != nil {
 		job.err = usagef("the argument of task %s: %w", t.name, err)
