@@ -36,7 +36,11 @@ export function encodeMessage(topic: string, value: Data, headers: Readonly<Reco
   if (typeof topic !== "string" || topic === "" || Buffer.byteLength(topic) > MAX_TOPIC_BYTES) {
     throw new TypeError(`a topic must be a string of 1 to ${MAX_TOPIC_BYTES} bytes`);
   }
-  const entries = key?.length ? dataEntries({ ...headers, [KEY_HEADER]: key }) : headers && dataEntries(headers);
+  let entries = headers && dataEntries(headers);
+  if (key?.length) {
+    entries = entries?.filter(([name]) => name !== KEY_HEADER) ?? [];
+    entries.push([KEY_HEADER, key]);
+  }
   return new Writer()
     .data(F.MESSAGE_TOPIC, topic)
     .data(F.MESSAGE_VALUE, checkData("value", value))
@@ -46,6 +50,16 @@ export function encodeMessage(topic: string, value: Data, headers: Readonly<Reco
 
 export function dataEntries(headers: Readonly<Record<string, Data>>): [string, Data][] {
   return Object.entries(headers).map(([name, value]) => [name, checkData(`the header ${name}`, value)]);
+}
+
+function textsOf(headers: Map<string, Buffer>): Record<string, string> {
+  let texts: Record<string, string> = {};
+  for (const [name, value] of headers) {
+    // An assignment to this name would be ignored.
+    if (name === "__proto__") texts = { ...texts, [name]: value.toString() };
+    else texts[name] = value.toString();
+  }
+  return texts;
 }
 
 export class ReceivedMessage implements Message {
@@ -62,7 +76,7 @@ export class ReceivedMessage implements Message {
     this.#headers = message.bytesMap(F.MESSAGE_HEADERS);
     this.topic = message.text(F.MESSAGE_TOPIC) ?? "";
     this.value = message.bytes(F.MESSAGE_VALUE) ?? Buffer.alloc(0);
-    this.headers = Object.fromEntries(Array.from(this.#headers, ([name, value]) => [name, value.toString()]));
+    this.headers = textsOf(this.#headers);
     this.key = this.headers[KEY_HEADER];
     this.partition = partition;
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";

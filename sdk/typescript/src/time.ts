@@ -6,6 +6,9 @@ export function now(): number {
   return seconds * 1e3 + nanoseconds / 1e6;
 }
 
+/** Runs a function after the waiting input has been read. It is saved here, because an application's tests may fake the timers later. */
+export const soon: (run: () => void) => unknown = setImmediate;
+
 /** Node fires a longer timer at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 

@@ -12,7 +12,7 @@ test("values that JSON would change are refused", async () => {
     assert.throws(() => echo.job({ value }), /arguments of task echo/);
     await assert.rejects(echo.call({ value }), TypeError);
   }
-  for (const value of [Number.MAX_SAFE_INTEGER, 1e300, 0.1 + 0.2, "😀\ufffd", '\\":9007199254740993', null, undefined, [{}]]) {
+  for (const value of [Number.MAX_SAFE_INTEGER, 1e300, 0.1 + 0.2, "😀\ufffd\\ud800", '\\":9007199254740993', null, undefined, [{}]]) {
     assert.deepEqual(await echo.call({ value }), value);
   }
 });

@@ -7,7 +7,7 @@ import { decodeId } from "../id";
 import { type Connection, patienceMs } from "../net/connection";
 import type { Link } from "../net/link";
 import { decodeOutcome, encodeMany } from "../put";
-import { backoffMs, now } from "../time";
+import { backoffMs, now, soon } from "../time";
 import { RESULT } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
@@ -95,7 +95,7 @@ export class Sender<T extends Item> {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => {
+    soon(() => {
       this.#isScheduled = false;
       if (this.#isClosed) return;
       if (this.#unplaced.length > 0 && !this.#isCounting) {

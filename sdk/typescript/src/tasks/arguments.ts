@@ -5,7 +5,6 @@ import { Reject } from "../errors";
 
 /** From here on, JSON.stringify writes an exponent, so no language reads the number as an integer. */
 const EXPONENT_FROM = 1e21;
-const LONE_SURROGATE = /\p{Surrogate}/u;
 /** 2^53 has 16 digits, and only a long number or an exponent of 3 digits overflows. Most jobs have neither, and need no closer look. */
 const LARGE_NUMBER = /[:,[]\s*-?(?:\d{16}|[\d.]+[eE]\+?\d{3})/;
 /** An escape, a quote or a number. Matching whole strings would overflow the stack for long ones. */
@@ -13,21 +12,26 @@ const TOKENS = /\\.|"|-?\d[\d.eE+-]*/g;
 
 export function encodeArguments(task: string, args: unknown): string {
   const text = JSON.stringify(args ?? {}, function (this: Record<string, unknown>, name, value: unknown) {
-    const problem = LONE_SURROGATE.test(name) ? "a name with invalid Unicode" : problemOf(this, name, value);
+    const problem = problemOf(this, name, value);
     if (problem) throw new TypeError(`the arguments of task ${task} are not JSON: ${name ? JSON.stringify(name) : "it"} is ${problem}`);
     return value;
   }) as string | undefined;
   if (!text?.startsWith("{")) throw new TypeError(`the arguments of task ${task} must be an object`);
+  if (hasLoneSurrogate(text)) throw new TypeError(`the arguments of task ${task} contain invalid Unicode`);
   return text;
+}
+
+/** JSON.stringify escapes only those surrogates that have no partner. */
+function hasLoneSurrogate(json: string): boolean {
+  return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
 }
 
 /** `value` is the result of `toJSON` if the property has that method. */
 function problemOf(holder: Record<string, unknown>, name: string, value: unknown): string | undefined {
   switch (typeof value) {
     case "boolean":
-      return undefined;
     case "string":
-      return LONE_SURROGATE.test(value) ? "invalid Unicode" : undefined;
+      return undefined;
     case "number":
       if (!Number.isFinite(value)) return String(value);
       if (Math.abs(value) <= Number.MAX_SAFE_INTEGER || Math.abs(value) >= EXPONENT_FROM) return undefined;

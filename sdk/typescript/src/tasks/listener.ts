@@ -19,7 +19,7 @@ const MIN_DEFER_MS = 1000;
 const MAX_DEFER_MS = 30_000;
 
 export function listener(definitions: ReadonlyMap<string, Definition>, around: TaskHook | undefined): Handler {
-  return async (message, handlerContext) => {
+  return (message, handlerContext) => {
     const definition = definitions.get(message.topic);
     if (!definition) {
       // Only a broker up to 0.1.3 sends such a job. Deferring it by its age makes a large backlog come back less and less often.
@@ -27,14 +27,9 @@ export function listener(definitions: ReadonlyMap<string, Definition>, around: T
       throw new Busy(`unknown task ${message.topic}`, { retryAfterMs: Math.min(Math.max(ageMs, MIN_DEFER_MS), MAX_DEFER_MS) });
     }
     const args = decodeArguments(message.value);
-    const context: TaskContext = {
-      message,
-      stopping: handlerContext.stopping,
-      get signal() {
-        return handlerContext.signal;
-      },
-    };
+    const context: TaskContext = Object.assign(handlerContext, { message });
+    if (!around) return definition.run(args, context);
     const run = async () => void (await definition.run(args, context));
-    await (around ? around(context, run) : run());
+    return around(context, run);
   };
 }

@@ -1,7 +1,7 @@
 // Enqueues the jobs of an iterable in chunks. It fills one chunk while the previous one is in flight.
 
 import { describe, HQueueError } from "../errors";
-import { abortable } from "../time";
+import { abortable, soon } from "../time";
 import { errorOf, type Outgoing, type Way } from "./outgoing";
 import type { Job } from "./task";
 
@@ -106,7 +106,7 @@ export class Many {
       for await (const job of jobs) {
         signal?.throwIfAborted();
         // The jobs of a slow source must not wait for a full chunk.
-        if (this.#chunk.entries.length === 0) setImmediate(() => this.#send());
+        if (this.#chunk.entries.length === 0) soon(() => this.#send());
         if (!this.#take(job)) await this.#makeRoom();
         signal?.throwIfAborted();
         if (this.#isStopped) return;
@@ -139,7 +139,7 @@ export class Many {
     if (this.#inFlight) await this.#inFlight;
     else this.#send();
     // The chunk is written in the next turn of the event loop.
-    await new Promise((resolve) => setImmediate(resolve));
+    await new Promise<void>((resolve) => soon(resolve));
   }
 
   /** Sends the chunk if it is its turn. The next one follows as soon as this one is stored. */

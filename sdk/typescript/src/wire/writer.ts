@@ -6,6 +6,8 @@ type Data = string | Uint8Array;
 
 /** Most calls fit, and a buffer of this size comes from Node's pool. */
 const INITIAL_BYTES = 256;
+/** Up to about this length, a loop is cheaper than a call of Node's encoder. */
+const SHORT_TEXT = 32;
 
 /** Each method adds one field, and leaves it out if the value is undefined. */
 export class Writer {
@@ -47,6 +49,7 @@ export class Writer {
 
   structs(id: number, encoded: readonly Uint8Array[]): this {
     this.#list(id, STRUCT, encoded.length);
+    this.#reserve(encoded.reduce((sum, each) => sum + each.length, 0));
     for (const each of encoded) this.raw(each);
     return this;
   }
@@ -116,10 +119,25 @@ export class Writer {
   }
 
   #data(value: Data): void {
+    if (typeof value === "string" && value.length <= SHORT_TEXT && this.#ascii(value)) return;
     const size = Buffer.byteLength(value);
     this.#i32(size);
     if (typeof value === "string") this.#length += this.#reserve(size).write(value, this.#length, size);
     else this.raw(new Uint8Array(value.buffer, value.byteOffset, size));
+  }
+
+  /** Adds the text with its length, and returns true, if it is all ASCII. */
+  #ascii(text: string): boolean {
+    const buffer = this.#reserve(4 + text.length);
+    const start = this.#length + 4;
+    for (let index = 0; index < text.length; index += 1) {
+      const code = text.charCodeAt(index);
+      if (code > 0x7f) return false;
+      buffer[start + index] = code;
+    }
+    this.#i32(text.length);
+    this.#length += text.length;
+    return true;
   }
 
   #reserve(size: number): Buffer {

@@ -9,9 +9,9 @@ import { Attacher, type Attachment } from "./attacher";
 import { lastAttemptOf } from "./frames";
 import { Health } from "./health";
 import { Machine } from "./machine";
-import { type Hiring, type ToApplication, toPlain, type ToStreams } from "./mail";
+import { type Hiring, type Offer, type ToApplication, toPlain, type ToStreams } from "./mail";
 import { Owners } from "./owners";
-import type { Push } from "./push";
+import type { Failure, Push } from "./push";
 import { Starts } from "./starts";
 import type { Stream, StreamEvents } from "./stream";
 import type { Subscription } from "./subscription";
@@ -26,6 +26,9 @@ export class Driver {
   readonly #health: Health;
   readonly #machine: Machine;
   readonly #owners: Owners;
+  /** The slots whose offer has no result yet. */
+  readonly #offered = new Set<number>();
+  readonly #unposted: Offer[] = [];
   #phase: "starting" | "running" | "draining" | "givingUp" | "stopped" = "starting";
   #ticker: NodeJS.Timeout | undefined;
   #isFlushScheduled = false;
@@ -77,14 +80,17 @@ export class Driver {
 
   start(): void {
     this.#port.on("message", (mail: ToStreams) => {
+      this.#collect();
+      if (mail === "collect") return this.#scheduleFlush();
       if (mail.kind === "drain") return this.#drain();
       if (mail.kind === "giveUp") return this.#giveUp();
       if (mail.kind === "addTask") this.#subscription.tasks?.push(mail.task);
-      else this.#machine.finished(mail.slot, mail.consumed, mail.failure, now());
+      else this.#finish(mail.slot, mail.consumed, mail.failure);
       this.#scheduleFlush();
     });
     this.#port.on("close", () => this.#stop());
-    this.#post({ kind: "clock", sentAt: now() });
+    // This lets the application's thread compare the clocks before the first job.
+    this.#postOffers();
     this.#owners.start().catch((error) => this.#stop(asHQueueError(error)));
   }
 
@@ -93,10 +99,26 @@ export class Driver {
   }
 
   #offer(slot: number, push: Push, from: number, startBy: number): void {
-    // Posting a view would copy the whole buffer that the socket has read.
-    const { buffer } = new Uint8Array(push.encoded);
+    const { buffer, byteOffset, length } = push.encoded;
     this.#starts.open(slot, from);
-    this.#port.postMessage({ kind: "offer", slot, push: buffer, from, sentAt: now(), startBy } satisfies ToApplication, [buffer]);
+    this.#offered.add(slot);
+    this.#unposted.push([slot, Buffer.from(buffer, byteOffset, length).toString("latin1"), from, startBy]);
+  }
+
+  #postOffers(): void {
+    this.#post({ kind: "offers", sentAt: now(), offers: this.#unposted.splice(0) });
+  }
+
+  #collect(): void {
+    for (const slot of this.#offered) {
+      const consumed = this.#starts.consumed(slot);
+      if (consumed !== undefined) this.#finish(slot, consumed, undefined);
+    }
+  }
+
+  #finish(slot: number, consumed: number, failure: Failure | undefined): void {
+    this.#offered.delete(slot);
+    this.#machine.finished(slot, consumed, failure, now());
   }
 
   #abandon(slot: number, push: Push, id: string, runningMs: number): void {
@@ -145,13 +167,14 @@ export class Driver {
     this.#scheduleFlush();
   }
 
-  /** The results of one turn of the event loop share a frame. */
+  /** The offers of one turn of the event loop share a mail, and its results share a frame. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     setImmediate(() => {
       this.#isFlushScheduled = false;
       if (this.#phase === "stopped") return;
+      if (this.#unposted.length > 0) this.#postOffers();
       for (const stream of this.#owners.streams) {
         stream.flush();
         if (this.#phase === "running" && this.#isOutdated(stream)) stream.connection.close();
@@ -163,6 +186,7 @@ export class Driver {
 
   #tick(): void {
     this.#ticker = undefined;
+    this.#collect();
     this.#machine.tick(now());
     if (this.#subscription.stopOnHang && this.#phase === "running") this.#drainIfHung();
     this.#review();
@@ -188,6 +212,7 @@ export class Driver {
   #giveUp(): void {
     if (this.#phase !== "draining") return;
     this.#phase = "givingUp";
+    this.#collect();
     const isIdle = this.#machine.isIdle(now());
     this.#machine.giveUp(now());
     this.#stop(isIdle ? undefined : new HQueueError("TIMEOUT", `the drain of ${this.#subscription.label} left jobs unfinished`));

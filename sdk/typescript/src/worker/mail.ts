@@ -24,28 +24,22 @@ export interface Hiring {
   starts: SharedArrayBuffer;
 }
 
+/** `collect` says that there are results in the shared memory. */
 export type ToStreams =
-  | { kind: "finished"; slot: number; consumed: number; failure: Failure | undefined }
+  | "collect"
+  | { kind: "failed"; slot: number; consumed: number; failure: Failure }
   | { kind: "addTask"; task: Uint8Array }
   | { kind: "drain" }
   | { kind: "giveUp" };
 
-export interface Offer {
-  kind: "offer";
-  slot: number;
-  /** A TPush. */
-  push: ArrayBuffer;
-  from: number;
-  /** Both times are by the stream thread's clock. */
-  sentAt: number;
-  startBy: number;
-}
+/** `push` is a TPush in Latin-1. A tuple and a string are much cheaper to post than an object and a buffer. */
+export type Offer = [slot: number, push: string, from: number, startBy: number];
 
 export type FailedJob = Pick<Message, "topic" | "partition" | "id">;
 
+/** All times are by the stream thread's clock. */
 export type ToApplication =
-  | Offer
-  | { kind: "clock"; sentAt: number }
+  | { kind: "offers"; sentAt: number; offers: Offer[] }
   | { kind: "hung" }
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }

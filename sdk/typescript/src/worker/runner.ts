@@ -7,7 +7,7 @@ import { type Message, ReceivedMessage } from "../message";
 import { now } from "../time";
 import { decode } from "../wire/reader";
 import { failureOf } from "./failure";
-import type { FailedJob, Offer, ToStreams } from "./mail";
+import type { FailedJob, Offer } from "./mail";
 import { attemptAt, FAILED, type Failure, REJECTED } from "./push";
 import type { Starts } from "./starts";
 import { AttemptLimit, type TaskLink } from "./tasks";
@@ -31,14 +31,22 @@ class Job {
   }
 }
 
+const JOB = Symbol("job");
+
+/** An own property survives a spread of the context. All contexts share the getter, since one each would give each its own shape. */
+const SIGNAL: PropertyDescriptor = {
+  enumerable: true,
+  configurable: true,
+  get(this: { [JOB]: Job }) {
+    return this[JOB].controller.signal;
+  },
+};
+
 function contextOf(job: Job, stopping: AbortSignal): HandlerContext {
-  return {
-    stopping,
-    get signal() {
-      return job.controller.signal;
-    },
-  };
+  return Object.defineProperty<object>({ stopping, [JOB]: job }, "signal", SIGNAL) as HandlerContext;
 }
+
+type Answer = (slot: number, consumed: number, failure: Failure | undefined) => void;
 
 export class Runner {
   readonly #handler: Handler;
@@ -68,9 +76,8 @@ export class Runner {
   }
 
   /** Passes the outcome to `answer` without a further await, so that no other handler can block the event loop in between. */
-  async run({ slot, push: encoded, from, sentAt, startBy }: Offer, answer: (mail: ToStreams) => void): Promise<void> {
-    this.compareClocks(sentAt);
-    const push = decode(Buffer.from(encoded));
+  async run([slot, encoded, from, startBy]: Offer, answer: Answer): Promise<void> {
+    const push = decode(Buffer.from(encoded, "latin1"));
     const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
     const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
     const stopping = this.#stopping.signal;
@@ -96,7 +103,7 @@ export class Runner {
       }
     }
     this.#jobs.delete(slot);
-    answer({ kind: "finished", slot, consumed, failure });
+    answer(slot, consumed, failure);
   }
 
   #logFailure(message: Message, { kind, trace = "" }: Failure, isLastAttempt: boolean): void {

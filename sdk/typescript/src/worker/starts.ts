@@ -2,22 +2,39 @@
 //
 // Each slot has one cell with the index of the next message that may start. The application's thread claims a message by raising the
 // index, and the stream thread seals the cell. Both are atomic, so exactly one of the two owns each message.
+//
+// A second cell holds the result of an offer that has not failed. Many results then share one wakeup, and the stream thread finds them
+// even if the next handler blocks the event loop.
 
 import { MAX_CONCURRENCY } from "./lane";
 
 const SEALED = -1;
+const UNFINISHED = -1;
+/** The index of the first slot's second cell. */
+const RESULTS = MAX_CONCURRENCY;
 
 export class Starts {
   readonly memory: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
-  constructor(memory = new SharedArrayBuffer(MAX_CONCURRENCY * Int32Array.BYTES_PER_ELEMENT)) {
+  constructor(memory = new SharedArrayBuffer(2 * MAX_CONCURRENCY * Int32Array.BYTES_PER_ELEMENT)) {
     this.memory = memory;
     this.#cells = new Int32Array(memory);
   }
 
   open(slot: number, from: number): void {
     Atomics.store(this.#cells, slot, from);
+    Atomics.store(this.#cells, RESULTS + slot, UNFINISHED);
+  }
+
+  finish(slot: number, consumed: number): void {
+    Atomics.store(this.#cells, RESULTS + slot, consumed);
+  }
+
+  /** How many messages of the push are consumed, once its offer is finished. */
+  consumed(slot: number): number | undefined {
+    const consumed = Atomics.load(this.#cells, RESULTS + slot);
+    return consumed === UNFINISHED ? undefined : consumed;
   }
 
   claim(slot: number, index: number): boolean {

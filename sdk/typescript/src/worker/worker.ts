@@ -4,9 +4,10 @@ import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { asHQueueError, HQueueError } from "../errors";
 import { checkOptions } from "../options";
 import type { Session } from "../session";
-import { ignorable } from "../time";
+import { ignorable, soon } from "../time";
 import { hire } from "./host";
 import { fromPlain, type ToApplication, type ToStreams, type WorkerState } from "./mail";
+import type { Failure } from "./push";
 import { type Handler, Runner } from "./runner";
 import { Starts } from "./starts";
 import { describeSubscription, type SubscribeOptions, type Subscription } from "./subscription";
@@ -36,12 +37,25 @@ class ThreadWorker implements Worker {
   readonly #tasks: TaskLink | undefined;
   readonly #port: MessagePort;
   readonly #dismiss: () => void;
+  readonly #starts = new Starts();
+  #isWakeupScheduled = false;
   #onStarted: (() => void) | undefined;
   #onStopped: (error: HQueueError | undefined) => void = () => undefined;
   readonly #post = (mail: ToStreams) => this.#port.postMessage(mail);
 
+  readonly #answer = (slot: number, consumed: number, failure: Failure | undefined) => {
+    if (failure) return this.#post({ kind: "failed", slot, consumed, failure });
+    this.#starts.finish(slot, consumed);
+    if (this.#isWakeupScheduled) return;
+    this.#isWakeupScheduled = true;
+    soon(() => {
+      this.#isWakeupScheduled = false;
+      this.#post("collect");
+    });
+  };
+
   constructor(session: Session, subscription: Subscription, handler: Handler, tasks: TaskLink | undefined, onStarted: () => void) {
-    const starts = new Starts();
+    const starts = this.#starts;
     const { port1, port2 } = new MessageChannel();
     this.#session = session;
     this.#runner = new Runner(handler, starts, session.log, subscription.label, tasks);
@@ -76,11 +90,11 @@ class ThreadWorker implements Worker {
 
   #receive(mail: ToApplication): void {
     switch (mail.kind) {
-      case "offer":
-        this.#runner.run(mail, this.#post).catch((error) => this.#end(asHQueueError(error)));
-        break;
-      case "clock":
+      case "offers":
         this.#runner.compareClocks(mail.sentAt);
+        // Each gets its own turn, so that a quick handler has its result before the next one can block the event loop.
+        for (const offer of mail.offers)
+          soon(() => this.#runner.run(offer, this.#answer).catch((error) => this.#end(asHQueueError(error))));
         break;
       case "hung":
         void this.close();
