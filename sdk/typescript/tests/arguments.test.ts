@@ -7,14 +7,15 @@ import { decodeArguments, sortProperties } from "../src/tasks/arguments";
 
 test("values that JSON would change are refused", async () => {
   const echo = new Tasks("jobs").task("echo", ({ value }: { value: unknown }) => value);
-  const objects = [new Date(NaN), new Set(), new Error("x"), /x/, Uint8Array.of(1), [undefined], { "\udc00": 1 }];
-  for (const value of [NaN, -Infinity, 2 ** 53, 1n, "\ud800", Symbol(), () => 1, ...objects]) {
+  const objects = [new Date(NaN), new Set(), new Error("x"), /x/, Uint8Array.of(1), [undefined], [() => 1]];
+  for (const value of [NaN, -Infinity, 1n, Symbol(), ...objects]) {
     assert.throws(() => echo.job({ value }), /arguments of task echo/);
     await assert.rejects(echo.call({ value }), TypeError);
   }
-  for (const value of [Number.MAX_SAFE_INTEGER, 1e300, 0.1 + 0.2, "😀\ufffd\\ud800", '\\":9007199254740993', null, undefined, [{}]]) {
+  for (const value of [2 ** 60, "\ud800", 1e300, 0.1 + 0.2, "😀\ufffd\\ud800", '\\":9007199254740993', null, undefined, [{}]]) {
     assert.deepEqual(await echo.call({ value }), value);
   }
+  assert.deepEqual(await echo.call({ value: { id: 1, save: () => 1 } }), { id: 1 });
 });
 
 test("a direct call passes through JSON and parse", async () => {

@@ -3,8 +3,6 @@
 import { isUtf8 } from "node:buffer";
 import { Reject } from "../errors";
 
-/** From here on, JSON.stringify writes an exponent, so no language reads the number as an integer. */
-const EXPONENT_FROM = 1e21;
 /** 2^53 has 16 digits, and only a long number or an exponent of 3 digits overflows. Most jobs have neither, and need no closer look. */
 const LARGE_NUMBER = /[:,[]\s*-?(?:\d{16}|[\d.]+[eE]\+?\d{3})/;
 /** An escape, a quote or a number. Matching whole strings would overflow the stack for long ones. */
@@ -17,13 +15,7 @@ export function encodeArguments(task: string, args: unknown): string {
     return value;
   }) as string | undefined;
   if (!text?.startsWith("{")) throw new TypeError(`the arguments of task ${task} must be an object`);
-  if (hasLoneSurrogate(text)) throw new TypeError(`the arguments of task ${task} contain invalid Unicode`);
   return text;
-}
-
-/** JSON.stringify escapes only those surrogates that have no partner. */
-function hasLoneSurrogate(json: string): boolean {
-  return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
 }
 
 /** `value` is the result of `toJSON` if the property has that method. */
@@ -33,12 +25,11 @@ function problemOf(holder: Record<string, unknown>, name: string, value: unknown
     case "string":
       return undefined;
     case "number":
-      if (!Number.isFinite(value)) return String(value);
-      if (Math.abs(value) <= Number.MAX_SAFE_INTEGER || Math.abs(value) >= EXPONENT_FROM) return undefined;
-      return "an integer of 2^53 or more, which may have been rounded: pass it as a string";
+      return Number.isFinite(value) ? undefined : String(value);
     case "undefined":
-      // A property that is left out still reads as undefined, but an element becomes null.
-      return Array.isArray(holder) ? "undefined in an array" : undefined;
+    case "function":
+      // An object only loses such a property, as it loses its class's methods, but an element would become null.
+      return Array.isArray(holder) ? `of type ${typeof value} in an array` : undefined;
     case "object": {
       if (value === null) return holder[name] instanceof Date ? "an invalid Date" : undefined;
       const tag = Object.prototype.toString.call(value);
