@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -18,8 +18,11 @@ use super::ClientError;
 use super::check::{Exchange, Handshake};
 use super::credentials::Credentials;
 use super::frame::{self, Arrived};
+use super::health;
+use super::silence::Silence;
 use super::window::{MAX_WINDOW, Window};
 use crate::dial::{Dialer, Lease};
+use crate::generated::TErrorCode;
 use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, ReorderReplies, Subscribe};
 use crate::tls::{self, Stream};
 use crate::wire::{self, MessageType};
@@ -35,6 +38,8 @@ const READ_ROOM_MAX: usize = 1024 * 1024;
 /// A longer reply needs one of the [`ReplyLimits::large`] permits.
 const LARGE_REPLY: usize = 64 * 1024;
 const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// After this many `UNAUTHENTICATED` in a row, a broker before 0.1.4 closes the connection without starting any later call.
+const DENIALS_BEFORE_CLOSE: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub(super) struct ReplyLimits {
@@ -71,6 +76,7 @@ pub(super) struct Connection {
     opened: Instant,
     /// When bytes last arrived.
     received: Arc<parking_lot::Mutex<Instant>>,
+    pub(super) silence: Arc<Silence>,
     pub(super) login_version: u64,
     lease: Lease,
     /// Set once it has carried the id of a scanner or a registration, which only this broker knows.
@@ -117,12 +123,15 @@ impl Connection {
         let window = Arc::new(Window::new());
         let given_up = Arc::new(Notify::new());
         let received = Arc::new(parking_lot::Mutex::new(Instant::now()));
+        let silence = Arc::default();
         let task = Task {
             address: address.to_owned(),
             limits,
             received: Arc::clone(&received),
             window: Arc::clone(&window),
             outstanding: Mutex::default(),
+            silence: Arc::clone(&silence),
+            denials: parking_lot::Mutex::default(),
         };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
         Ok(Self {
@@ -130,6 +139,7 @@ impl Connection {
             local,
             opened: Instant::now(),
             received,
+            silence,
             login_version: 0,
             lease,
             is_pinned: AtomicBool::new(false),
@@ -158,6 +168,15 @@ impl Connection {
         self.requests.is_closed() || self.is_given_up.load(Ordering::Relaxed)
     }
 
+    /// Whether new calls should avoid it. A pinned connection cannot be replaced.
+    pub(super) fn was_silent(&self) -> bool {
+        self.silence.has_occurred() && !self.is_pinned.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn owes_replies(&self) -> bool {
+        !self.window.is_empty()
+    }
+
     pub(super) fn is_crowded(&self) -> bool {
         self.window.is_crowded()
     }
@@ -184,6 +203,16 @@ impl Connection {
         self.lease.report_failure();
         self.given_up.notify_one();
         ClientError::Timeout { address: self.address.clone(), after }
+    }
+
+    /// Like [`timed_out`](Self::timed_out), for a call that was still waiting for room.
+    pub(super) fn start_timed_out(&self, after: Duration) -> ClientError {
+        let error = self.timed_out(after);
+        if !self.silence.is_watched() {
+            return error;
+        }
+        let reason = format!("earlier calls had no reply within {after:?} (timeout)");
+        ClientError::Lost { address: self.address.clone(), reason, sent: false }
     }
 
     /// Like [`timed_out`](Self::timed_out), but spares the other calls if their replies can overtake the late one.
@@ -259,6 +288,27 @@ struct Task {
     window: Arc<Window>,
     /// In the order in which they were written. Never locked across an await.
     outstanding: Mutex<VecDeque<Outstanding>>,
+    silence: Arc<Silence>,
+    denials: parking_lot::Mutex<Denials>,
+}
+
+/// The latest replies that were all `UNAUTHENTICATED`. Only an application's connections count them.
+#[derive(Default)]
+struct Denials {
+    count: u32,
+    last_sequence: i32,
+}
+
+impl Denials {
+    fn note(&mut self, sequence: i32, result: &[u8]) {
+        let is_denial = health::refusal(result).is_some_and(|refusal| refusal.code == Some(TErrorCode::UNAUTHENTICATED.0));
+        self.count = if is_denial { self.count.saturating_add(1) } else { 0 };
+        self.last_sequence = sequence;
+    }
+
+    const fn may_have_started(&self, sequence: i32) -> bool {
+        self.count < DENIALS_BEFORE_CLOSE || sequence.wrapping_sub(self.last_sequence) < 0
+    }
 }
 
 /// What ended a connection.
@@ -276,6 +326,7 @@ impl Task {
             () = given_up.notified() => End::Bad("it was closed after another call timed out".to_owned()),
             end = self.read_replies(reader) => end,
             end = self.write_requests(writer, &mut requests) => end,
+            never = self.silence.measure(|| !self.lock().is_empty()) => match never {},
         };
         let is_rejected = matches!(&end, End::Io(error) if tls::is_rejection(error));
         let reason = match end {
@@ -290,10 +341,10 @@ impl Task {
                 ClientError::Lost { address: self.address.clone(), reason: reason.clone(), sent }
             }
         };
-        for call in self.lock().drain(..) {
-            let _ = call.reply.send(Err(lost(true)));
-        }
         requests.close();
+        for call in self.lock().drain(..) {
+            let _ = call.reply.send(Err(lost(self.denials.lock().may_have_started(call.sequence))));
+        }
         while let Some(request) = requests.recv().await {
             let _ = request.reply.send(Err(lost(false)));
         }
@@ -314,12 +365,13 @@ impl Task {
             while let Some(Request { method, args, reply, permit }) = next {
                 sequence = sequence.wrapping_add(1);
                 self.lock().push_back(Outstanding { method, sequence, reply, _permit: permit });
+                self.silence.note_call();
                 frame::put_call_header(&mut out, method, sequence, args.len());
                 if args.len() <= COPIED_ARGS {
                     out.extend_from_slice(&args);
                 } else {
-                    let mut both = bytes::Buf::chain(&mut out, args);
-                    if let Err(error) = writer.write_all_buf(&mut both).await {
+                    let mut both = Buf::chain(&mut out, args);
+                    if let Err(error) = self.write_large(&mut writer, &mut both).await {
                         return End::Io(error);
                     }
                     out.clear();
@@ -335,6 +387,19 @@ impl Task {
             out.clear();
         }
         End::Closed
+    }
+
+    async fn write_large(&self, writer: &mut WriteHalf<Stream>, call: &mut impl Buf) -> io::Result<()> {
+        while call.has_remaining() {
+            if writer.write_buf(call).await? == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            // A dead connection's buffer takes later calls too, so only writing the oldest one is progress.
+            if self.lock().len() == 1 {
+                self.silence.note_progress();
+            }
+        }
+        Ok(())
     }
 
     async fn read_replies(&self, mut reader: ReadHalf<Stream>) -> End {
@@ -364,7 +429,10 @@ impl Task {
                     }
                     match reader.read_buf(&mut arrived).await {
                         Ok(0) => return End::Closed,
-                        Ok(_) => *self.received.lock() = Instant::now(),
+                        Ok(_) => {
+                            *self.received.lock() = Instant::now();
+                            self.silence.note_progress();
+                        }
                         Err(error) => return End::Io(error),
                     }
                 }
@@ -398,6 +466,9 @@ impl Task {
         } else {
             if call.method == ReorderReplies::NAME {
                 self.window.widen(&reply.body);
+            }
+            if self.silence.is_watched() {
+                self.denials.lock().note(call.sequence, &reply.body);
             }
             Ok(reply.body)
         };

@@ -23,6 +23,7 @@ mod health;
 mod legacy;
 mod reload;
 mod rpc_client;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -35,7 +36,11 @@ pub use check::{ConnectionCheck, Handshake};
 pub use credentials::Credentials;
 pub use error::ClientError;
 pub use frame_stream::{FrameReader, FrameStream, FrameWriter};
+#[doc(hidden)]
+pub use rpc_client::Pipeline;
 pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
+#[doc(hidden)]
+pub use silence::FIRST_PATIENCE;
 
 #[doc(hidden)]
 pub use crate::deadline::Deadline;

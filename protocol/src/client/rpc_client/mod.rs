@@ -1,6 +1,7 @@
 //! The client: one connection at a time to one of several addresses.
 
 mod pending;
+mod repeat;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,12 +15,15 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub use self::pending::PendingCall;
-use super::ClientError;
+use self::repeat::OnSilence;
+pub use self::repeat::Pipeline;
 use super::addresses::{Addresses, ChangingAddresses};
 use super::connection::{Connection, ReplyLimits};
 use super::credentials::Credentials;
 use super::health::{self, CHECK_INTERVAL, Health, IdlePing};
+use super::{ClientError, FIRST_PATIENCE};
 use crate::dial::{DialOptions, Dialer};
+use crate::generated::HQueueError;
 use crate::rpc::Method;
 use crate::wire::Protocol;
 
@@ -56,6 +60,7 @@ impl ClientOptions {
 pub struct RpcClient {
     shared: Arc<Shared>,
     call_timeout: Duration,
+    on_silence: OnSilence,
 }
 
 impl Shared {
@@ -110,6 +115,7 @@ struct Shared {
     /// Attempts to connect that failed. Whoever waited for one that fails shares its error in place of a further attempt.
     failures: AtomicU64,
     reorders: AtomicBool,
+    replaces_silent: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -161,8 +167,9 @@ impl RpcClient {
             health,
             failures,
             reorders: false.into(),
+            replaces_silent: false.into(),
         };
-        Self { shared: Arc::new(shared), call_timeout }
+        Self { shared: Arc::new(shared), call_timeout, on_silence: OnSilence::Wait }
     }
 
     /// A client with the same options and its own connection, which uses `credentials`.
@@ -189,9 +196,10 @@ impl RpcClient {
             health: Arc::clone(&self.shared.health),
             failures: AtomicU64::new(0),
             reorders: false.into(),
+            replaces_silent: false.into(),
             ..*self.shared
         };
-        Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
+        Self { shared: Arc::new(shared), ..*self }
     }
 
     /// From now on, pings the broker while a call waits, and fails the call if a ping goes unanswered for `patience`. Of several
@@ -225,17 +233,21 @@ impl RpcClient {
     /// The same connection with another time for a call.
     #[must_use]
     pub fn with_call_timeout(&self, call_timeout: Duration) -> Self {
-        Self { shared: Arc::clone(&self.shared), call_timeout }
+        Self { shared: Arc::clone(&self.shared), call_timeout, ..*self }
     }
 
     /// Calls a method.
     ///
     /// A dropped future does not stop the broker from carrying the call out; the connection stays usable.
     pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
+        Ok(self.call_with_refusal::<M>(args).await??)
+    }
+
+    /// Like [`call`](Self::call), but returns a refusal with its reason.
+    #[doc(hidden)]
+    pub async fn call_with_refusal<M: Method>(&self, args: &M::Args) -> Result<Result<M::Success, HQueueError>, ClientError> {
         let (body, address) = self.exchange(M::name_for(args), M::encode_args(Protocol::Binary, args).into()).await?;
-        let result =
-            M::decode_result(Protocol::Binary, &body).map_err(|e| ClientError::BadReply { address, reason: e.to_string() })?;
-        Ok(result?)
+        M::decode_result(Protocol::Binary, &body).map_err(|e| ClientError::BadReply { address, reason: e.to_string() })
     }
 
     /// Has a broker do its own part of a call, without asking others: for calls between brokers.
@@ -274,10 +286,14 @@ impl RpcClient {
     /// Sends a call and returns before its reply is there. Calls that one task starts one after the other reach the broker in that
     /// order, if they share a connection.
     pub async fn start(&self, method: &'static str, args: Bytes) -> Result<PendingCall, ClientError> {
+        self.start_after(&Pipeline::default(), method, args).await
+    }
+
+    async fn start_after(&self, earlier: &Pipeline, method: &'static str, args: Bytes) -> Result<PendingCall, ClientError> {
         let deadline = Instant::now() + self.call_timeout;
         loop {
             let connection = match timeout_at(deadline, self.connection()).await {
-                Ok(connection) => connection?,
+                Ok(connection) => earlier.silent_connection().map_or(connection, Ok)?,
                 Err(_) => {
                     let reason = format!("timeout after {:?}", self.call_timeout);
                     return Err(ClientError::Connect { address: self.shared.addresses.name(), reason });
@@ -287,21 +303,26 @@ impl RpcClient {
                 if self.shared.reorders.load(Ordering::Relaxed) {
                     connection.reorder_replies().await;
                 }
-                connection.start(method, args.clone()).await
+                tokio::select! {
+                    biased;
+                    started = connection.start(method, args.clone()) => started.ok(),
+                    () = connection.silence.reaches(FIRST_PATIENCE), if !connection.silence.has_occurred() => None,
+                }
             };
             match timeout_at(deadline, start).await {
-                Ok(Ok(receiver)) => {
+                Ok(Some(receiver)) => {
                     return Ok(PendingCall {
                         shared: Arc::clone(&self.shared),
                         connection,
                         receiver,
                         deadline,
                         after: self.call_timeout,
+                        on_silence: self.on_silence,
                     });
                 }
-                // It broke between the two: nothing was sent, the next one may do.
-                Ok(Err(_)) => {}
-                Err(_) => return Err(connection.timed_out(self.call_timeout)),
+                // It broke or went silent before the call was sent, so the next one may do.
+                Ok(None) => {}
+                Err(_) => return Err(connection.start_timed_out(self.call_timeout)),
             }
         }
     }
@@ -313,7 +334,7 @@ impl RpcClient {
             loop {
                 let call = self.start(method, args.clone()).await?;
                 let address = call.connection.address().to_owned();
-                match call.reply_or_leave().await {
+                match self.await_reply(call, method, &args).await {
                     Ok((_, true)) if tried < self.addresses() => tried += 1,
                     Ok((body, _)) => return Ok((body, address)),
                     // The connection broke while it was idle, and that was seen too late.
@@ -331,7 +352,11 @@ impl RpcClient {
         // Another holder of the connection may be about to start a call on it.
         let expired = |c: &Arc<Connection>| Arc::strong_count(c) == 1 && c.is_expired();
         let usable = |c: &&Arc<Connection>| {
-            !c.is_broken() && !expired(c) && self.shared.addresses.has(c.address()) && !self.shared.health.has_given_up(c)
+            !c.is_broken()
+                && !c.was_silent()
+                && !expired(c)
+                && self.shared.addresses.has(c.address())
+                && !self.shared.health.has_given_up(c)
         };
         if let Some(connection) = slot.connection.as_ref().filter(usable).cloned() {
             if !self.shared.health.pings_idle.load(Ordering::Relaxed) || slot.idle_ping.confirm(&connection).await {
@@ -350,6 +375,9 @@ impl RpcClient {
         (slot.connection, slot.idle_ping) = Default::default();
         match self.connect(&mut slot).await {
             Ok(connection) => {
+                if self.shared.replaces_silent.load(Ordering::Relaxed) {
+                    connection.silence.watch();
+                }
                 let connection = Arc::new(connection);
                 slot.preferred = Some(connection.address().to_owned());
                 slot.left = false;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::Shared;
+use super::repeat::OnSilence;
 use crate::client::ClientError;
 use crate::client::connection::{Connection, ReplyReceiver};
 use crate::client::health::{self, CHECK_INTERVAL};
@@ -21,6 +22,7 @@ pub struct PendingCall {
     pub(super) receiver: ReplyReceiver,
     pub(super) deadline: Instant,
     pub(super) after: Duration,
+    pub(super) on_silence: OnSilence,
 }
 
 impl PendingCall {
@@ -31,7 +33,7 @@ impl PendingCall {
 
     /// Also returns whether the broker has done nothing for lack of a session, and has been left.
     pub(super) async fn reply_or_leave(self) -> Result<(Bytes, bool), ClientError> {
-        let Self { shared, connection, receiver, deadline, after } = self;
+        let Self { shared, connection, receiver, deadline, after, on_silence } = self;
         let mut reply = pin!(connection.reply(receiver));
         let body = match timeout_at(deadline.min(Instant::now() + CHECK_INTERVAL), &mut reply).await {
             Ok(reply) => reply?,
@@ -39,6 +41,7 @@ impl PendingCall {
                 biased;
                 reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.call_timed_out(after))??,
                 patience = shared.silence(&connection) => return Err(connection.timed_out(patience)),
+                error = give_up(&connection, on_silence) => return Err(error),
             },
         };
         if health::refusal(&body).is_some_and(|refusal| refusal.code == Some(TErrorCode::UNAUTHENTICATED.0))
@@ -53,4 +56,11 @@ impl PendingCall {
         let Some(refusal) = refusal else { return Ok((body, false)) };
         Ok((body, shared.leave(&connection) && refusal.code == Some(TErrorCode::OFFLINE.0)))
     }
+}
+
+/// Leaves the connection open for the calls that keep waiting.
+async fn give_up(connection: &Connection, on_silence: OnSilence) -> ClientError {
+    let OnSilence::FailAfter(patience) = on_silence else { return std::future::pending().await };
+    Box::pin(connection.silence.reaches(patience)).await;
+    ClientError::Timeout { address: connection.address().to_owned(), after: patience }
 }

@@ -1,0 +1,101 @@
+//! What an application's calls do when their connection goes silent. This is not a stable API.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{PendingCall, RpcClient};
+use crate::client::connection::Connection;
+use crate::client::{ClientError, FIRST_PATIENCE, health};
+use crate::rpc::{DescribeQueue, GetQueueLocations, Method};
+
+/// These change nothing, so they are always repeated.
+const LOOKUPS: [&str; 2] = [GetQueueLocations::NAME, DescribeQueue::NAME];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnSilence {
+    Wait,
+    FailAfter(Duration),
+    Repeat,
+}
+
+/// A series of calls that must not overtake each other.
+#[derive(Debug, Default)]
+pub struct Pipeline(Weak<Connection>);
+
+#[doc(hidden)]
+impl RpcClient {
+    /// From the next connection on, one that owes replies and goes silent takes no new calls. This also applies to clones.
+    pub fn replace_silent_connections(&self) {
+        self.shared.replaces_silent.store(true, Ordering::Relaxed);
+    }
+
+    /// The same connection, for calls that the caller repeats. They time out once it has been silent for `patience`.
+    #[must_use]
+    pub fn with_patience(&self, patience: Option<Duration>) -> Self {
+        Self { on_silence: patience.map_or(OnSilence::Wait, OnSilence::FailAfter), ..self.clone() }
+    }
+
+    /// The same connection, for idempotent calls. If it goes silent, they are repeated on a new one until their timeout.
+    #[must_use]
+    pub fn repeating(&self) -> Self {
+        Self { on_silence: OnSilence::Repeat, ..self.clone() }
+    }
+
+    /// Like [`start`](Self::start), but stays on a silent connection while that may still carry an earlier call of the pipeline.
+    pub async fn start_in(&self, pipeline: &mut Pipeline, method: &'static str, args: Bytes) -> Result<PendingCall, ClientError> {
+        let call = self.start_after(pipeline, method, args).await?;
+        pipeline.0 = Arc::downgrade(&call.connection);
+        Ok(call)
+    }
+
+    /// Waits for the reply to `call`, or to a repeat of it.
+    pub(super) async fn await_reply(
+        &self,
+        call: PendingCall,
+        method: &'static str,
+        args: &Bytes,
+    ) -> Result<(Bytes, bool), ClientError> {
+        let is_lookup = LOOKUPS.contains(&method);
+        if !is_lookup && self.on_silence != OnSilence::Repeat {
+            return call.reply_or_leave().await;
+        }
+        let deadline = call.deadline;
+        let mut connection = Arc::clone(&call.connection);
+        let mut reply = Box::pin(call.reply_or_leave());
+        let mut patience = FIRST_PATIENCE;
+        let mut unanswered = None;
+        let result = loop {
+            let repeat = Box::pin(async {
+                connection.silence.reaches(patience).await;
+                self.start(method, args.clone()).await
+            });
+            let repeat = tokio::select! {
+                biased;
+                result = &mut reply => break result,
+                repeat = repeat => repeat,
+            };
+            // Without a new connection, the old one may still answer.
+            if let Ok(repeat) = repeat {
+                unanswered = Some(ClientError::Timeout { address: connection.address().to_owned(), after: patience });
+                connection = Arc::clone(&repeat.connection);
+                reply.set(PendingCall { deadline, ..repeat }.reply_or_leave());
+            }
+            patience *= 2;
+        };
+        // The failure of a repeat says nothing about the try that was not answered.
+        let may_hide_effect = match &result {
+            Ok((body, _)) => health::refusal(body).is_some(),
+            Err(error) => !error.may_have_been_carried_out(),
+        };
+        unanswered.filter(|_| may_hide_effect && !is_lookup).map_or(result, Err)
+    }
+}
+
+impl Pipeline {
+    pub(super) fn silent_connection(&self) -> Option<Arc<Connection>> {
+        self.0.upgrade().filter(|connection| connection.was_silent() && connection.owes_replies() && !connection.is_broken())
+    }
+}
