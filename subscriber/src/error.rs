@@ -4,7 +4,11 @@ use std::fmt;
 
 use hqueue_coordination::CoordinationError;
 use hqueue_protocol::client::ClientError;
-use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::generated::{HQueueError, TErrorCode, TErrorReason};
+
+/// Ends the message of a refusal whose reason rules out any effect. Applications match on [`Error::Refused`] and its code, so it can
+/// neither gain a field nor become another variant. Only this file writes and reads the mark.
+const NO_EFFECT: &str = " (the request had no effect)";
 
 /// Why an operation failed, or may have failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,6 +83,7 @@ impl Error {
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
         match self {
+            Self::Refused { message, .. } if has_no_effect(message.as_str()) => false,
             Self::Refused { code, .. } => !matches!(
                 code,
                 ErrorCode::Invalid
@@ -120,9 +125,38 @@ impl Error {
         }
     }
 
+    /// The refusal of a put or a cancel.
+    pub(crate) fn refused(refusal: HQueueError) -> Self {
+        let is_certain = match refusal.typed_reason() {
+            Some(TErrorReason::NOT_STORED | TErrorReason::NOT_OWNER | TErrorReason::EARLIER_FAILED) => true,
+            Some(TErrorReason::NO_SESSION) => refusal.code == Some(TErrorCode::OFFLINE.0),
+            _ => false,
+        };
+        let error = Self::from(ClientError::from(refusal));
+        if is_certain { error.without_effect() } else { error }
+    }
+
+    /// The same failure, for a request that has certainly not been carried out.
+    pub(crate) fn without_effect(self) -> Self {
+        match self {
+            _ if !self.may_have_been_carried_out() => self,
+            Self::Refused { code, message } => Self::Refused { code, message: message + NO_EFFECT },
+            Self::Unknown(reason) => Self::NotSent(format!("not sent, because an earlier call failed: {reason}")),
+            other => other,
+        }
+    }
+
     /// A reply, or what stands in it, cannot be understood.
     pub(crate) fn bad_reply(method: &str, reason: impl fmt::Display) -> Self {
         Self::Protocol(format!("the broker's reply to {method} cannot be read: {reason}"))
+    }
+}
+
+const fn has_no_effect(message: &str) -> bool {
+    // `ends_with` is not const.
+    match message.as_bytes().last_chunk::<{ NO_EFFECT.len() }>() {
+        Some(end) => end.eq_ignore_ascii_case(NO_EFFECT.as_bytes()),
+        None => false,
     }
 }
 
@@ -168,6 +202,26 @@ impl From<CoordinationError> for Error {
             CoordinationError::Away(_) | CoordinationError::Closed => Self::Unreachable(text),
             CoordinationError::TooLarge { .. } | CoordinationError::BadPath { .. } => Self::Invalid(text),
             _ => Self::Refused { code: ErrorCode::Failed, message: text },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_decides_whether_a_refusal_had_an_effect() {
+        for (code, reason, may_be_stored) in [
+            (TErrorCode::OFFLINE, None, true),
+            (TErrorCode::OFFLINE, Some(TErrorReason::NOT_STORED), false),
+            (TErrorCode::FAILED, Some(TErrorReason::NOT_STORED), false),
+            (TErrorCode::OFFLINE, Some(TErrorReason::NO_SESSION), false),
+            (TErrorCode::BUSY, Some(TErrorReason::NO_SESSION), true),
+        ] {
+            let error = Error::refused(HQueueError::new(code.0, "no".to_owned(), reason.map(|reason| reason.0)));
+            assert_eq!(error.code(), Some(code.into()));
+            assert_eq!(error.may_have_been_carried_out(), may_be_stored, "{code:?} {reason:?}");
         }
     }
 }

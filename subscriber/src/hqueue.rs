@@ -127,6 +127,7 @@ impl HQueue {
         let deadline = Instant::now() + options.connect_timeout;
         let brokers = Brokers::find(url, options, credentials, deadline).await?;
         let client = brokers.client();
+        client.replace_silent_connections();
         match timeout_at(deadline, client.local_address()).await {
             Ok(connected) => connected?,
             Err(_) => return Err(Error::Unreachable(brokers.nobody())),
@@ -189,6 +190,7 @@ impl HQueue {
         }
         let options = ClientOptions { addresses: vec![address.to_owned()], ..self.brokers.options.clone() };
         let client = Arc::new(RpcClient::new(options).with_credentials(self.brokers.credentials.clone().with_check(cluster)));
+        client.replace_silent_connections();
         client.ping_idle_connections();
         client.leave_silent_brokers(SILENCE);
         owners.retain(|_, client| client.strong_count() > 0);

@@ -6,23 +6,21 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc::{Method, Publish, PublishNamed};
+use hqueue_protocol::{key, stored};
 use parking_lot::Mutex;
 
 use crate::admin::{DelayedExplanation, DelayedPut, Explanation};
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
-use crate::put::{
-    NewMessage, PUBLISH_OVERHEAD, Placed, PlacedBatch, PublishOptions, Published, PutArgs, Target, read_published,
-    read_put_result,
-};
+use crate::put::{NewMessage, Placed, PlacedBatch, PublishOptions, Published, PutArgs, Target, read_published, read_put_result};
 use crate::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
-const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
+pub(crate) const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A handle to a queue. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -147,7 +145,8 @@ impl Queue {
     }
 
     /// Like [`put_all`](Self::put_all), with an idempotency key, a delay, a name or a schedule. With [`Target::Any`], the
-    /// idempotency key or the name selects the partition. The request is sent once; with an idempotency key it is safe to repeat after any error.
+    /// idempotency key or the name selects the partition. With an idempotency key, the request is safe to repeat after any error,
+    /// and this repeats it if the connection goes silent. Any other request is sent once.
     pub async fn publish(&self, target: Target, messages: &[NewMessage], options: &PublishOptions) -> Result<Published, Error> {
         let mut options = options.0.clone();
         let (partition, header) = match target {
@@ -162,20 +161,10 @@ impl Queue {
             }
         };
         options.check(partition).map_err(Error::Invalid)?;
-        let keys: usize = options.key.iter().chain(&options.idempotency_key).map(Vec::len).sum();
-        let naming = options.naming.as_ref().map_or(0, |naming| naming.encoded_len());
-        let args = self.encode(messages, header.as_ref(), PUBLISH_OVERHEAD + keys + naming)?.as_publish(partition, &options);
-        let (method, feature) = match options.naming {
-            Some(_) => (PublishNamed::NAME, "named puts or schedules"),
-            None => (Publish::NAME, "idempotent or delayed puts"),
-        };
-        match self.hqueue.client().call_encoded(method, args).await {
-            Err(error) if error.is_unknown_method() => Err(Error::Refused {
-                code: ErrorCode::WrongState,
-                message: format!("the broker does not support {feature}; upgrade it"),
-            }),
-            body => read_published(&body?, messages.len()),
-        }
+        let args = self.encode(messages, header.as_ref(), PutArgs::extra_for(&options))?.as_publish(partition, &options);
+        let client = self.hqueue.client();
+        let client = if options.idempotency_key.is_some() { &client.repeating() } else { client };
+        call_publish(client, &options, args, messages.len()).await
     }
 
     /// Cancels a delayed put by its handle, and returns whether it was still pending.
@@ -254,5 +243,25 @@ impl Queue {
     pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
         let status = self.hqueue.admin().subscription_report(self.name(), subscriber).await?.status;
         Ok(u64::try_from(status.lag_messages).unwrap_or_default())
+    }
+}
+
+/// Calls `publish` or `publishNamed` with arguments that have these options and `count` messages.
+pub(crate) async fn call_publish(
+    client: &RpcClient,
+    options: &stored::PublishOptions,
+    args: Bytes,
+    count: usize,
+) -> Result<Published, Error> {
+    let (method, feature) = match options.naming {
+        Some(_) => (PublishNamed::NAME, "named puts or schedules"),
+        None => (Publish::NAME, "idempotent or delayed puts"),
+    };
+    match client.call_encoded(method, args).await {
+        Err(error) if error.is_unknown_method() => Err(Error::Refused {
+            code: ErrorCode::WrongState,
+            message: format!("the broker does not support {feature}; upgrade it"),
+        }),
+        body => read_published(&body?, count),
     }
 }

@@ -1,6 +1,7 @@
 //! The Rust SDK's adapter for the suite in `sdk/conformance`, whose README specifies it.
 
 mod calls;
+mod enqueue;
 mod tasks;
 
 use std::collections::HashMap;

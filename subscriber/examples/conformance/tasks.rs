@@ -2,30 +2,52 @@
 
 use std::time::Duration;
 
-use hqueue::tasks::{Job, JobOptions, Missed, Task, TaskResult, Tasks, Worker};
-use hqueue::{Error, IfPending, MessageListener};
+use hqueue::tasks::{Job, JobOptions, Missed, RunError, Task, TaskResult, Tasks, Worker};
+use hqueue::{Error, MessageListener};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Script, code, input, invalid};
+use super::{Script, code, enqueue, input, invalid, variable};
+
+const END_IF_HUNG: &str = "hung=end";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Argument {
+pub struct Argument {
     #[serde(skip_serializing_if = "Option::is_none")]
-    script: Option<String>,
+    pub script: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Untyped {
+    number: serde_json::Value,
 }
 
 pub async fn run(queue: &str, declarations: &[&str]) -> Result<(), Error> {
-    let tasks = Tasks::new(queue);
+    let mut tasks = Tasks::new(queue);
+    if let Some(time) = variable("RETRY_MS") {
+        tasks = tasks.retry_for(millis(&time)?);
+    }
     let script = Script::default();
     let worker = declarations.iter().try_fold(tasks.worker(), |worker, text| declare(worker, text, script.clone()))?;
     let (start, started) = oneshot::channel::<String>();
     let input_ended = CancellationToken::new();
     let work = async {
         let Ok(settings) = started.await else { return Ok(()) };
-        configure(worker, &settings)?.run(input_ended.cancelled()).await
+        let worker = configure(worker, &settings)?;
+        if !settings.contains(END_IF_HUNG) {
+            return worker.run(input_ended.cancelled()).await;
+        }
+        match worker.run_supervised(input_ended.cancelled()).await {
+            Err(RunError::Hung) => {
+                println!("fatal HUNG");
+                std::process::exit(1)
+            }
+            Err(RunError::Failed(error)) => Err(error),
+            other => other.map_err(invalid),
+        }
     };
     let calls = async {
         interpret(&tasks, start).await;
@@ -37,9 +59,25 @@ pub async fn run(queue: &str, declarations: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-fn declare(mut worker: Worker, declaration: &str, script: Script) -> Result<Worker, Error> {
+fn declare(worker: Worker, declaration: &str, script: Script) -> Result<Worker, Error> {
+    if declaration.contains(",untyped") {
+        declare_with(worker, declaration, print_number)
+    } else {
+        declare_with(worker, declaration, move |argument| handle(script.clone(), argument))
+    }
+}
+
+fn declare_with<A, F>(
+    mut worker: Worker,
+    declaration: &str,
+    handler: impl Fn(A) -> F + Send + Sync + 'static,
+) -> Result<Worker, Error>
+where
+    A: DeserializeOwned + 'static,
+    F: Future<Output = TaskResult> + Send + 'static,
+{
     let mut words = declaration.split(',');
-    let mut task = task_named(words.next().unwrap_or_default());
+    let mut task = task_named::<A>(words.next().unwrap_or_default());
     let mut has_handler = true;
     for word in words {
         match option(word) {
@@ -50,18 +88,13 @@ fn declare(mut worker: Worker, declaration: &str, script: Script) -> Result<Work
             ("expires", time) => task = task.expires(millis(time)?),
             ("missed", "run") => task = task.missed(Missed::Run),
             ("missed", "skip") => task = task.missed(Missed::Skip),
-            ("every", time) => {
-                worker = worker.schedule(&task, &Argument { script: None }, &JobOptions::new().every(millis(time)?))?
-            }
+            ("every", time) => worker = worker.schedule(&Task::new(task.name()), &(), &JobOptions::new().every(millis(time)?))?,
+            ("untyped", "") => {}
             ("enqueue-only", "") => has_handler = false,
             _ => return Err(invalid("unknown option")),
         }
     }
-    if has_handler {
-        worker.handle(&task, move |argument| handle(script.clone(), argument))
-    } else {
-        Ok(worker.enqueue_only(&task))
-    }
+    if has_handler { worker.handle(&task, handler) } else { Ok(worker.enqueue_only(&task)) }
 }
 
 async fn handle(script: Script, argument: Argument) -> TaskResult {
@@ -71,10 +104,15 @@ async fn handle(script: Script, argument: Argument) -> TaskResult {
     Ok(script.consume(&message).await?)
 }
 
+async fn print_number(argument: Untyped) -> TaskResult {
+    println!("number {}", argument.number);
+    Ok(())
+}
+
 fn configure(worker: Worker, settings: &str) -> Result<Worker, Error> {
     let mut words = settings.split(' ');
     let worker = worker.concurrency(words.next().unwrap_or_default().parse().map_err(invalid)?);
-    Ok(words.map(option).fold(worker, |worker, (name, value)| worker.option(name, value)))
+    Ok(words.filter(|word| *word != END_IF_HUNG).map(option).fold(worker, |worker, (name, value)| worker.option(name, value)))
 }
 
 async fn interpret(tasks: &Tasks, start: oneshot::Sender<String>) {
@@ -84,20 +122,20 @@ async fn interpret(tasks: &Tasks, start: oneshot::Sender<String>) {
         match call(tasks, &line.split(' ').collect::<Vec<_>>(), &mut start).await {
             Ok(Some(result)) => println!("return {result}"),
             Ok(None) => println!("return"),
+            Err(error) if line.starts_with("enqueue ") => println!("raise {}", enqueue::describe(&error)),
             Err(error) => println!("raise {}", code(&error)),
         }
     }
 }
 
-async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<String>>) -> Result<Option<bool>, Error> {
+async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<String>>) -> Result<Option<String>, Error> {
     match words {
-        ["enqueue", task, value, options @ ..] => {
-            let argument = Argument { script: Some((*value).to_owned()) };
-            let options = options.iter().copied().try_fold(JobOptions::new(), add_option)?;
-            tasks.enqueue_with(&task_named(task), &argument, &options).await?;
-            Ok(None)
+        ["enqueue", job @ ..] => Ok(enqueue::one(tasks, &job.join(" ")).await?.then(|| "duplicate".to_owned())),
+        ["together", file] => enqueue::together(tasks, file).await.map(|()| None),
+        ["many", file] => enqueue::many(tasks, file).await.map(|count| Some(count.to_string())),
+        ["cancel", name, key @ ..] => {
+            tasks.cancel(name, key.first().copied()).await.map(|was_pending| Some(was_pending.to_string()))
         }
-        ["cancel", name, key @ ..] => tasks.cancel(name, key.first().copied()).await.map(Some),
         ["work", settings @ ..] => {
             start.take().ok_or_else(|| invalid("the worker has been started"))?.send(settings.join(" ")).map_err(invalid)?;
             Ok(None)
@@ -106,30 +144,15 @@ async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<
     }
 }
 
-fn add_option(options: JobOptions, word: &str) -> Result<JobOptions, Error> {
-    Ok(match option(word) {
-        ("key", key) => options.key(key),
-        ("name", name) => options.name(name),
-        ("delay", time) => options.delay(millis(time)?),
-        ("every", time) => options.every(millis(time)?),
-        ("if-pending", "keep") => options.if_pending(IfPending::Keep),
-        ("header", header) => {
-            let (name, value) = option(header);
-            options.header(name, value.to_owned())
-        }
-        _ => return Err(invalid("unknown option")),
-    })
-}
-
 /// An application's tasks have constant names.
-fn task_named(name: &str) -> Task<Argument> {
+pub fn task_named<A>(name: &str) -> Task<A> {
     Task::new(name.to_owned().leak())
 }
 
-fn option(word: &str) -> (&str, &str) {
+pub fn option(word: &str) -> (&str, &str) {
     word.split_once('=').unwrap_or((word, ""))
 }
 
-fn millis(number: &str) -> Result<Duration, Error> {
+pub fn millis(number: &str) -> Result<Duration, Error> {
     number.parse().map(Duration::from_millis).map_err(invalid)
 }

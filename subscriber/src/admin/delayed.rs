@@ -93,12 +93,12 @@ impl Admin {
     /// Like [`call`](Self::call), for a method of named puts. A broker that lacks it gives the code `WrongState`.
     #[doc(hidden)]
     pub async fn call_named<M: rpc::Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
-        match self.client.call::<M>(args).await {
+        match self.client.call_with_refusal::<M>(args).await {
             Err(error) if error.is_unknown_method() => Err(Error::Refused {
                 code: ErrorCode::WrongState,
                 message: "the broker does not support named puts or schedules; upgrade it".to_owned(),
             }),
-            result => Ok(result?),
+            result => result?.map_err(Error::refused),
         }
     }
 }

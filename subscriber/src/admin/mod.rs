@@ -175,7 +175,7 @@ impl Admin {
     /// Cancels a delayed put. Fails with the code `NotFound` if it was already released or cancelled.
     pub async fn cancel_delayed(&self, queue: &str, handle: &str) -> Result<(), Error> {
         let args = rpc::CancelDelayedArgs { queue_name: queue.into(), handle: handle.to_owned() };
-        Ok(self.client.call::<rpc::CancelDelayed>(&args).await?)
+        self.client.call_with_refusal::<rpc::CancelDelayed>(&args).await?.map_err(Error::refused)
     }
 
     /// Adds a subscriber.

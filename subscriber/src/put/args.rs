@@ -56,6 +56,12 @@ impl PutArgs {
         Self { queue, bytes, sealed: None, headroom, count: 0 }
     }
 
+    /// The space that `publish` or `publishNamed` needs for these options.
+    pub(crate) fn extra_for(options: &PublishOptions) -> usize {
+        let keys: usize = options.key.iter().chain(&options.idempotency_key).map(Vec::len).sum();
+        PUBLISH_OVERHEAD + keys + options.naming.as_ref().map_or(0, |naming| naming.encoded_len())
+    }
+
     /// Bytes that a message takes.
     pub(crate) fn message_len(message: &NewMessage) -> usize {
         let headers: usize = message.headers.iter().map(|(name, value)| 8 + name.len() + value.len()).sum();
@@ -124,8 +130,8 @@ impl PutArgs {
     }
 
     /// Appends a `TPublishRequest` to the arguments of `publishMany`.
-    pub(crate) fn write_request(&self, out: &mut Vec<u8>, partition: i16, options: &PublishOptions) {
-        options.write_request_head(out, Some(partition), self.count);
+    pub(crate) fn write_request(&self, out: &mut Vec<u8>, partition: Option<i16>, options: &PublishOptions) {
+        options.write_request_head(out, partition, self.count);
         out.extend_from_slice(self.messages());
         out.push(0);
     }

@@ -70,6 +70,6 @@ impl Reply {
 
 fn refused(refusal: hqueue_protocol::generated::HQueueError) -> Verdict {
     let is_too_old = refusal.typed_reason() == Some(TErrorReason::OWNER_TOO_OLD);
-    let error = ClientError::from(refusal).into();
+    let error = Error::refused(refusal);
     if is_too_old { Verdict::LacksSequences(error) } else { Verdict::Failed(error) }
 }

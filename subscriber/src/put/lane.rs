@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
+use hqueue_protocol::client::FIRST_PATIENCE;
 use hqueue_protocol::limits::PRODUCER_BATCHES;
 use tokio::time::Instant;
 
@@ -27,6 +28,8 @@ pub(super) struct Sequenced {
     pub(super) may_be_stored: bool,
     /// It was rejected for its size, and is split once nothing is in flight.
     pub(super) needs_split: bool,
+    /// How long its connection may be silent before it is repeated on another.
+    pub(super) patience: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +54,15 @@ impl Lane {
 
     pub(super) fn assign(&mut self, batch: Batch, partition: i16) -> Sequenced {
         self.last_sequence += 1;
-        Sequenced { batch, partition, sequence: self.last_sequence, last_error: None, may_be_stored: false, needs_split: false }
+        Sequenced {
+            batch,
+            partition,
+            sequence: self.last_sequence,
+            last_error: None,
+            may_be_stored: false,
+            needs_split: false,
+            patience: FIRST_PATIENCE,
+        }
     }
 
     /// Returns whether an earlier batch is in flight.

@@ -20,4 +20,4 @@ pub use self::message::{NewMessage, Placed, PlacedBatch, Target};
 pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};
 pub use self::publish::{IfPending, PublishOptions, Published};
-pub(crate) use self::result::{read_published, read_put_result};
+pub(crate) use self::result::{read_outcomes, read_published, read_put_result};

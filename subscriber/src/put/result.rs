@@ -1,7 +1,6 @@
 //! The result of `putMessagesForIds`, `publish` or `publishMany`, read without building structs for the ids.
 
 use bytes::Bytes;
-use hqueue_protocol::client::ClientError;
 use hqueue_protocol::generated::HQueueError;
 use hqueue_protocol::rpc::{Method, PublishMany, PutMessagesForIds};
 use hqueue_protocol::wire::binary::{self, Binary};
@@ -24,7 +23,7 @@ pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Er
         }
         // A refusal, or something that is neither.
         _ => match PutMessagesForIds::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))? {
-            Err(refusal) => return Err(ClientError::from(refusal).into()),
+            Err(refusal) => return Err(Error::refused(refusal)),
             Ok(_) => return Err(bad("the result is not the first field".to_owned())),
         },
     };
@@ -32,7 +31,7 @@ pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Er
 }
 
 /// The outcomes of a `publishMany` call whose requests had `counts` messages.
-pub(super) fn read_outcomes(body: &Bytes, counts: &[usize]) -> Result<Vec<Result<Published, HQueueError>>, Error> {
+pub(crate) fn read_outcomes(body: &Bytes, counts: &[usize]) -> Result<Vec<Result<Published, HQueueError>>, Error> {
     let bad = |reason: String| Error::bad_reply(PublishMany::NAME, reason);
     let outcomes = match read_successes(body, counts) {
         Ok(Some(results)) => results.into_iter().map(Ok).collect(),
@@ -40,7 +39,7 @@ pub(super) fn read_outcomes(body: &Bytes, counts: &[usize]) -> Result<Vec<Result
         _ => {
             let outcomes = PublishMany::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))?;
             let mut read = Vec::new();
-            for outcome in outcomes.map_err(ClientError::from)? {
+            for outcome in outcomes.map_err(Error::refused)? {
                 read.push(match outcome.result {
                     Some(result) => {
                         let body = hqueue_protocol::stored::put_result(Protocol::Binary, &result);

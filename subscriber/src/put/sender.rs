@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hqueue_protocol::client::FutureSet;
+use hqueue_protocol::client::{ClientError, FutureSet, Pipeline};
 use hqueue_protocol::stored::{PublishOptions, PublishPart};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -48,6 +48,8 @@ pub(super) struct Sender {
     last_failure: Option<(Instant, Error)>,
     /// When a broker last turned out to be too old for `publishMany`.
     lacked_many: Option<Instant>,
+    /// The calls without sequence numbers, which only their connection keeps in order.
+    plain: Pipeline,
 }
 
 impl Sender {
@@ -66,6 +68,7 @@ impl Sender {
             busy: Vec::new(),
             last_failure: None,
             lacked_many: None,
+            plain: Pipeline::default(),
         }
     }
 
@@ -249,7 +252,7 @@ impl Sender {
         PublishPart::write_call_head(&mut args, self.routes.queue_name().as_bytes(), batches.len());
         for sent in &mut batches {
             self.begin(sent);
-            sent.batch.args.write_request(&mut args, sent.partition, &self.options);
+            sent.batch.args.write_request(&mut args, Some(sent.partition), &self.options);
         }
         args.push(0);
         self.call(CallKind::Many, args.into(), batches).await;
@@ -258,9 +261,17 @@ impl Sender {
     /// Returns once the call is queued on its connection, so that batches leave in order.
     async fn call(&mut self, kind: CallKind, args: Bytes, sent: Vec<Sequenced>) {
         let Some(slot @ (_, partition)) = slot_of(&sent) else { return };
-        let call = match self.routes.link(partition).filter(|_| kind != CallKind::Plain) {
-            Some(link) => link.start(kind.method(), args).await.map_err(|error| unverified(self.routes.owner(partition), error)),
-            None => self.routes.gateway().start(kind.method(), args).await,
+        // Giving up on a reply is useful only if there is time left for a retry.
+        let leaves_time =
+            |patience: &Duration| sent.iter().all(|sent| sent.batch.created.elapsed() + *patience * 3 / 2 < self.retry_for);
+        let patience = sent.iter().map(|sent| sent.patience).max().filter(leaves_time);
+        let call = match self.routes.link(partition) {
+            _ if kind == CallKind::Plain => self.routes.gateway().start_in(&mut self.plain, kind.method(), args).await,
+            Some(link) => {
+                let call = link.with_patience(patience).start(kind.method(), args).await;
+                call.map_err(|error| unverified(self.routes.owner(partition), error))
+            }
+            None => self.routes.gateway().with_patience(patience).start(kind.method(), args).await,
         };
         self.busy.push(slot);
         self.in_flight.push(Box::pin(async move { Reply { kind, sent, body: async { call?.reply().await }.await } }));
@@ -270,7 +281,10 @@ impl Sender {
         if let Some(index) = self.busy.iter().position(|entry| Some(*entry) == slot_of(&reply.sent)) {
             self.busy.swap_remove(index);
         }
-        for (verdict, sent) in reply.verdicts().into_iter().zip(reply.sent) {
+        for (verdict, mut sent) in reply.verdicts().into_iter().zip(reply.sent) {
+            if matches!(reply.body, Err(ClientError::Timeout { after, .. }) if after >= sent.patience) {
+                sent.patience *= 2;
+            }
             self.conclude(sent, verdict, reply.kind == CallKind::Plain);
         }
         if self.stalled.is_empty() {
@@ -314,7 +328,7 @@ impl Sender {
             Err(error) => {
                 tracing::debug!(partition = sent.partition, %error, "retrying a put");
                 self.buffer.set_retrying(Some(error.clone()));
-                sent.may_be_stored |= is_uncertain(&error);
+                sent.may_be_stored |= error.may_have_been_carried_out();
                 self.last_failure = Some((Instant::now(), error.clone()));
                 sent.last_error = Some(error);
                 self.defer(sent);
@@ -328,7 +342,8 @@ impl Sender {
     }
 
     fn fail(&self, failed: Sequenced, mut error: Error) {
-        if failed.may_be_stored && !error.is_unanswered() {
+        let is_overloaded = error.code() == Some(ErrorCode::Busy) && error.may_have_been_carried_out();
+        if failed.may_be_stored && !error.is_unanswered() && !is_overloaded {
             error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
         }
         self.buffer.set_retrying(None);
@@ -339,9 +354,4 @@ impl Sender {
 /// A call's entry in [`Sender::busy`].
 fn slot_of(sent: &[Sequenced]) -> Option<(i16, i16)> {
     sent.first().map(|first| (first.batch.partition, first.partition))
-}
-
-/// `Offline` includes an owner that failed during the put.
-fn is_uncertain(error: &Error) -> bool {
-    error.is_unanswered() || error.code() == Some(ErrorCode::Offline)
 }

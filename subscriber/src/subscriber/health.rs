@@ -80,6 +80,12 @@ impl SubscriberHealth {
         if status.is_blocked() { Some(blocked_error()) } else { status.last_error.clone() }
     }
 
+    /// Completes once a job of this run is hung.
+    pub(crate) async fn hung(&self) {
+        let Some(hung) = self.0.lock().hung.clone() else { return std::future::pending().await };
+        hung.occurred.cancelled().await;
+    }
+
     /// Changes whenever this run of the subscriber becomes active again.
     pub(crate) fn activations(&self) -> watch::Receiver<()> {
         self.0.lock().activations.subscribe()
@@ -158,6 +164,10 @@ impl Monitor {
             tracing::error!(queue = self.queue, subscriber = self.subscriber, "{error}");
             self.report(&error).print_unless_logged();
         }
+    }
+
+    pub(super) fn hung_jobs(&self) -> usize {
+        self.health.0.lock().hung.as_ref().map_or(0, |hung| hung.own.count())
     }
 
     /// A broker has accepted the subscriber. It may still lack other owners.

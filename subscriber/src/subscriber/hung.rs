@@ -3,6 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
 use super::limit::Limit;
 use super::overdue::Overdue;
 
@@ -11,7 +13,9 @@ pub(super) const HUNG_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Hung {
-    own: Overdue,
+    pub(super) own: Overdue,
+    /// Cancelled when the first job hangs.
+    pub(super) occurred: CancellationToken,
     /// How many threads the listeners can block.
     threads: usize,
     limit: Option<Arc<Limit>>,
@@ -19,12 +23,13 @@ pub(super) struct Hung {
 
 impl Hung {
     pub(super) fn new(threads: usize, limit: Option<Arc<Limit>>) -> Self {
-        Self { own: Overdue::default(), threads, limit }
+        Self { own: Overdue::default(), occurred: CancellationToken::new(), threads, limit }
     }
 
     /// The job counts until its task drops `bytes`.
     pub(super) fn add(&self, bytes: &Weak<usize>) {
         self.own.add(bytes.clone());
+        self.occurred.cancel();
         self.limit.iter().for_each(|limit| limit.hung.add(bytes.clone()));
     }
 

@@ -2,7 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -19,6 +19,8 @@ use crate::error::Error;
 
 /// How long unregistering or detaching may take, including the pushes in flight.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Adds little to the restart of a process.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -95,6 +97,20 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// Completes when a stop has only hung jobs left to wait for, or has used up its time. It needs no timer of the runtime, because
+    /// hung jobs may block all the threads that drive those.
+    pub(crate) async fn drained_except_hung(&self) {
+        let deadline = Instant::now() + LEAVE_TIMEOUT + STOP_GRACE;
+        while Instant::now() < deadline && !self.has_only_hung_jobs() {
+            let _ = tokio::task::spawn_blocking(|| std::thread::sleep(DRAIN_CHECK_INTERVAL)).await;
+        }
+    }
+
+    fn has_only_hung_jobs(&self) -> bool {
+        let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+        members.iter().all(|member| member.registration.is_empty() && member.consumer.calls.len() <= member.monitor.hung_jobs())
+    }
+
     pub(crate) async fn run(&self, shutdown: impl Future) -> Result<(), Error> {
         let failure = async {
             while self.failure.lock().is_none() {

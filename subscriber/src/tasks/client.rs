@@ -17,7 +17,7 @@ use crate::{Error, HQueue, Published, Queue};
 #[derive(Clone, Debug)]
 pub struct Tasks {
     connection: Connection,
-    recording: Option<Recording>,
+    pub(super) recording: Option<Recording>,
 }
 
 impl Tasks {
@@ -66,13 +66,16 @@ impl Tasks {
 
     /// Enqueues a job to run now. It is durable when this returns.
     ///
-    /// All tries have one idempotency key, so the job is stored once. To stay within the default deduplication window, they end 90 s
-    /// after one whose outcome is unknown. If the queue has a shorter window, keep [`retry_for`](Self::retry_for) below it.
+    /// Concurrent enqueues share a write, and a retry never stores the job twice. If the future is dropped, the job is stored only if it
+    /// was already being sent.
     pub async fn enqueue<A: Serialize>(&self, task: &Task<A>, argument: &A) -> Result<Published, Error> {
         self.enqueue_with(task, argument, &JobOptions::new()).await
     }
 
-    /// Like [`enqueue`](Self::enqueue), with a key, a time, a name, a schedule or headers.
+    /// Like [`enqueue`](Self::enqueue), with a key, a time, a name, a schedule, headers or an idempotency key.
+    ///
+    /// All tries of a delayed or idempotent job have one idempotency key. To stay within the default deduplication window, they end 90 s
+    /// after one whose outcome is unknown. If the queue has a shorter window, keep [`retry_for`](Self::retry_for) below it.
     ///
     /// A named job is identified by its name instead. After a try whose outcome is unknown, it is retried only until it is due, since
     /// it could otherwise run twice. The result's `replaced` or `duplicate` may then refer to that try.
@@ -82,10 +85,14 @@ impl Tasks {
         argument: &A,
         options: &JobOptions,
     ) -> Result<Published, Error> {
-        let put = JobPut::new(task, argument, options.clone())?;
+        let put = JobPut::of(&task.job_with(argument, options))?;
+        self.enqueue_put(&put).await
+    }
+
+    pub(super) async fn enqueue_put(&self, put: &JobPut) -> Result<Published, Error> {
         match &self.recording {
-            Some(recording) => recording.enqueue(put),
-            None => Box::pin(self.connection.enqueue(&put)).await,
+            Some(recording) => recording.enqueue(put, false),
+            None => Box::pin(self.connection.enqueue(put)).await,
         }
     }
 
@@ -104,13 +111,17 @@ impl Tasks {
     /// The underlying queue, for example to [explain](Queue::explain) a job by the id or the [handle](Queue::explain_delayed) that
     /// `enqueue` has returned.
     pub async fn queue(&self) -> Result<Queue, Error> {
-        self.connection()?.queue().await
+        self.connection()?.queue().await.cloned()
     }
 
     /// Returns a worker for this queue, without handlers.
     #[must_use]
     pub fn worker(&self) -> Worker {
         Worker::new(self.clone())
+    }
+
+    pub(super) fn queue_name(&self) -> &str {
+        &self.connection.spec.name
     }
 
     pub(super) fn connection(&self) -> Result<&Connection, Error> {

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use hqueue_protocol::client::RpcClient;
 use tokio::sync::OnceCell;
 
 use super::environment;
-use super::put::JobPut;
-use super::retry::Retry;
-use crate::{DelayedPut, Error, ErrorCode, HQueue, Published, Queue, QueueSpec};
+use super::put::{JobPut, Way};
+use super::retry::{Attempt, Retry};
+use super::send::{Shared, numbered, tagged};
+use crate::{Admin, DelayedPut, Error, ErrorCode, HQueue, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
 /// Jobs survive an outage of the workers over a long weekend.
@@ -21,20 +23,28 @@ pub(super) struct Connection {
     pub(super) spec: QueueSpec,
     pub(super) retry_for: Duration,
     client: Arc<OnceCell<HQueue>>,
+    queue: Arc<OnceCell<Queue>>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl Connection {
     pub(super) fn new(name: String, client: Option<HQueue>) -> Self {
         let spec = QueueSpec { name, partitions: DEFAULT_PARTITIONS, ttl_seconds: DEFAULT_TTL_SECONDS, ..QueueSpec::default() };
-        Self { spec, retry_for: DEFAULT_RETRY, client: Arc::new(OnceCell::new_with(client)) }
+        Self {
+            spec,
+            retry_for: DEFAULT_RETRY,
+            client: Arc::new(OnceCell::new_with(client)),
+            queue: Arc::default(),
+            shared: Arc::default(),
+        }
     }
 
     pub(super) async fn client(&self) -> Result<&HQueue, Error> {
         self.client.get_or_try_init(|| Box::pin(environment::connect())).await
     }
 
-    pub(super) async fn queue(&self) -> Result<Queue, Error> {
-        self.client().await?.queue(&self.spec.name)
+    pub(super) async fn queue(&self) -> Result<&Queue, Error> {
+        self.queue.get_or_try_init(|| Box::pin(async { self.client().await?.queue(&self.spec.name) })).await
     }
 
     pub(super) async fn ensure_queue(&self) -> Result<(), Error> {
@@ -47,43 +57,62 @@ impl Connection {
     }
 
     pub(super) async fn enqueue(&self, put: &JobPut) -> Result<Published, Error> {
-        Retry::new(self.retry_for).run(|| put.repeatable_for(), || self.try_enqueue(put)).await
+        match put.way() {
+            Way::Numbered => numbered::store_one(self, put).await,
+            Way::Tagged => tagged::store_one(self, put).await,
+            Way::Named => self.store_named(put).await,
+        }
     }
 
-    async fn try_enqueue(&self, put: &JobPut) -> Result<Published, Error> {
-        let queue = self.queue().await.map_err(not_sent)?;
-        match put.send(&queue).await {
+    async fn store_named(&self, put: &JobPut) -> Result<Published, Error> {
+        let mut retry = Retry::new(self.retry_for);
+        loop {
+            match self.try_named(put, retry.begin(put.repeatable_for())).await {
+                Ok(published) => return Ok(published),
+                Err(error) => retry.after(error).await?,
+            }
+        }
+    }
+
+    async fn try_named(&self, put: &JobPut, attempt: Attempt) -> Result<Published, Error> {
+        let client = self.connect(attempt).await?;
+        let send = || attempt.call(put.send_with(&client, &self.spec.name, None));
+        match send().await {
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {
-                self.ensure_queue().await.map_err(not_sent)?;
-                put.send(&queue).await
+                attempt.prepare(self.ensure_queue()).await?;
+                send().await
             }
             sent => sent,
         }
+    }
+
+    async fn connect(&self, attempt: Attempt) -> Result<RpcClient, Error> {
+        attempt.connect(attempt.prepare(self.queue()).await?).await
     }
 
     /// Looks the job up first, because a repeated cancel finds nothing if the try whose reply was lost has succeeded.
     pub(super) async fn cancel(&self, name: &str, key: &str) -> Result<bool, Error> {
         let key = Some(key.as_bytes());
         let mut retry = Retry::new(self.retry_for);
-        let find = || async {
-            match self.queue().await?.find_named(name, key).await {
+        let find = |attempt: Attempt| async move {
+            let admin = Admin::new(self.connect(attempt).await?);
+            match attempt.prepare(admin.find_named(&self.spec.name, name, key)).await {
                 Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
                 found => found,
             }
         };
-        let Some(pending) = retry.run(|| Duration::MAX, find).await? else { return Ok(false) };
-        let cancelled = retry.run(|| Duration::MAX, || async { self.queue().await?.cancel_named(name, key).await }).await?;
+        let cancel = |attempt: Attempt| async move {
+            let admin = Admin::new(self.connect(attempt).await?);
+            attempt.call(admin.cancel_named(&self.spec.name, name, key)).await
+        };
+        let Some(pending) = retry.run(find).await? else { return Ok(false) };
+        let cancelled = retry.run(cancel).await?;
         match retry.uncertain {
             Some(error) if !cancelled && may_have_ended(&pending) => Err(error),
             Some(_) => Ok(true),
             None => Ok(cancelled),
         }
     }
-}
-
-/// An outage during the steps before the put cannot have stored the job.
-fn not_sent(error: Error) -> Error {
-    if error.is_retryable() && error.may_have_been_carried_out() { Error::NotSent(error.to_string()) } else { error }
 }
 
 /// Whether the put can have been released by now. A schedule stays pending.

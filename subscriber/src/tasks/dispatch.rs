@@ -48,8 +48,7 @@ impl Dispatcher {
             let handler = Arc::clone(&handler);
             // Catching a panic here lets the hook see it as a failure.
             Box::pin(catch_panic(async move {
-                let unfit = |error| format!("the arguments do not fit task {}: {error}", job.task());
-                let running = handler(argument::decode(&job.message().value).map_err(unfit)?);
+                let running = handler(argument::decode(job.task(), &job.message().value)?);
                 running.await
             }))
         };

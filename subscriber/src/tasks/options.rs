@@ -19,6 +19,7 @@ pub struct JobOptions {
     pub time_zone: Option<String>,
     pub every: Option<Duration>,
     pub headers: Vec<(String, Bytes)>,
+    pub idempotency_key: Option<String>,
 }
 
 impl JobOptions {
@@ -32,6 +33,15 @@ impl JobOptions {
     #[must_use]
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
+    }
+
+    /// Another enqueue of the same job with this key (1 to 255 bytes), within the queue's deduplication window, stores nothing and
+    /// returns the first result as a `duplicate`. It excludes a name, a schedule and a transaction.
+    ///
+    /// The argument must serialize the same each time. Maps are sorted, but a `HashSet` is not.
+    #[must_use]
+    pub fn idempotency_key(self, key: impl Into<String>) -> Self {
+        Self { idempotency_key: Some(key.into()), ..self }
     }
 
     /// Holds the job for up to a year.

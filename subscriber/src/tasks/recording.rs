@@ -21,9 +21,11 @@ struct Calls {
     cancels: Vec<RecordedCancel>,
     /// The keys and names of the pending jobs.
     pending: BTreeSet<(String, String)>,
+    /// The key and the idempotency key of each job that had one.
+    idempotent: BTreeSet<(String, String)>,
 }
 
-/// A call of `enqueue` or `enqueue_with`.
+/// An enqueued job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordedJob {
@@ -31,6 +33,8 @@ pub struct RecordedJob {
     /// The JSON object that a worker would get.
     pub arguments: serde_json::Value,
     pub options: JobOptions,
+    /// It was passed to `enqueue_in`.
+    pub in_transaction: bool,
 }
 
 /// A call of `cancel`.
@@ -58,19 +62,21 @@ impl Recording {
         self.0.lock().cancels.clone()
     }
 
-    pub(super) fn enqueue(&self, JobPut { task, options, message, .. }: JobPut) -> Result<Published, Error> {
+    pub(super) fn enqueue(&self, put: &JobPut, in_transaction: bool) -> Result<Published, Error> {
+        let JobPut { options, message, .. } = put;
         let arguments = serde_json::from_slice(&message.value).map_err(|error| Error::Invalid(error.to_string()))?;
         let mut calls = self.0.lock();
         let was_pending = options.identity().is_some_and(|(key, name)| !calls.pending.insert((key.to_owned(), name.to_owned())));
+        let is_repeat = options.idempotency_key.clone().is_some_and(|key| !calls.idempotent.insert((put.key.clone(), key)));
         let is_delayed = options.has_time() || options.name.is_some();
         let published = Published {
             ids: if is_delayed { Vec::new() } else { vec![MessageId::MIN] },
             handle: is_delayed.then(|| format!("recorded-{}", calls.jobs.len())),
-            duplicate: was_pending && options.if_pending == IfPending::Keep,
+            duplicate: is_repeat || (was_pending && options.if_pending == IfPending::Keep),
             replaced: was_pending && options.if_pending == IfPending::Replace,
             ..Published::default()
         };
-        calls.jobs.push(RecordedJob { task: task.to_owned(), arguments, options });
+        calls.jobs.push(RecordedJob { task: put.task.to_owned(), arguments, options: options.clone(), in_transaction });
         Ok(published)
     }
 

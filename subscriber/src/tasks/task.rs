@@ -5,8 +5,11 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::policy::{Missed, Policy};
+use super::{TaskResult, argument};
 use crate::Error;
 
 /// A task's name, argument type and policy. It has no handler, so a program that only enqueues does not depend on the worker's code.
@@ -73,6 +76,14 @@ impl<A> Task<A> {
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
+    }
+
+    /// For unit tests: runs `handler` with the argument that a worker would get, which has been through JSON.
+    pub async fn call<F: Future<Output = TaskResult>>(&self, argument: &A, handler: impl FnOnce(A) -> F) -> TaskResult
+    where
+        A: Serialize + DeserializeOwned,
+    {
+        handler(argument::decode(self.name, &self.job(argument).value?)?).await
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {

@@ -20,6 +20,16 @@ use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscri
 /// The workers of every SDK share this subscriber.
 const SUBSCRIBER: &str = "tasks";
 
+/// Why [`Worker::run_supervised`] has ended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError {
+    #[error("a job was given up and has not returned; restart the process")]
+    Hung,
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
 /// Runs the jobs of a queue, as its subscriber `tasks`. It gets only the jobs whose task has a handler here.
 #[derive(Debug)]
 pub struct Worker {
@@ -76,7 +86,7 @@ impl Worker {
         if self.schedules.iter().any(|schedule| schedule.task == name) {
             return Err(Error::Invalid(format!("task {name} already has a schedule")));
         }
-        self.schedules.push(JobPut::new(task, argument, options.clone().name(name))?);
+        self.schedules.push(JobPut::of(&task.job_with(argument, &options.clone().name(name)))?);
         Ok(self)
     }
 
@@ -108,6 +118,22 @@ impl Worker {
     ///
     /// It waits for a broker that is unreachable, and fails on a permanent error such as an invalid option or a denied grant.
     pub async fn run(self, shutdown: impl Future) -> Result<(), Error> {
+        self.work(shutdown, None).await
+    }
+
+    /// Like [`run`](Self::run), but if a job hangs, it lets the others finish and fails with [`RunError::Hung`]. A job is hung if it
+    /// still blocks its thread 1 s after it was given up.
+    ///
+    /// Await this directly in `main`, whose thread the jobs of a multi-threaded runtime cannot block. After that error, call
+    /// [`std::process::exit`], because dropping the runtime would wait for the job.
+    pub async fn run_supervised(self, shutdown: impl Future) -> Result<(), RunError> {
+        let hung = CancellationToken::new();
+        self.work(hung.run_until_cancelled(shutdown), Some(&hung)).await?;
+        if hung.is_cancelled() { Err(RunError::Hung) } else { Ok(()) }
+    }
+
+    /// Cancels `hung` when a job hangs, which must complete `shutdown`.
+    async fn work(self, shutdown: impl Future, hung: Option<&CancellationToken>) -> Result<(), Error> {
         let Self { tasks, dispatcher, schedules, enqueue_only, concurrency, options } = self;
         let limit = concurrency.map(check_concurrency).transpose()?;
         let connection = tasks.connection()?;
@@ -139,7 +165,16 @@ impl Worker {
                 schedules::report_stale(&client.admin(), queue.name(), &handled, &enqueue_only, &schedules).await;
                 schedules::restore(&queue, schedules, grant, activations).await
             };
-            stopping.run_until_cancelled(keep_schedules).await.transpose()
+            let end_if_hung = async {
+                let Some(hung) = hung else { return std::future::pending().await };
+                health.hung().await;
+                hung.cancel();
+                client.subscribers.drained_except_hung().await;
+            };
+            tokio::select! {
+                Some(Err(error)) = stopping.run_until_cancelled(keep_schedules) => Err(error),
+                () = end_if_hung => Ok(()),
+            }
         });
         let stop = async {
             shutdown.await;
@@ -147,7 +182,7 @@ impl Worker {
         };
         let result = tokio::select! {
             stopped = client.run(stop) => stopped,
-            Err(error) = work => Err(error),
+            ended = work => ended,
         };
         if result.is_err() {
             subscriber.stop("the worker has failed").await;

@@ -13,5 +13,6 @@ mod owner;
 mod policies;
 mod recovery;
 mod rig;
+mod rust_tasks;
 mod schema;
 mod snapshots;

@@ -75,6 +75,9 @@ async fn the_tasks_are_enqueued_and_run() {
     let client = broker.connect().await;
     let jobs = Tasks::with_client("jobs", &client);
     tasks::sign_up(&jobs, "acme").await.unwrap();
+    let spawned = jobs.clone();
+    let newsletter = tokio::spawn(async move { tasks::send_newsletter(&spawned, &["a".to_owned(), "b".to_owned()]).await });
+    assert_eq!(newsletter.await.unwrap(), Ok(2));
     tasks::work(&jobs, "localhost".to_owned(), consumed(&client, "jobs", "tasks")).await.unwrap();
     assert_eq!(jobs.cancel("trial", Some("acme")).await, Ok(true));
     broker.stop().await;

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use hqueue::Error;
-use hqueue::tasks::{JobOptions, Missed, Task, TaskResult, Tasks};
+use hqueue::tasks::{EnqueueManyError, JobOptions, Missed, RunError, Task, TaskResult, Tasks};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -22,6 +22,10 @@ pub async fn sign_up(tasks: &Tasks, customer: &str) -> Result<(), Error> {
     Ok(())
 }
 
+pub async fn send_newsletter(tasks: &Tasks, readers: &[String]) -> Result<usize, EnqueueManyError> {
+    tasks.enqueue_many(readers.iter().map(|to| SEND_MAIL.job(&Mail { to: to.clone() }))).await
+}
+
 async fn send_mail(server: String, mail: Mail) -> TaskResult {
     println!("sending to {} through {server}", mail.to);
     Ok(())
@@ -32,13 +36,18 @@ async fn report((): ()) -> TaskResult {
     Ok(())
 }
 
-pub async fn work(tasks: &Tasks, server: String, shutdown: impl Future) -> Result<(), Error> {
+pub async fn work(tasks: &Tasks, server: String, shutdown: impl Future) -> Result<(), RunError> {
     let worker = tasks
         .worker()
         .handle(&SEND_MAIL, move |mail| send_mail(server.clone(), mail))?
         .handle(&REPORT, report)?
         .schedule(&REPORT, &(), &JobOptions::new().cron("0 3 * * *").time_zone("Europe/Berlin"))?;
-    worker.concurrency(8).run(shutdown).await
+    let result = worker.concurrency(8).run_supervised(shutdown).await;
+    if let Err(error @ RunError::Hung) = &result {
+        eprintln!("{error}");
+        std::process::exit(1); // Returning from `main` would wait for the hung job.
+    }
+    result
 }
 
 #[tokio::test]

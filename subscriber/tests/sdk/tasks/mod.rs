@@ -1,8 +1,11 @@
 //! The task layer.
 
+mod arguments;
+mod batches;
 mod enqueue;
 mod fairness;
 mod grants;
+mod hung;
 mod recording;
 mod schedules;
 mod worker;

@@ -39,3 +39,17 @@ async fn mistakes_are_invalid() {
     assert!(results.iter().all(|result| matches!(result, Err(Error::Invalid(_)))), "{results:#?}");
     assert_eq!(recording.jobs(), []);
 }
+
+#[tokio::test]
+async fn bulk_idempotent_and_transactional_jobs_are_recorded() {
+    let (tasks, recording) = Tasks::recording();
+    let once = JobOptions::new().idempotency_key("once");
+    let invalid = REPORT.job_with(&(), &once.clone().name("n"));
+    let mut jobs = [GREET.job(&greeting("a")), REPORT.job_with(&(), &once), invalid.clone(), REPORT.job(&())].into_iter();
+    let error = tasks.enqueue_many(&mut jobs).await.unwrap_err();
+    assert_eq!((error.taken, error.failed.len(), jobs.len()), (3, 1, 1));
+    assert_eq!((error.failed[0].index, &error.failed[0].job), (2, &invalid));
+    assert!(tasks.enqueue_with(&REPORT, &(), &once).await.unwrap().duplicate);
+    tasks.enqueue_in(REPORT.job(&()), |_, _| async { Err::<(), _>("the database was used") }).await.unwrap();
+    assert_eq!(recording.jobs().iter().map(|job| job.in_transaction).collect::<Vec<_>>(), [false, false, false, true]);
+}

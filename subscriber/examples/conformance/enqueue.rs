@@ -1,0 +1,89 @@
+//! The calls of the command `tasks` that enqueue.
+
+use std::convert::Infallible;
+use std::fs::read_to_string;
+
+use futures_util::future::join_all;
+use hqueue::tasks::{JobOptions, Task, Tasks};
+use hqueue::{Error, IfPending};
+
+use super::tasks::{Argument, millis, option, task_named};
+use super::{code, invalid};
+
+const IN_TRANSACTION: &str = " transaction=fake";
+
+/// Returns whether the job is a duplicate.
+pub async fn one(tasks: &Tasks, line: &str) -> Result<bool, Error> {
+    let (task, argument, options) = parse(line)?;
+    if line.contains(IN_TRANSACTION) {
+        tasks.enqueue_in(task.job_with(&argument, &options), print_statement).await.map_err(invalid)?;
+        return Ok(false);
+    }
+    Ok(tasks.enqueue_with(&task, &argument, &options).await?.duplicate)
+}
+
+pub async fn together(tasks: &Tasks, file: &str) -> Result<(), Error> {
+    let text = read_to_string(file).map_err(invalid)?;
+    for (index, result) in join_all(text.lines().map(|line| one(tasks, line))).await.iter().enumerate() {
+        if let Err(error) = result {
+            println!("failed {index} {}", describe(error));
+        }
+    }
+    Ok(())
+}
+
+pub async fn many(tasks: &Tasks, file: &str) -> Result<usize, Error> {
+    let text = read_to_string(file).map_err(invalid)?;
+    // In Rust a transaction is not an option of a job, so an application enqueues such jobs in a loop.
+    if text.contains(IN_TRANSACTION) {
+        for line in text.lines() {
+            one(tasks, line).await?;
+        }
+        return Ok(text.lines().count());
+    }
+    let lines = text.lines().map(parse).collect::<Result<Vec<_>, _>>()?;
+    let jobs = lines.iter().map(|(task, argument, options)| task.job_with(argument, options));
+    tasks.enqueue_many(jobs).await.map_err(|error| {
+        println!("taken {}", error.taken);
+        for failed in &error.failed {
+            println!("failed {} {}", failed.index, describe(&failed.error));
+        }
+        invalid(error)
+    })
+}
+
+pub fn describe(error: &Error) -> String {
+    code(error) + if error.may_have_been_carried_out() { " maybe" } else { "" }
+}
+
+async fn print_statement(sql: &str, parameters: Vec<Option<String>>) -> Result<(), Infallible> {
+    println!("statement {sql}");
+    for parameter in parameters.iter().flatten() {
+        println!("parameter {parameter}");
+    }
+    Ok(())
+}
+
+fn parse(line: &str) -> Result<(Task<Argument>, Argument, JobOptions), Error> {
+    let mut words = line.split(' ');
+    let task = task_named(words.next().unwrap_or_default());
+    let argument = Argument { script: words.next().map(str::to_owned) };
+    Ok((task, argument, words.try_fold(JobOptions::new(), add_option)?))
+}
+
+fn add_option(options: JobOptions, word: &str) -> Result<JobOptions, Error> {
+    Ok(match option(word) {
+        ("key", key) => options.key(key),
+        ("idempotency", key) => options.idempotency_key(key),
+        ("transaction", "fake") => options,
+        ("name", name) => options.name(name),
+        ("delay", time) => options.delay(millis(time)?),
+        ("every", time) => options.every(millis(time)?),
+        ("if-pending", "keep") => options.if_pending(IfPending::Keep),
+        ("header", header) => {
+            let (name, value) = option(header);
+            options.header(name, value.to_owned())
+        }
+        _ => return Err(invalid("unknown option")),
+    })
+}
