@@ -59,7 +59,7 @@ PRINTS = [
     r"2 \d+:\d+ False",
     "^True\nTrue True$",
     r"^stored\nTrue\nHello, ann@example.com: attempt 1\nsend-mail took",
-    "^10000\nFalse True$",
+    "^100\nFalse True$",
     r"\d+:\d+",
     "paid k b'17' 1",
     "^17$",

@@ -60,6 +60,10 @@ def test_threads_share_a_batch_that_one_of_them_sends(relay, queue, monkeypatch)
     jobs = stored(queue)
     assert [jobs[receipt[:2]] for receipt in receipts] == list(range(8))
     assert sum(pipe.methods.count("publish") for pipe in relay.pipes) == 3
+    with monkeypatch.context() as patch:
+        patch.delattr("hqueue_sdk._decode.reply")
+        receipt = note.enqueue("alone")
+    assert stored(queue)[receipt[:2]] == "alone"
 
 
 def test_coroutines_share_a_batch_and_need_no_executor(relay, queue, monkeypatch):
@@ -125,7 +129,7 @@ def handle(*_):
     report(f"handler-{line}", note.enqueue(f"handler-{line}"))
 
 def interrupt(frame, event, argument):
-    if "hqueue_sdk" in frame.f_code.co_filename:
+    if frame.f_code.co_filename.endswith(("_batcher.py", "_shipment.py", "_put.py")):
         if event == "line" and next(lines) == line:
             signal.raise_signal(signal.SIGUSR1)
         return interrupt

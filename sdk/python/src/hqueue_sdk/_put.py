@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from . import _decode, _encode, _fields, _runtime
 from ._brokers import Brokers, Progress
-from ._encode import BOOL, I16, I64, STOP, STRUCT
+from ._encode import BOOL, I16, I32, I64, STOP, STRUCT
 from ._errors import Error
 from ._loans import CAN_LEND, Loan, Loans
 from ._message import Data, MessageId, Receipt, epoch_ms
@@ -30,6 +30,8 @@ _STORED_PARTS = (
     STOP + _encode.field_head(BOOL, _fields.PUBLISH_RESULT_DUPLICATE),
 )
 _STORED = struct.Struct(">{}sh{}sq{}sh{}s?".format(*map(len, _STORED_PARTS)))
+_COUNTED_PARTS = (*_STORED_PARTS, _encode.field_head(I32, _fields.PUBLISH_RESULT_PARTITIONS))
+_COUNTED = struct.Struct(f"{_STORED.format}{len(_COUNTED_PARTS[-1])}si")
 
 
 @functools.lru_cache(maxsize=1024)
@@ -149,6 +151,17 @@ def _read_receipt(reply: bytes) -> Receipt | None:
         return Receipt(partition, MessageId(timestamp, sequence), is_duplicate)
     result = read_result(reply, "publish", PUBLISHED)
     return None if result is None else _receipt(result)
+
+
+def read_lone(reply: bytes) -> _decode.Published | None:
+    """Reads the usual reply to a put of one message, up to the partition count. Returns None for any other reply."""
+    if len(reply) <= _COUNTED.size or (found := _COUNTED.unpack_from(reply))[::2] != _COUNTED_PARTS:
+        return None
+    stored = _decode.Id()
+    result = _decode.Published()
+    result.partition, stored.timestamp, stored.sequence, result.duplicate, result.partitions = found[1::2]
+    result.ids = [stored]
+    return result
 
 
 def read_result(reply: bytes, method: str, returns: _decode.Kind) -> Any:

@@ -90,6 +90,8 @@ class Call(Progress):
         return pieces
 
     def _read_success(self, frame: bytes) -> Results | None:
+        if len(self.batches[0].entries) == 1 and (lone := _put.read_lone(frame)):
+            return [lone]
         reply = _put.read_result(frame, *self._method())
         if reply is None:
             return None
