@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct FairLog<K, T> {
     /// No log is empty. Each entry has a number, which counts the pushes to all logs.
     logs: BTreeMap<K, VecDeque<(u64, T)>>,
-    /// The last one is evicted from next.
+    /// Those of all logs but `latest`. The log with the highest rank is evicted from next.
     ranks: BTreeSet<Rank<K>>,
+    /// The log that changed last. It usually changes next too, so it is ranked only when another one does.
+    latest: Option<K>,
     pushed: u64,
 }
 
@@ -17,7 +19,7 @@ type Rank<K> = (usize, Reverse<u64>, K);
 
 impl<K, T> Default for FairLog<K, T> {
     fn default() -> Self {
-        Self { logs: BTreeMap::new(), ranks: BTreeSet::new(), pushed: 0 }
+        Self { logs: BTreeMap::new(), ranks: BTreeSet::new(), latest: None, pushed: 0 }
     }
 }
 
@@ -34,7 +36,7 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
     }
 
     pub fn evict(&mut self) -> Option<T> {
-        let key = self.ranks.last()?.2.clone();
+        let (_, _, key) = self.rank_of_latest().max(self.ranks.last().cloned())?;
         self.change(&key, VecDeque::pop_front).map(|(_, entry)| entry)
     }
 
@@ -61,14 +63,22 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
         recent.map(|(_, entry)| entry)
     }
 
+    fn rank_of_latest(&self) -> Option<Rank<K>> {
+        let key = self.latest.as_ref()?;
+        let log = self.logs.get(key)?;
+        log.front().map(|(oldest, _)| (log.len(), Reverse(*oldest), key.clone()))
+    }
+
     fn change<R>(&mut self, key: &K, change: impl FnOnce(&mut VecDeque<(u64, T)>) -> R) -> R {
-        let rank = |log: &VecDeque<(u64, T)>| log.front().map(|(oldest, _)| (log.len(), Reverse(*oldest), key.clone()));
-        let log = self.logs.entry(key.clone()).or_default();
-        if let Some(former) = rank(log) {
-            self.ranks.remove(&former);
+        if self.latest.as_ref() != Some(key) {
+            self.ranks.extend(self.rank_of_latest());
+            self.latest = Some(key.clone());
+            if let Some(former) = self.rank_of_latest() {
+                self.ranks.remove(&former);
+            }
         }
+        let log = self.logs.entry(key.clone()).or_default();
         let result = change(log);
-        self.ranks.extend(rank(log));
         if log.is_empty() {
             self.logs.remove(key);
         } else if log.capacity() > 2 * log.len() {
