@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use crate::peer::{CLAIM_TIMEOUT, Origin};
 
+/// How long a put waits for an unreachable owner if its client retries. That covers the news of a planned handover. After a crash the client
+/// does better by itself: it can choose another partition, and its other calls do not wait behind this one.
+const RETRIED_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// Why an attempt has not placed a put. Nothing was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
@@ -23,11 +27,18 @@ pub(super) enum Patience {
     Return,
 }
 
-/// `put_timeout` is the time allowed for a partition to get an owner.
-pub(super) fn patience(obstacle: Obstacle, origin: Origin, expects_new_owners: bool, put_timeout: Duration) -> Patience {
+/// `put_timeout` is the time allowed for a partition to get an owner. `is_retried`: the client repeats a put that is refused.
+pub(super) fn patience(
+    obstacle: Obstacle,
+    origin: Origin,
+    expects_new_owners: bool,
+    put_timeout: Duration,
+    is_retried: bool,
+) -> Patience {
     let timeout = match obstacle {
         Obstacle::Misrouted | Obstacle::Unreachable if !expects_new_owners => Duration::ZERO,
         Obstacle::Unclaimed | Obstacle::Misrouted => put_timeout,
+        Obstacle::Unreachable if is_retried => RETRIED_TIMEOUT,
         Obstacle::Unreachable => CLAIM_TIMEOUT,
     };
     if origin == Origin::Broker && timeout > CLAIM_TIMEOUT { Patience::Return } else { Patience::For(timeout) }
@@ -53,7 +64,14 @@ mod tests {
             (Unreachable, Client, false, short, Patience::For(Duration::ZERO)),
             (Unreachable, Client, true, long, Patience::For(short)),
         ] {
-            assert_eq!(patience(obstacle, origin, moves, timeout), expected, "{obstacle:?} {origin:?} {moves}");
+            assert_eq!(patience(obstacle, origin, moves, timeout, false), expected, "{obstacle:?} {origin:?} {moves}");
         }
+    }
+
+    #[test]
+    fn a_put_that_is_retried_waits_for_a_handover_but_hardly_for_a_crashed_owner() {
+        let long = Duration::from_secs(12);
+        assert_eq!(patience(Unclaimed, Client, true, long, true), Patience::For(long));
+        assert_eq!(patience(Unreachable, Client, true, long, true), Patience::For(RETRIED_TIMEOUT));
     }
 }

@@ -60,6 +60,11 @@ impl DeferredPut {
         self.requested.max(self.options.naming.as_ref().and_then(|naming| Some(naming.partitions? - 1)))
     }
 
+    /// Whether it comes from a producer or an enqueue, which repeat a put that is refused.
+    const fn is_retried(&self) -> bool {
+        self.options.producer_id.is_some() || self.options.ordered_by_key
+    }
+
     /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
@@ -257,7 +262,7 @@ impl Placer {
                 }
             }
             let (moves, timeout) = (self.broker.router.expects_new_owners(queue), self.broker.router.put_timeout(queue));
-            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout) {
+            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, put.is_retried()) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.
                 Patience::Return => {
