@@ -92,6 +92,7 @@ fn no_keyed_put_fails_while_partitions_are_added() {
             sequence_number: None,
             pipelined: None,
             lookup_only: None,
+            ordered_by_key: Some(false),
         };
         gateways[count % 3].publish("q".into(), request).unwrap();
         count += 1;
