@@ -16,6 +16,8 @@ const (
 	maxCallBytes     = 4 << 20
 	// requestBytes covers the fields of a request other than its messages.
 	requestBytes = 64
+	// slowAfter is longer than a healthy owner takes, and leaves a job without a key time to go to another.
+	slowAfter = 500 * time.Millisecond
 )
 
 // A partition sends one batch at a time, which keeps the order without pipelined requests.
@@ -55,6 +57,8 @@ type lane struct {
 	link   *link
 	ready  []*partition
 	isBusy bool
+	// isSlow means that its call has lasted for slowAfter.
+	isSlow bool
 	// patience belongs to the goroutine that makes the call.
 	patience patience.Patience
 }
@@ -173,6 +177,9 @@ func (p *Producer) send(l *lane, requests []publishRequest) ([]wire.Outcome, err
 
 // call connects before it takes the batches, so that a job which is withdrawn meanwhile is certainly not stored.
 func (p *Producer) call(l *lane) {
+	if p.isForJobs {
+		defer time.AfterFunc(slowAfter, func() { p.leaveSlow(l) }).Stop()
+	}
 	_, err := l.link.get(p.life)
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
@@ -187,6 +194,7 @@ func (p *Producer) call(l *lane) {
 		return
 	}
 	l.isBusy = false
+	l.isSlow = false
 	for i, r := range requests {
 		r.batch.isInFlight = false
 		switch {
@@ -224,6 +232,11 @@ func (p *Producer) handleFailure(part *partition, err *Error) {
 	case mayBeAboutOne && count > 1 && !b.maybeStored:
 		halves := []*batch{newBatch(b.deliveries[:count/2]), newBatch(b.deliveries[count/2:])}
 		p.proceed(part, append(halves, part.batches[1:]...))
+	case p.isForJobs && err.Code == CodeNoSpace && !b.maybeStored:
+		// Jobs that are no smaller cannot fit either, and a call for each would outlast their retry time.
+		size := len(b.deliveries[0].message)
+		p.fail(part.takeUnstored(func(d *Delivery) bool { return len(d.message) >= size }), err, false)
+		p.proceed(part, part.batches)
 	case !err.isTransient():
 		// The queue may have been created again with fewer partitions.
 		p.layout.readAt = time.Time{}

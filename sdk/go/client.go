@@ -26,6 +26,8 @@ type Client struct {
 	// Replies arrive in order, so puts have their own connection, where a slow call such as createQueue cannot delay them.
 	puts  *link
 	calls *link
+	// cancels is separate because a cancel that waits for its partition holds up its whole connection.
+	cancels *link
 
 	mutex     sync.Mutex
 	isClosing bool
@@ -52,7 +54,8 @@ func NewClient(config Config) (*Client, error) {
 	return &Client{
 		brokers:      b,
 		reporter:     &reporter{configured: config.Logger, onError: config.OnError},
-		puts:         newLink(b),
+		puts:         newReorderingLink(b),
+		cancels:      newLink(b),
 		calls:        newLink(b),
 		workers:      map[*Worker]bool{},
 		producers:    map[*Producer]bool{},
@@ -156,6 +159,7 @@ func (c *Client) Close() error {
 		p.end(errorf("%w", ErrClosed))
 	}
 	c.puts.close()
+	c.cancels.close()
 	c.calls.close()
 	return errors.Join(failures...)
 }

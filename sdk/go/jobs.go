@@ -105,6 +105,23 @@ func (p *Producer) waitOrWithdraw(ctx context.Context, d *Delivery) (Receipt, er
 	return Receipt{}, failure
 }
 
+// leaveSlow takes back the jobs without a key that wait for a lane's next call.
+func (p *Producer) leaveSlow(l *lane) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	l.isSlow = l.isBusy
+	if len(slices.Compact(slices.Clone(p.layout.owners))) == 1 {
+		// There is no other owner to go to.
+		return
+	}
+	p.layout.keyless = nil
+	for number, part := range p.layout.partitions {
+		if p.layout.lanes[p.layout.ownerOf(number)] == l {
+			p.placeAgain(part, func(d *Delivery) bool { return d.isMovable && d.batch == nil })
+		}
+	}
+}
+
 // The remaining methods need the producer's mutex.
 
 // errWithdrawn reaches no caller.
@@ -133,8 +150,8 @@ func (p *Producer) dropWithdrawn(part *partition) {
 	part.waiting = p.withoutWithdrawn(part.waiting)
 }
 
-// placeAgain takes the chosen jobs back from a partition that is not in a call, unless they may be stored.
-func (p *Producer) placeAgain(part *partition, isChosen func(*Delivery) bool) {
+// takeUnstored takes the chosen jobs back from a partition, unless they may be stored. None of them may be in a call.
+func (part *partition) takeUnstored(isChosen func(*Delivery) bool) []*Delivery {
 	var taken []*Delivery
 	take := func(d *Delivery) bool {
 		if !isChosen(d) {
@@ -151,7 +168,11 @@ func (p *Producer) placeAgain(part *partition, isChosen func(*Delivery) bool) {
 		return len(b.deliveries) == 0
 	})
 	part.waiting = slices.DeleteFunc(part.waiting, take)
-	p.unplaced = append(taken, p.unplaced...)
+	return taken
+}
+
+func (p *Producer) placeAgain(part *partition, isChosen func(*Delivery) bool) {
+	p.unplaced = append(part.takeUnstored(isChosen), p.unplaced...)
 	p.startPlacing()
 }
 

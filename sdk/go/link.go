@@ -16,6 +16,8 @@ const trustIdleFor = 2 * time.Second
 // A link keeps one pipeline to any of the configured brokers, and replaces it when needed.
 type link struct {
 	brokers *brokers
+	// reorders lets the broker answer each put as soon as it has finished, so that a partition that is down delays no other.
+	reorders bool
 	// life ends when the link is closed.
 	life    context.Context
 	endLife context.CancelFunc
@@ -35,6 +37,12 @@ type renewal struct {
 func newLink(b *brokers) *link {
 	l := &link{brokers: b}
 	l.life, l.endLife = context.WithCancel(context.Background())
+	return l
+}
+
+func newReorderingLink(b *brokers) *link {
+	l := newLink(b)
+	l.reorders = true
 	return l
 }
 
@@ -105,7 +113,7 @@ func (l *link) renew(idle *pipeline, r *renewal) {
 	if idle != nil && l.isAlive(idle) {
 		r.pipeline = idle
 	} else if s, err := l.brokers.connect(l.life); err == nil {
-		r.pipeline = newPipeline(l.life, s, l.brokers)
+		r.pipeline = newPipeline(l.life, s, l.brokers, l.reorders)
 	} else {
 		r.err = err
 	}

@@ -18,6 +18,8 @@ const (
 	// maxPipelined and probeAfter are from docs/protocol.md.
 	maxPipelined = 64
 	probeAfter   = 500 * time.Millisecond
+	// maxReordered is a broker's limit after reorderReplies. One with a lower limit reads the further calls later.
+	maxReordered = 1024
 	// maxSpareBytes keeps one large request from holding its memory for the life of the connection.
 	maxSpareBytes = 256 << 10
 	// watchEvery is the precision of the watchdog's times.
@@ -78,16 +80,25 @@ func (c *pendingCall) finish(reply wire.Reply, err error) {
 	}
 }
 
-func newPipeline(life context.Context, s *socket, b *brokers) *pipeline {
+func newPipeline(life context.Context, s *socket, b *brokers, reorders bool) *pipeline {
+	limit := maxPipelined
+	if reorders {
+		limit = maxReordered
+	}
 	p := &pipeline{
 		socket:    s,
 		brokers:   b,
-		slots:     make(chan struct{}, maxPipelined),
+		slots:     make(chan struct{}, limit),
 		hasOutput: make(chan struct{}, 1),
 		hasCalls:  make(chan struct{}, 1),
 		retired:   make(chan struct{}),
 		ended:     make(chan struct{}),
 		lastHeard: time.Now(),
+	}
+	if reorders {
+		// Nobody waits for the reply. If the broker refuses, its replies stay in order.
+		p.slots <- struct{}{}
+		_, _ = p.enqueue("reorderReplies", nil, patience.First)
 	}
 	go p.read()
 	go p.write()
@@ -190,10 +201,12 @@ func (p *pipeline) read() {
 func (p *pipeline) deliver(frame []byte) error {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	if len(p.pending) == 0 {
+	sequence := wire.SequenceOf(frame)
+	index := slices.IndexFunc(p.pending, func(c *pendingCall) bool { return c.sequence == sequence })
+	if index < 0 {
 		return wire.ErrMalformed
 	}
-	pending := p.pending[0]
+	pending := p.pending[index]
 	reply, err := wire.ParseReply(frame, pending.sequence)
 	if errors.Is(err, wire.ErrMalformed) {
 		return err
@@ -201,13 +214,13 @@ func (p *pipeline) deliver(frame []byte) error {
 	if err != nil {
 		err = callError(p.socket.address, err, true)
 	}
-	if err != nil && CodeOf(err) == CodeUnauthenticated {
+	// A refusal says nothing about the calls that it has overtaken.
+	if index == 0 && err != nil && CodeOf(err) == CodeUnauthenticated {
 		p.refusals++
 	} else {
 		p.refusals = 0
 	}
-	p.pending[0] = nil
-	p.pending = p.pending[1:]
+	p.pending = slices.Delete(p.pending, index, index+1)
 	p.lastHeard = time.Now()
 	p.isSilent = false
 	pending.finish(reply, err)

@@ -174,21 +174,29 @@ func (l *layout) avoid(number int) {
 	l.keyless = nil
 }
 
-// anyPartition chooses a partition for messages without a key.
+// anyPartition chooses a partition for messages without a key. A slow owner is the second choice, and one that has failed the third.
 func (l *layout) anyPartition() int {
 	now := time.Now()
 	first := rand.N(len(l.owners))
 	fallback := first
+	slow := -1
 	for i := range l.owners {
 		number := (first + i) % len(l.owners)
 		owner := l.owners[number]
 		if part := l.partitions[number]; owner == "" || (part != nil && now.Before(part.avoidedUntil)) {
 			continue
 		}
-		if now.After(l.avoidedOwners[owner]) {
+		switch via := l.lanes[owner]; {
+		case now.Before(l.avoidedOwners[owner]):
+			fallback = number
+		case via != nil && via.isSlow:
+			slow = number
+		default:
 			return number
 		}
-		fallback = number
+	}
+	if slow >= 0 {
+		return slow
 	}
 	return fallback
 }

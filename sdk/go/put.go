@@ -183,12 +183,12 @@ func (q *Queue) Cancel(ctx context.Context, name, key string) (bool, error) {
 	arguments := wire.Fields{}.String(wire.CancelNamedArgsQueueName, q.name).
 		String(wire.CancelNamedArgsName, name).
 		String(wire.CancelNamedArgsKey, key)
-	return request(ctx, q.client.puts, atMostOnce, "cancelNamed", arguments, wire.Bool)
+	return request(ctx, q.client.cancels, atMostOnce, "cancelNamed", arguments, wire.Bool)
 }
 
 // CancelHandle cancels the delayed put with this handle. It fails with CodeNotFound if that was already released or cancelled.
 func (q *Queue) CancelHandle(ctx context.Context, handle string) error {
 	arguments := wire.Fields{}.String(wire.CancelDelayedArgsQueueName, q.name).String(wire.CancelDelayedArgsHandle, handle)
-	_, err := request(ctx, q.client.puts, atMostOnce, "cancelDelayed", arguments, wire.Void)
+	_, err := request(ctx, q.client.cancels, atMostOnce, "cancelDelayed", arguments, wire.Void)
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/big"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -71,6 +72,46 @@ func TestARecordingSeesManyJobsAndTouchesNoDatabase(t *testing.T) {
 	}
 	if got := recording.Jobs(); len(got) != 2 || got[0].Options.IdempotencyKey != "i" || got[1].Options.Transaction == nil {
 		t.Error(got)
+	}
+}
+
+func TestAnEnqueueThatWaitsForItsPartitionDelaysNoOther(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	broker.Queue()
+	proxy := testbed.NewProxy(t, broker.Address)
+	jobs, _ := newRegistry(broker, hqueue.Config{URL: proxy.Address}, tasks.Config{})
+	send := tasks.Define[mail](jobs, "send")
+	enqueue := func(options tasks.JobOptions) {
+		if _, err := send.EnqueueWith(t.Context(), mail{}, options); err != nil {
+			t.Error(options, err)
+		}
+	}
+	held := proxy.Hold("publishNamed")
+	var waiting sync.WaitGroup
+	waiting.Go(func() { enqueue(tasks.JobOptions{Name: "held"}) })
+	release := <-held
+	enqueue(tasks.JobOptions{Name: "other"})
+	enqueue(tasks.JobOptions{Delay: time.Hour})
+	release()
+	waiting.Wait()
+}
+
+func TestAFullQueueTakesFewCallsToRefuseManyJobs(t *testing.T) {
+	t.Parallel()
+	broker := testbed.Start(t)
+	broker.Run("create", "q", "--partitions", "1", "--max-bytes", "100KB")
+	proxy := testbed.NewProxy(t, broker.Address)
+	var replies atomic.Int64
+	proxy.Tamper(func(frame []byte) []byte {
+		replies.Add(1)
+		return frame
+	})
+	jobs, _ := newRegistry(broker, hqueue.Config{URL: proxy.Address}, tasks.Config{})
+	job := tasks.Define[mail](jobs, "send").Job(mail{To: strings.Repeat("x", 500)}, tasks.JobOptions{})
+	_, err := jobs.EnqueueMany(t.Context(), slices.Values(slices.Repeat([]tasks.Job{job}, 5000)))
+	if hqueue.CodeOf(err) != hqueue.CodeNoSpace || replies.Load() > 100 {
+		t.Error(replies.Load(), err)
 	}
 }
 

@@ -26,8 +26,8 @@ export class Session {
   readonly puts: Link;
   /** Replies arrive in order, so other calls, which may be slow, stay off the connection of the puts. */
   readonly queries: Link;
-  /** For the batches of jobs whose partition is failing. */
-  readonly retries: Link;
+  /** For enqueues. They come from unrelated callers, so none may wait for the reply to another. */
+  readonly jobs: Link;
   readonly enqueues = new Pending();
   readonly scans = new Set<Link>();
   readonly workers = new Set<OpenWorker>();
@@ -41,7 +41,7 @@ export class Session {
     this.brokers = new Brokers(settings);
     this.log = log;
     this.puts = new Link(this.brokers);
-    this.retries = new Link(this.brokers);
+    this.jobs = new Link(this.brokers, { reorders: true });
     this.queries = new Link(this.brokers);
   }
 
@@ -85,7 +85,7 @@ export class Session {
     const flushed = await Promise.allSettled([...this.producers].map((producer) => producer.close({ signal, timeoutMs })));
     // An enqueue reports its own failure.
     await Promise.allSettled([abortable(this.enqueues.settled(), signal)]);
-    for (const link of [this.puts, this.retries, this.queries, ...this.scans]) link.close();
+    for (const link of [this.puts, this.jobs, this.queries, ...this.scans]) link.close();
     const failure = [...drained, ...flushed].find((outcome) => outcome.status === "rejected");
     if (failure) throw signal.aborted ? signal.reason : failure.reason;
   }

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EnqueueManyError, type Job, Tasks } from "hqueue-sdk";
-import { all, Broker, until } from "./support";
+import { Client, EnqueueManyError, type HQueueError, type Job, Tasks } from "hqueue-sdk";
+import { startProxy } from "./proxy";
+import { all, atEnd, Broker, until } from "./support";
 
 async function failureOf(call: Promise<number>): Promise<EnqueueManyError> {
   const error: unknown = await call.catch((thrown) => thrown);
@@ -22,6 +23,37 @@ test("an aborted or invalid enqueue fails alone, and is not stored", async (t) =
   assert.deepEqual(outcomes, ["fulfilled", "rejected", "rejected", "fulfilled"]);
   const stored = (await all(tasks.queue.scan())).map((message) => message.json());
   assert.deepEqual(stored, [{ n: 0 }, { n: 3 }]);
+});
+
+test("an enqueue that waits for its partition delays only the cancel of its name", async (t) => {
+  const proxy = await startProxy(t, (await Broker.start(t)).url);
+  const client = new Client({ url: proxy.url });
+  atEnd(t, () => client.close());
+  const tasks = new Tasks("jobs", { client });
+  const ping = tasks.declare("ping");
+  await ping.enqueue();
+  proxy.holds = "publishNamed";
+  // It is due too soon to be repeated.
+  const held = ping.enqueue(undefined, { name: "held", delayMs: 30_000 });
+  await until("the held call", () => proxy.release !== undefined);
+  const cancelled = tasks.cancel({ name: "held" });
+  for (const options of [{}, { delayMs: 1 }, { name: "other" }]) await ping.enqueue(undefined, options);
+  proxy.release?.();
+  await held;
+  assert.equal(await cancelled, true);
+});
+
+test("a full queue takes few calls to refuse many jobs", async (t) => {
+  const broker = await Broker.start(t);
+  await broker.run("create", "jobs", "--partitions", "1", "--max-bytes", "100KB");
+  const proxy = await startProxy(t, broker.url);
+  const client = new Client({ url: proxy.url });
+  atEnd(t, () => client.close());
+  const tasks = new Tasks("jobs", { client });
+  const job = tasks.declare<{ text: string }>("note").job({ text: "x".repeat(500) });
+  const { cause } = await failureOf(tasks.enqueueMany(Array(5000).fill(job)));
+  assert.equal((cause as HQueueError).code, "NO_SPACE");
+  assert.ok(proxy.batches < 100, `${proxy.batches} calls`);
 });
 
 test("closing a client waits for the enqueues in progress", async (t) => {

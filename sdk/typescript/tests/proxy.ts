@@ -7,10 +7,15 @@ import { atEnd } from "./support";
 
 export interface Proxy {
   url: string;
+  /** Counts the calls of `publishMany`. */
+  batches: number;
   /** The connection is cut when the broker answers the next call of this method. */
   losesReplyTo?: string | undefined;
   /** The broker answers this method with UNKNOWN_METHOD. */
   hides?: string;
+  /** The next call of this method waits for `release`. Later calls pass it, which ends the connection unless the client allows it. */
+  holds?: string | undefined;
+  release?: () => void;
 }
 
 export async function startProxy(t: TestContext, target: string): Promise<Proxy> {
@@ -24,7 +29,16 @@ export async function startProxy(t: TestContext, target: string): Promise<Proxy>
     ]) {
       socket.on("error", () => undefined).on("close", () => other.destroy());
     }
+    let reorders = false;
     client.on("data", (chunk) => {
+      if (chunk.includes("publishMany")) proxy.batches += 1;
+      reorders ||= chunk.includes("reorderReplies");
+      if (proxy.holds && chunk.includes(proxy.holds)) {
+        proxy.holds = undefined;
+        proxy.release = () => broker.write(chunk);
+        if (!reorders) client.once("data", () => client.destroy());
+        return;
+      }
       const at = proxy.hides ? chunk.indexOf(proxy.hides) : -1;
       if (at >= 0) chunk.write("X", at);
       broker.write(chunk);
@@ -36,7 +50,7 @@ export async function startProxy(t: TestContext, target: string): Promise<Proxy>
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const proxy: Proxy = { url: `127.0.0.1:${(server.address() as AddressInfo).port}` };
+  const proxy: Proxy = { url: `127.0.0.1:${(server.address() as AddressInfo).port}`, batches: 0 };
   atEnd(t, () => {
     server.close();
     for (const socket of sockets) socket.destroy();

@@ -3,7 +3,6 @@ package testbed
 import (
 	"bytes"
 	"encoding/binary"
-	"io"
 	"net"
 	"sync"
 	"testing"
@@ -18,6 +17,9 @@ type Proxy struct {
 	mutex sync.Mutex
 	// tamper returns the frame to pass on, or nil to end the connection.
 	tamper func(frame []byte) []byte
+	// holds is the method whose next call is handed to held.
+	holds string
+	held  chan func()
 }
 
 // NewProxy starts a proxy that ends with the test.
@@ -56,6 +58,15 @@ func (p *Proxy) LoseReply(method string) {
 	})
 }
 
+// Hold lets later calls pass the next call of a method, and yields the function that releases it. It ends a connection whose replies must be in order.
+func (p *Proxy) Hold(method string) <-chan func() {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.holds = method
+	p.held = make(chan func(), 1)
+	return p.held
+}
+
 func (p *Proxy) serve(client net.Conn, target string) {
 	defer client.Close()
 	broker, err := net.Dial("tcp", target)
@@ -65,7 +76,7 @@ func (p *Proxy) serve(client net.Conn, target string) {
 	defer broker.Close()
 	go func() {
 		defer broker.Close()
-		_, _ = io.Copy(broker, client)
+		p.forwardCalls(client, broker)
 	}()
 	for {
 		frame, err := wire.ReadFrame(broker)
@@ -78,7 +89,34 @@ func (p *Proxy) serve(client net.Conn, target string) {
 		if frame == nil {
 			return
 		}
-		// A failed write is followed by a failed read.
-		_, _ = client.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
+		writeFrame(client, frame)
 	}
+}
+
+func (p *Proxy) forwardCalls(client, broker net.Conn) {
+	reorders := false
+	for {
+		frame, err := wire.ReadFrame(client)
+		if err != nil {
+			return
+		}
+		reorders = reorders || bytes.Contains(frame, []byte("reorderReplies"))
+		p.mutex.Lock()
+		isHeld := p.holds != "" && bytes.Contains(frame, []byte(p.holds))
+		if isHeld {
+			p.holds = ""
+			p.held <- func() { writeFrame(broker, frame) }
+		}
+		p.mutex.Unlock()
+		if !isHeld {
+			writeFrame(broker, frame)
+		} else if !reorders {
+			return
+		}
+	}
+}
+
+func writeFrame(to net.Conn, frame []byte) {
+	// A failed write is followed by a failed read.
+	_, _ = to.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 }

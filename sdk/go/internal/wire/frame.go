@@ -112,6 +112,14 @@ func ParseReply(frame []byte, sequence uint32) (Reply, error) {
 	return Reply{d}, d.err()
 }
 
+// SequenceOf returns the number of the call that a frame answers. [ParseReply] reports a malformed frame.
+func SequenceOf(frame []byte) uint32 {
+	d := newDecoder(frame)
+	d.unsigned(4)
+	d.take(d.count(0))
+	return uint32(d.unsigned(4))
+}
+
 func (d *decoder) exception() error {
 	var message string
 	var kind int

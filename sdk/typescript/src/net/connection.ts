@@ -4,11 +4,12 @@ import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls, type SecureContext, TLSSocket } from "node:tls";
 import { describe, hasCode, HQueueError, withMaybeStored } from "../errors";
 import { afterTimeout, now } from "../time";
-import { callHeader, decodeReply, frameHeader, Frames } from "../wire/framing";
+import { callHeader, decodeReply, frameHeader, Frames, RESULT, sequenceOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
+import { Writer } from "../wire/writer";
 import { splitAddress } from "./address";
 
-/** The broker's limit. */
+/** The broker's limit while its replies are in order. */
 const MAX_IN_FLIGHT = 64;
 /** One timer checks the deadlines of all calls, which is cheaper than a timer for each. */
 const CHECK_MS = 100;
@@ -62,6 +63,7 @@ export class Connection {
   readonly #frames = new Frames();
   #unsent: Call[] = [];
   readonly #inFlight: Call[] = [];
+  #maxInFlight = MAX_IN_FLIGHT;
   #sequence = 0;
   /** For how long this process has been running and waiting for a reply without receiving anything. */
   #silentMs = 0;
@@ -115,6 +117,12 @@ export class Connection {
   /** Makes a call whose outcome does not matter. */
   notify(method: string, args: Buffer): void {
     this.call(method, args, now() + NOTIFY_MS).catch(() => undefined);
+  }
+
+  /** Lets the broker answer each put as soon as it has finished. If it refuses, its replies stay in order. */
+  async reorderReplies(deadline: number): Promise<void> {
+    const reply = await this.call("reorderReplies", new Writer().finish(), deadline, { patienceMs: SILENT_MS }).catch(() => undefined);
+    this.#maxInFlight = Math.max(reply?.number(RESULT) ?? 0, MAX_IN_FLIGHT);
   }
 
   listen(listener: StreamListener): void {
@@ -172,7 +180,7 @@ export class Connection {
     if (!this.#isConnected || this.#failure) return;
     const parts: Buffer[] = [];
     const sentAt = now();
-    while (this.#inFlight.length < MAX_IN_FLIGHT) {
+    while (this.#inFlight.length < this.#maxInFlight) {
       const call = this.#unsent.shift();
       if (!call) break;
       if (call.signal?.aborted) {
@@ -209,11 +217,14 @@ export class Connection {
     if (this.#failure) return;
     if (this.#listener) return this.#listener.frame(body);
     if (this.#early) return void this.#early.push(body);
-    const call = this.#inFlight[0];
+    const sequence = sequenceOf(body);
+    const index = this.#inFlight.findIndex((each) => each.sequence === sequence);
+    const call = this.#inFlight[index];
     if (!call) throw new RangeError("a reply without a call");
-    const reply = decodeReply(body, this.address, call.method, call.sequence);
-    this.#inFlight.shift();
-    this.#refusals = hasCode(reply, "UNAUTHENTICATED") ? this.#refusals + 1 : 0;
+    const reply = decodeReply(body, this.address, call.method);
+    this.#inFlight.splice(index, 1);
+    // A refusal says nothing about the calls that it has overtaken.
+    this.#refusals = index === 0 && hasCode(reply, "UNAUTHENTICATED") ? this.#refusals + 1 : 0;
     if (reply instanceof HQueueError) return call.reject(reply);
     if (call.method.startsWith("attach")) this.#early = [];
     call.resolve(reply);

@@ -26,14 +26,18 @@ export function noAnswer(): HQueueError {
 
 export class Link {
   readonly #brokers: Brokers;
+  readonly #reorders: boolean;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
   /** The connection of the latest call that is not repeatable. */
   #ordered: Connection | undefined;
+  #answeredAt = -Infinity;
   #isClosed = false;
 
-  constructor(brokers: Brokers) {
+  /** With `reorders`, a put that waits for its partition delays no other call. */
+  constructor(brokers: Brokers, { reorders = false } = {}) {
     this.#brokers = brokers;
+    this.#reorders = reorders;
   }
 
   /** Retries while no broker can serve the call. One that may have taken effect is sent again only if it is repeatable. */
@@ -63,11 +67,15 @@ export class Link {
   async once<T>(deadline: number, work: (connection: Connection, deadline: number) => Promise<T>, mayRenew = true): Promise<T> {
     const connection = this.#trusted() ?? (await this.#acquire(deadline));
     try {
-      return await work(connection, deadline);
+      const result = await work(connection, deadline);
+      this.#answeredAt = connection.lastHeard;
+      return result;
     } catch (error) {
       if (!(error instanceof HQueueError)) throw error;
       const isBrokerBad = error.code === "NETWORK" || error.code === "TIMEOUT" || error.reason === "NO_SESSION";
-      if (isBrokerBad) this.#brokers.avoid(connection.address);
+      // A broker that keeps answering other calls is only waiting for the partition's owner, which may be the next broker.
+      const isAnswering = this.#reorders && error.code === "TIMEOUT" && now() - this.#answeredAt < TRUSTED_MS;
+      if (isBrokerBad && !isAnswering) this.#brokers.avoid(connection.address);
       if (isBrokerBad || error.code === "UNAUTHENTICATED") connection.retire();
       if (mayRenew && hasCode(error, "UNAUTHENTICATED")) return this.once(deadline, work, false);
       throw error;
@@ -106,6 +114,7 @@ export class Link {
     if (!this.#isClosed) {
       this.#connection = await this.#brokers.connect();
       this.#brokers.watch(this.#connection);
+      if (this.#reorders) void this.#connection.reorderReplies(now() + this.#brokers.settings.connectTimeoutMs);
     }
     if (this.#connection && !this.#isClosed) return this.#connection;
     this.#connection?.close();

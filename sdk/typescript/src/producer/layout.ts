@@ -18,6 +18,9 @@ export class Layout {
   readonly queue: string;
   /** Zero until a broker has answered. */
   count = 0;
+  hasSeveralOwners = false;
+  /** The owners for which a call is overdue. */
+  readonly slowOwners = new Set<string>();
   readonly #link: Link;
   readonly #create: ((timeoutMs: number) => Promise<unknown>) | undefined;
   /** Until when to avoid each partition number and each owner's address. */
@@ -41,6 +44,10 @@ export class Layout {
     return now() - this.#countedAt < COUNT_VALID_MS;
   }
 
+  ownerOf(partition: number): string {
+    return this.#owners[partition] ?? "";
+  }
+
   invalidate(): void {
     this.#countedAt = -Infinity;
   }
@@ -62,23 +69,26 @@ export class Layout {
     const owner = this.#owners[partition];
     this.#isAllUp = false;
     this.#avoided.set(partition, now() + AVOID_MS);
-    if (owner && error.code === "OFFLINE") this.#avoided.set(owner, now() + AVOID_MS);
+    if (owner && hasCode(error, "OFFLINE", "TIMEOUT")) this.#avoided.set(owner, now() + AVOID_MS);
   }
 
-  /** The partitions take turns, except those that seem to be down. One whose owner has failed elsewhere is the second choice. */
+  /** The partitions take turns, except those that seem to be down. A slow owner is the second choice, and one that has failed the third. */
   next(isStuck?: (partition: number) => boolean): number {
     for (const [each, until] of this.#avoided) if (until <= now()) this.#avoided.delete(each);
     let choice: number | undefined;
+    let lastResort: number | undefined;
     for (let step = 1; step <= this.count; step += 1) {
       const partition = (this.#turn + step) % this.count;
       const owner = this.#owners[partition];
       if (owner === "" || this.#avoided.has(partition) || isStuck?.(partition)) continue;
-      choice ??= partition;
+      lastResort ??= partition;
       if (owner && this.#avoided.has(owner)) continue;
+      choice ??= partition;
+      if (owner && this.slowOwners.has(owner)) continue;
       choice = partition;
       break;
     }
-    this.#turn = choice ?? (this.#turn + 1) % this.count;
+    this.#turn = choice ?? lastResort ?? (this.#turn + 1) % this.count;
     return this.#turn;
   }
 
@@ -91,6 +101,7 @@ export class Layout {
       });
       this.count = Math.max(1, this.#owners.length);
       this.#isAllUp = !this.#owners.includes("");
+      this.hasSeveralOwners = new Set(this.#owners).size > 1;
       this.#timeouts = 0;
     } catch (error) {
       if (hasCode(error, "TIMEOUT")) this.#timeouts += 1;

@@ -49,6 +49,8 @@ export function partitionOf(key: Uint8Array, count: number): number {
 /** It has one batch in flight at a time, which keeps the order without the protocol's pipelining. */
 export class Partition<T extends Item> {
   readonly number: number;
+  /** It waits for a call. */
+  isReady = false;
   /** A batch is in flight, or waits for its retry. */
   isBusy = false;
   /** How many attempts in a row have failed. */

@@ -18,10 +18,13 @@ import { type Batch, type Item, Partition, partitionOf, WITHDRAWN } from "./part
 const CALL_BYTES = 4 << 20;
 /** A healthy broker needs time to sync a batch, even if there is no time left to retry it. */
 const MIN_CALL_MS = 1000;
+/** A healthy owner answers sooner, and a job without a key then still has time to go to another. */
+const SLOW_MS = 500;
 
-/** A connection that has one call in flight. What arrives meanwhile forms the next call. */
+/** Partitions that have one call in flight together. What arrives meanwhile forms the next call. */
 interface Channel<T extends Item> {
   readonly link: Link;
+  readonly owner: string;
   readonly ready: Set<Partition<T>>;
   isBusy: boolean;
 }
@@ -29,7 +32,7 @@ interface Channel<T extends Item> {
 export interface SenderOptions<T> {
   layout: Layout;
   first: Link;
-  /** A call waits for its slowest partition, so those that are failing have a connection of their own. */
+  /** A call waits for its slowest partition, so those that are failing have calls of their own, on this link. */
   retries: Link;
   /** Limits one call. */
   timeoutMs: number;
@@ -45,8 +48,9 @@ export class Sender<T extends Item> {
   readonly #sendsJobs: boolean;
   readonly #settle: SenderOptions<T>["settle"];
   readonly #producerId = randomBytes(16);
-  readonly #first: Channel<T>;
-  readonly #retries: Channel<T>;
+  readonly #first: Link;
+  readonly #retries: Link;
+  readonly #channels = new Map<string, Channel<T>>();
   readonly #partitions = new Map<number, Partition<T>>();
   readonly #pauses = new Set<NodeJS.Timeout>();
   #unplaced: T[] = [];
@@ -63,8 +67,8 @@ export class Sender<T extends Item> {
     this.#timeoutMs = options.timeoutMs;
     this.#sendsJobs = options.sendsJobs;
     this.#settle = options.settle;
-    this.#first = { link: options.first, ready: new Set(), isBusy: false };
-    this.#retries = { link: options.retries, ready: new Set(), isBusy: false };
+    this.#first = options.first;
+    this.#retries = options.retries;
   }
 
   add(item: T): void {
@@ -87,8 +91,8 @@ export class Sender<T extends Item> {
   close(): T[] {
     this.#isClosed = true;
     this.#pauses.forEach(clearTimeout);
-    this.#first.link.destroy();
-    this.#retries.link.destroy();
+    this.#first.destroy();
+    this.#retries.destroy();
     return [...[...this.#partitions.values()].flatMap((partition) => partition.takeAll()), ...this.#unplaced.splice(0)];
   }
 
@@ -102,8 +106,10 @@ export class Sender<T extends Item> {
         if (this.#layout.isFresh) this.#place();
         else void this.#recount();
       }
-      for (const channel of [this.#first, this.#retries]) {
-        if (!channel.isBusy && channel.ready.size > 0) void this.#send(channel);
+      for (const [name, channel] of this.#channels) {
+        if (channel.isBusy) continue;
+        if (channel.ready.size > 0) void this.#send(channel);
+        else this.#channels.delete(name);
       }
     });
   }
@@ -156,8 +162,8 @@ export class Sender<T extends Item> {
   }
 
   #partitionForUnkeyed(): Partition<T> {
-    if (this.#collecting && this.#collecting.number < this.#layout.count && this.#first.ready.has(this.#collecting))
-      return this.#collecting;
+    const collecting = this.#collecting;
+    if (collecting?.isReady && collecting.failures === 0 && collecting.number < this.#layout.count) return collecting;
     const isBeingRetried = (number: number) => {
       const partition = this.#partitions.get(number);
       return partition !== undefined && partition.failures > 0 && !partition.isEmpty;
@@ -167,7 +173,24 @@ export class Sender<T extends Item> {
   }
 
   #offer(partition: Partition<T>): void {
-    if (!partition.isBusy && !partition.isEmpty) (partition.failures > 0 ? this.#retries : this.#first).ready.add(partition);
+    if (partition.isBusy || partition.isReady || partition.isEmpty) return;
+    const isRetry = partition.failures > 0;
+    // The replies for jobs arrive in any order, so a call per owner keeps one that is down from delaying the others.
+    const owner = this.#sendsJobs ? this.#layout.ownerOf(partition.number) : "";
+    const name = isRetry ? `retry ${owner}` : owner;
+    const channel = this.#channels.get(name) ?? { link: isRetry ? this.#retries : this.#first, owner, ready: new Set(), isBusy: false };
+    this.#channels.set(name, channel);
+    channel.ready.add(partition);
+    partition.isReady = true;
+  }
+
+  /** Takes back the jobs without a key that wait for an owner's next call. */
+  #leaveSlow(owner: string): void {
+    this.#layout.slowOwners.add(owner);
+    this.#collecting = undefined;
+    const owned = [...this.#partitions.values()].filter((partition) => this.#layout.ownerOf(partition.number) === owner);
+    this.#unplaced = [...owned.flatMap((partition) => partition.takeWaiting((item) => !item.key)), ...this.#unplaced];
+    this.#schedule();
   }
 
   async #send(channel: Channel<T>): Promise<void> {
@@ -180,6 +203,7 @@ export class Sender<T extends Item> {
       if (bytes > CALL_BYTES && partitions.length > 0) break;
       for (const item of batch.items) latest = Math.max(latest, item.deadline);
       channel.ready.delete(partition);
+      partition.isReady = false;
       if (partition === this.#collecting) this.#collecting = undefined;
       partition.isBusy = true;
       partitions.push(partition);
@@ -187,7 +211,11 @@ export class Sender<T extends Item> {
     const sentAt = now();
     const deadline = this.#callDeadline(latest);
     channel.isBusy = true;
+    const canLeave = this.#sendsJobs && this.#layout.hasSeveralOwners;
+    const slow = canLeave ? setTimeout(() => this.#leaveSlow(channel.owner), SLOW_MS).unref() : undefined;
     const reply = await channel.link.once(deadline, (connection) => this.#publish(connection, partitions, deadline)).catch(asHQueueError);
+    clearTimeout(slow);
+    this.#layout.slowOwners.delete(channel.owner);
     channel.isBusy = false;
     const outcomes = (reply instanceof HQueueError ? [] : reply.structs(RESULT)).values();
     for (const partition of partitions) {
@@ -260,6 +288,11 @@ export class Sender<T extends Item> {
       if (canSplit) return partition.split();
     }
     this.#fail(partition, batch, error);
+    if (this.#sendsJobs && error.code === "NO_SPACE" && batch.items.length === 1) {
+      // Jobs that are no smaller cannot fit either, and a call for each would outlast their retry time.
+      const unfit = partition.takeUnstored((item) => item.encoded.length >= (batch.items[0]?.encoded.length ?? 0));
+      this.#settle(unfit, withMaybeStored(error, false));
+    }
   }
 
   #retryLater(partition: Partition<T>, batch: Batch<T>, error: HQueueError): void {

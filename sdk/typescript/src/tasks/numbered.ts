@@ -49,8 +49,8 @@ export class Numbered {
   constructor(session: Session, layout: Layout) {
     this.#sender = new Sender({
       layout,
-      first: session.puts,
-      retries: session.retries,
+      first: session.jobs,
+      retries: session.jobs,
       timeoutMs: Infinity,
       sendsJobs: true,
       settle: (items, error) => {

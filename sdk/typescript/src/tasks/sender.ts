@@ -4,15 +4,16 @@ import { type Client, DEFAULT_TIMEOUT_MS, type QueueOptions, sessionOf } from ".
 import { hasCode, HQueueError } from "../errors";
 import type { Data } from "../message";
 import type { CallLimits } from "../net/connection";
-import type { CallOptions } from "../net/link";
+import { type CallOptions, type Link, noAnswer } from "../net/link";
 import { retry } from "../net/retries";
 import { Layout } from "../producer/layout";
 import { decodeReceipt, encodeCancel, encodePut } from "../put";
 import type { Session } from "../session";
-import { now } from "../time";
+import { now, within } from "../time";
 import { RESULT, resultOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { IdempotentCall } from "./idempotent";
+import { NameOrder } from "./names";
 import { Numbered } from "./numbered";
 import { keyOf, type Outgoing } from "./outgoing";
 import type { JobOptions } from "./task";
@@ -24,13 +25,14 @@ export class Sender {
   readonly #create: (options: CallOptions) => Promise<unknown>;
   readonly #layout: Layout;
   readonly #numbered: Numbered;
+  readonly #names = new NameOrder();
 
   constructor(client: Client, queue: string, { partitions, ttlMs }: QueueOptions) {
     this.client = client;
     this.#session = sessionOf(client);
     this.#queue = queue;
     this.#create = (options) => client.ensureQueue(queue, { partitions, ttlMs, ...options });
-    this.#layout = new Layout(queue, this.#session.puts, (timeoutMs) => this.#create({ timeoutMs }));
+    this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs) => this.#create({ timeoutMs }));
     this.#numbered = new Numbered(this.#session, this.#layout);
   }
 
@@ -54,7 +56,10 @@ export class Sender {
   async cancel(name: string, key: Data | undefined, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     const args = encodeCancel(this.#queue, name, keyOf(key, name));
     try {
-      const reply = await retry(timeoutMs, Infinity, signal, (deadline, limits) => this.#call("cancelNamed", args, deadline, limits));
+      // A broker runs one cancel of a connection at a time, and reads no further call while another waits.
+      const reply = await this.#names.add("cancel", name, keyOf(key, name), (turn) => {
+        return retry(timeoutMs, Infinity, signal, callInTurn(turn, this.#session.puts, "cancelNamed", args));
+      });
       return reply.bool(RESULT);
     } catch (error) {
       if (hasCode(error, "NOT_FOUND")) return false;
@@ -67,15 +72,18 @@ export class Sender {
     const idempotent = jobs.filter((job) => job.way !== "numbered");
     if (idempotent.length === 0) return this.#numbered.store(jobs, timeoutMs, signal);
     const numbered = jobs.filter((job) => job.way === "numbered");
-    const stored = new IdempotentCall(this.#session.puts, this.#layout, idempotent).store(timeoutMs, signal);
+    const stored = new IdempotentCall(this.#session.jobs, this.#layout, idempotent).store(timeoutMs, signal);
     return numbered.length === 0 ? stored : Promise.all([stored, this.#numbered.store(numbered, timeoutMs, signal)]);
   }
 
   async #storeNamed(job: Outgoing, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     try {
       const { method, args } = encodePut(this.#queue, job.task, job.value, { ...job.options, key: job.key });
-      const reply = await retry(timeoutMs, repeatableForMs(job.options), signal, (deadline, limits) => {
-        return this.withQueue({ signal, timeoutMs: Math.max(deadline - now(), 0) }, () => this.#call(method, args, deadline, limits));
+      const reply = await this.#names.add("enqueue", job.options.name ?? "", job.key, (turn) => {
+        const call = callInTurn(turn, this.#session.jobs, method, args);
+        return retry(timeoutMs, repeatableForMs(job.options), signal, (deadline, limits) => {
+          return this.withQueue({ signal, timeoutMs: Math.max(deadline - now(), 0) }, () => call(deadline, limits));
+        });
       });
       job.receipt = decodeReceipt(resultOf(reply));
     } catch (error) {
@@ -83,10 +91,14 @@ export class Sender {
       job.maybeStored = !(error instanceof HQueueError) || error.maybeStored;
     }
   }
+}
 
-  #call(method: string, args: Buffer, deadline: number, limits: CallLimits): Promise<Struct> {
-    return this.#session.puts.once(deadline, (connection) => connection.call(method, args, deadline, limits));
-  }
+/** Returns a function that makes one try. */
+function callInTurn(turn: Promise<unknown> | undefined, link: Link, method: string, args: Buffer) {
+  return async (deadline: number, limits: CallLimits): Promise<Struct> => {
+    if (turn) await within(turn, deadline - now(), noAnswer);
+    return link.once(deadline, (connection) => connection.call(method, args, deadline, limits));
+  };
 }
 
 /** For how long a repeat of a named put adds no second job. Its release frees its name. */

@@ -44,10 +44,10 @@ export function decodeError(error: Struct): HQueueError {
 }
 
 /** Returns the reply's fields, or the error that it carries. Throws if the frame is not the reply to this call. */
-export function decodeReply(frame: Buffer, address: string, method: string, sequence: number): Struct | HQueueError {
+export function decodeReply(frame: Buffer, address: string, method: string): Struct | HQueueError {
   const kind = frame.readUInt32BE(0);
   const nameEnd = 8 + frame.readUInt32BE(4);
-  if ((kind !== REPLY && kind !== EXCEPTION) || frame.readInt32BE(nameEnd) !== sequence) throw new RangeError("unexpected reply");
+  if (kind !== REPLY && kind !== EXCEPTION) throw new RangeError("unexpected reply");
   const reply = decode(frame, nameEnd + 4);
   if (kind === REPLY) {
     const thrown = reply.struct(THROWN);
@@ -58,6 +58,11 @@ export function decodeReply(frame: Buffer, address: string, method: string, sequ
     return tooOld(address, method === "identify" ? undefined : `it lacks the method ${method}`);
   }
   return new HQueueError("FAILED", `${method} failed: ${reply.text(EXCEPTION_MESSAGE)}`, { retryable: true, maybeStored: true });
+}
+
+/** The number of the call that a frame answers. */
+export function sequenceOf(frame: Buffer): number {
+  return frame.readInt32BE(8 + frame.readUInt32BE(4));
 }
 
 /** Returns the struct that a method must return. */
