@@ -12,6 +12,8 @@ final class Brokers implements AutoCloseable {
   private static final int MAX_IDLE = 16;
   /** The last repeat then starts after 21 s, well within the default deduplication window, however long the timeout is. */
   private static final int MAX_SILENT_REPEATS = 3;
+  /** Shorter than the first patience, so a broker that froze before a silent call does not count as answering. */
+  private static final long ANSWERING_MS = 2000;
 
   /** One or more calls on the same connection. */
   interface Exchange<T> {
@@ -25,6 +27,7 @@ final class Brokers implements AutoCloseable {
   private final Deque<Connection> idle = new ArrayDeque<>();
   private int current;
   private boolean closed;
+  private volatile long answeringUntilMs = Long.MIN_VALUE;
 
   Brokers(List<String> addresses, Dialer dialer) {
     this(addresses, dialer, addresses.size() > 1 ? new Watchdog(dialer) : null);
@@ -115,10 +118,18 @@ final class Brokers implements AutoCloseable {
         HQueueException error = errorIn.apply(value);
         if (error != null) {
           failed(connection.address, error);
+        } else {
+          answeringUntilMs = Threads.nowMs() + ANSWERING_MS;
         }
         return value;
       } catch (HQueueException error) {
-        failed(connection.address, error);
+        // A broker that keeps answering other calls is only waiting for the partition's owner, which may be the next broker.
+        boolean awaitsOwner = !isRepeatable && error.getCode() == Code.TIMEOUT && Threads.nowMs() < answeringUntilMs;
+        if (awaitsOwner) {
+          closeIdle();
+        } else {
+          failed(connection.address, error);
+        }
         if (error.getCode() == Code.UNAUTHENTICATED && connection.isReused) {
           // The credentials may have been replaced since the pooled connections were opened.
           closeIdle();

@@ -60,6 +60,7 @@ final class Shipment {
     requests.clear();
     outage = null;
     int patienceMs = sender.patienceMs(silences, leftMs());
+    boolean blamesPartitions = true;
     try {
       if (missing != null) {
         hasTriedToCreate = true;
@@ -73,12 +74,15 @@ final class Shipment {
       }
       for (JobRequest request : requests) {
         request.error = error;
+        // A call for several partitions does not show which of them is down.
+        blamesPartitions &= request.partition == requests.get(0).partition;
       }
     }
     for (JobRequest request : requests) {
       if (request.error == null) {
         succeeded(request);
       } else {
+        placement.failed(blamesPartitions ? request.partition : PutOptions.ANY_PARTITION, request.error);
         failed(request, request.error);
       }
     }
@@ -179,7 +183,6 @@ final class Shipment {
   }
 
   private void failed(JobRequest request, HQueueException error) {
-    placement.failed(request.partition, error);
     for (JobPut put : request.puts) {
       put.endTry(error);
       if (error.mayHaveTakenEffect()) {

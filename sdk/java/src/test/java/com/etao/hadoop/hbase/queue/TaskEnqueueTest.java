@@ -67,6 +67,30 @@ class TaskEnqueueTest {
     return BROKER.run("delayed", "list", name).contains(part);
   }
 
+  @Test
+  void anUnrepeatableEnqueueEndsWithItsRetryTime() throws Exception {
+    proxy.holds = "publishNamed";
+    Tasks hasty = TaskFixtures.builder(name).client(client).retryFor(Duration.ofSeconds(1)).build();
+    Task<Void> index = hasty.define("index", Void.class);
+    HQueueException error = assertThrows(HQueueException.class, () -> index.enqueue(null, new JobOptions().setName("n")));
+    assertTrue(error.getMessage().contains("within " + Silence.FIRST_PATIENCE_MS + " ms"), error.getMessage());
+  }
+
+  @Test
+  void aBrokerThatAnswersOtherCallsIsKeptAfterATimeout() throws Exception {
+    try (HQueueClient both = HQueueClient.builder().connect(proxy.address() + "," + BROKER.getAddress()).buildClient()) {
+      Brokers brokers = new HQueue(both, name, false, 0).brokers;
+      // A stall can make the answer too old, so one success is enough.
+      await(() -> {
+        String address = brokers.askAny(connection -> connection.address);
+        assertThrows(HQueueException.class, () -> brokers.tryInTurn(false, Silence.UNLIMITED, connection -> {
+          throw new HQueueException(Code.TIMEOUT, "the owner is frozen");
+        }, none -> null));
+        return brokers.isInUse(address);
+      });
+    }
+  }
+
   /** Cuts the connection once the call has taken effect, and before its reply has arrived. */
   private <T> FutureTask<T> losingTheReply(String method, Callable<T> call, Callable<Boolean> hasTakenEffect) throws Exception {
     client.queue(name).createIfMissing(1, Duration.ofHours(1));

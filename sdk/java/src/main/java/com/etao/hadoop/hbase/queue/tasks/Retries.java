@@ -32,9 +32,12 @@ final class Retries {
     int silences = 0;
     for (int failures = 0;; failures++) {
       Duration triedAt = since(startNanos);
-      int patienceMs = sender.patienceMs(silences, min(limit, Limits.MAX_DELAY).minus(triedAt).toMillis());
+      long leftMs = min(limit, Limits.MAX_DELAY).minus(triedAt).toMillis();
+      int patienceMs = sender.patienceMs(silences, leftMs);
+      // A try that cannot be repeated gets the rest of the retry time.
+      int lastPatienceMs = (int) Math.min(UNLIMITED_PATIENCE, Math.max(patienceMs, leftMs));
       try {
-        return call.make(safeFor.toMillis() > triedAt.toMillis() + patienceMs ? patienceMs : UNLIMITED_PATIENCE);
+        return call.make(safeFor.toMillis() > triedAt.toMillis() + patienceMs ? patienceMs : lastPatienceMs);
       } catch (HQueueException error) {
         silences += error.getCode() == Code.TIMEOUT ? 1 : 0;
         if (uncertain == null && error.mayHaveTakenEffect()) {
