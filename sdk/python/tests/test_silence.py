@@ -1,6 +1,8 @@
 """Calls that are safe to repeat leave a silent connection, whether it is pooled, borrowed or shared."""
 
 import contextlib
+import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from helpers import TIMEOUT, values, wait
@@ -27,6 +29,19 @@ def test_a_put_is_repeated_on_a_new_connection(broker, queue, monkeypatch, conne
             producer.send("t", "second", partition=0).result(TIMEOUT)
         wait(lambda: not all(pipe.is_open for pipe in silent))
     assert values(queue.scan()) == ["first", "second"]
+
+
+def test_a_broker_that_answers_pings_is_not_left_for_a_frozen_one(broker, queue, monkeypatch):
+    for module in ("_watchdog", "_brokers"):
+        monkeypatch.setattr(f"hqueue_sdk.{module}.PATIENCE_SECONDS", 3600)
+    monkeypatch.setattr(Patience, "give_up", lambda *_: relay.held and client._brokers._watchdog.answering)
+    with contextlib.closing(Relay(broker.address)) as relay, ThreadPoolExecutor() as pool, socket.create_server(("127.0.0.1", 0)) as frozen:
+        relay.stalled = b"forwarded"
+        with hqueue_sdk.connect(f"{relay.address},127.0.0.1:{frozen.getsockname()[1]}") as client:
+            put = pool.submit(client.queue("q").put, "t", "forwarded", idempotency_key="i")
+            wait(lambda: len(relay.held) > 1)
+            relay.resume()
+            assert put.result(TIMEOUT).duplicate
 
 
 def test_received_and_sent_bytes_end_a_silence_but_queued_ones_do_not():

@@ -106,6 +106,20 @@ def test_a_cancelled_enqueue_is_not_sent_later(relay, queue):
     assert list(stored(queue).values()) == [1]
 
 
+def test_jobs_without_a_key_pass_over_an_owner_while_its_reply_is_late(relay, queue):
+    def choices():
+        return {destination.choose_partition([destination.owners[0], "another"]) for _ in range(2)}
+
+    tasks, note = define(Client(relay.address))
+    destination = tasks._sender.destination
+    relay.stalled = b"held"
+    with ThreadPoolExecutor() as pool:
+        pool.submit(note.enqueue, "held")
+        wait(lambda: relay.held and choices() == {1})
+        relay.resume()
+    assert choices() == {0, 1}
+
+
 def test_greenlets(broker, queue):
     code = """
 jobs = [gevent.spawn(note.enqueue, n) for n in range(20)]

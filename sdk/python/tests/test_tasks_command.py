@@ -10,7 +10,7 @@ import pytest
 from helpers import TIMEOUT, wait, wait_until_consumed
 
 SHOP = """
-import ctypes, os, threading, time
+import asyncio, ctypes, os, threading, time
 from hqueue_sdk import current_job
 from hqueue_sdk.tasks import Tasks, _child
 
@@ -51,6 +51,16 @@ def slow():
 def hang():
     if is_first("hang"):
         time.sleep(3600)
+
+@tasks.task(timeout=0.5, retry_max=0.1)
+async def block_the_loop():
+    if is_first("block_the_loop"):
+        time.sleep(3600)
+
+@tasks.task(attempts=1)
+async def bystander():
+    if is_first("bystander"):
+        await asyncio.sleep(3600)
 
 @tasks.task(retry_max=0.1)
 def crash():
@@ -125,6 +135,15 @@ def test_a_process_with_a_hung_job_is_replaced_and_finishes_its_other_jobs(start
     assert said("hang", 2)[1] != old
     (tmp_path / "gate").touch()
     assert said("finished") == [old]
+    wait(lambda: not os.path.exists(f"/proc/{old}"))
+
+
+def test_async_jobs_leave_a_loop_that_a_hung_job_blocks(start, said, queue):
+    start("shop:tasks")
+    queue.put("bystander", "", key="a")
+    [old] = said("bystander")
+    queue.put("block_the_loop", "", key="b")
+    assert said("bystander", 2)[1] != old
     wait(lambda: not os.path.exists(f"/proc/{old}"))
 
 

@@ -56,6 +56,11 @@ def test_a_named_job_that_may_have_been_released_is_not_repeated(relay):
     assert sum(pipe.methods.count("publishNamed") for pipe in relay.pipes) == 1
 
 
+def test_a_shorter_retry_time_repeats_a_named_job_that_is_due_sooner(relay, queue):
+    _, greet = define(hqueue_sdk.Client(relay.address), retry_for=15)
+    assert losing_a_reply(relay, lambda: greet.using(name="lost", delay=30).enqueue("a")).replaced
+
+
 def test_an_async_enqueue_waits_for_a_restart_without_blocking_the_loop(broker, client, queue):
     async def main():
         enqueue = asyncio.ensure_future(greet.aenqueue("a"))

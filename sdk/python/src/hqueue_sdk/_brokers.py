@@ -1,6 +1,7 @@
 """Chooses a broker for each call, and pools the connections. Everything here runs on the I/O thread."""
 
 import asyncio
+import contextlib
 import functools
 import time
 from collections import defaultdict
@@ -72,6 +73,7 @@ class Brokers(_runtime.ForkAware):
         self.loans = Loans(self.addresses)
         self._slots: defaultdict[str | None, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_CALLS))
         self._watchdog = Watchdog(self._ping)
+        self._search: asyncio.Task[None] | None = None
         self._multiplexers = Sharing(Multiplexer, self.timeout, self.note_failure)
         self._channels = Sharing(Channels, max(_OPEN_CHANNELS_SECONDS, self.connect_timeout))
 
@@ -214,8 +216,20 @@ class Brokers(_runtime.ForkAware):
         if needs_another_broker(error):
             self._close_idle(target)
             self._multiplexers.retire(target)
-            if target.address == self.preferred:
+            if target.address != self.preferred:
+                return
+            if not isinstance(error, NetworkError) or target not in self._watchdog.answering:
                 self._preferred = (self._preferred + 1) % len(self.addresses)
+            elif self._search is None or self._search.done():
+                self._search = _runtime.spawn(self._prefer_another(), lambda _: None)
+
+    async def _prefer_another(self) -> None:
+        """Leaves a broker that answers pings only for another that does. The next one may be the frozen owner for which it was waiting."""
+        for address in self.in_order()[1:]:
+            with contextlib.suppress(Error):
+                self.release(await self._dial_and_ping(address))
+                self._preferred = self.addresses.index(address)
+                return
 
     async def use(self, calls: Callable[[Connection], Awaitable[T]], target: Target | None = None) -> T:
         """Makes calls on a connection of their own."""

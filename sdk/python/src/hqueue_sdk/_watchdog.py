@@ -1,7 +1,6 @@
 """Tells a frozen broker from a slow call, by pinging the broker on another connection."""
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
@@ -28,6 +27,8 @@ class Watchdog:
     def __init__(self, ping: Callable[[Target], Awaitable[None]]) -> None:
         self._ping = ping
         self._late: dict[Target, set[Watched]] = {}
+        self.answering: set[Target] = set()
+        """The brokers that owe a late reply, but have answered their last ping."""
 
     def add(self, connection: Watched) -> None:
         if connection.target not in self._late:
@@ -42,11 +43,15 @@ class Watchdog:
     async def _watch(self, target: Target) -> None:
         while late := self._late[target]:
             try:
+                await asyncio.wait_for(self._ping(target), PATIENCE_SECONDS)
+                self.answering.add(target)
+            except Error:
                 # A broker that refuses the ping or its connection is not frozen.
-                with contextlib.suppress(Error):
-                    await asyncio.wait_for(self._ping(target), PATIENCE_SECONDS)
+                self.answering.discard(target)
             except asyncio.TimeoutError:
+                self.answering.discard(target)
                 for connection in late:
                     connection.close(f"no reply to ping within {PATIENCE_SECONDS:g} s")
             await asyncio.sleep(CHECK_SECONDS)
+        self.answering.discard(target)
         del self._late[target]

@@ -6,22 +6,48 @@ import contextlib
 import threading
 from collections.abc import Awaitable
 
-from .._job import current_job
+from .._errors import Busy
+from .._job import Job, current_job
 
 _CHECK_SECONDS = 0.25
 """How often a job is checked for having been given up. It must end within a second after that, or it counts as hung."""
+_BLOCKED_CHECKS = 8
+"""A job that was given up and occupies the loop at this many checks in a row is hung, and not just cleaning up."""
 
 
 class AsyncRunner:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._jobs: dict[object, Job] = {}
+        """By their asyncio tasks."""
 
     def wait(self, work: Awaitable[object]) -> None:
         """Awaits `work` with the calling thread's context variables. It is cancelled if the broker gives the job up."""
-        error = asyncio.run_coroutine_threadsafe(_supervise(work), self._started_loop()).result()
-        if error is not None:
+        loop = self._started_loop()
+        handed_back = threading.Event()
+        outcome = asyncio.run_coroutine_threadsafe(self._supervise(work, handed_back), loop)
+        blocked_checks = 0
+        while not outcome.done():
+            if blocked_checks >= _BLOCKED_CHECKS and not current_job().is_abandoned:
+                handed_back.set()
+                raise Busy("a hung job is blocking the event loop", retry_after=1)
+            with contextlib.suppress(concurrent.futures.TimeoutError):
+                outcome.result(_CHECK_SECONDS)
+                break
+            occupant = self._jobs.get(asyncio.current_task(loop))
+            blocked_checks = blocked_checks + 1 if occupant is not None and occupant.is_abandoned else 0
+        if (error := outcome.result()) is not None:
             raise error
+
+    async def _supervise(self, work: Awaitable[object], handed_back: threading.Event) -> BaseException | None:
+        task = asyncio.ensure_future(_error_of(work))
+        self._jobs[task] = current_job()
+        task.add_done_callback(self._jobs.pop)
+        while not (task.done() or current_job().is_abandoned or handed_back.is_set()):
+            await asyncio.wait([task], timeout=_CHECK_SECONDS)
+        task.cancel()
+        return await task
 
     def close(self) -> None:
         """Cancels the tasks that are left, without waiting for them."""
@@ -50,14 +76,6 @@ def _serve(started: concurrent.futures.Future[asyncio.AbstractEventLoop], closed
     except Exception as error:  # noqa: BLE001 - the job that needs the loop fails with it
         with contextlib.suppress(concurrent.futures.InvalidStateError):
             started.set_exception(error)
-
-
-async def _supervise(work: Awaitable[object]) -> BaseException | None:
-    task = asyncio.ensure_future(_error_of(work))
-    while not task.done() and not current_job().is_abandoned:
-        await asyncio.wait([task], timeout=_CHECK_SECONDS)
-    task.cancel()
-    return await task
 
 
 async def _error_of(work: Awaitable[object]) -> BaseException | None:

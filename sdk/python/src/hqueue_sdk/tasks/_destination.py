@@ -7,6 +7,7 @@ import math
 import os
 import time
 from collections import Counter, deque
+from collections.abc import Iterator
 
 from .. import _create, _encode, _fields
 from .._brokers import Brokers
@@ -20,6 +21,8 @@ _COUNT_SECONDS = 1
 """docs/protocol.md allows a partition count to place keys for this long."""
 _AVOID_SECONDS = 5
 """Few jobs then wait for a dead broker, and one that is back soon gets its share again."""
+_LATE_SECONDS = 0.25
+"""A sync takes less. A job that was sent to a frozen owner cannot move, whereas passing over a healthy one costs nothing."""
 _MAX_CALLS_WHILE_DOWN = 16
 """A call for a partition that is down waits for seconds. This leaves most of the client's connections to the other partitions."""
 _MAX_NUMBERINGS = 64
@@ -54,6 +57,8 @@ class Destination:
         self._count_expires = 0.0
         self._avoided_until: dict[int | str, float] = {}
         """By partition, and by owner."""
+        self._unanswered: dict[object, tuple[str, float]] = {}
+        """The owner of each call for which the I/O thread is waiting, and when that call is late."""
         self._calls_while_down = asyncio.Semaphore(_MAX_CALLS_WHILE_DOWN)
         self._turns = itertools.count(int.from_bytes(os.urandom(2), "big"))
 
@@ -87,16 +92,27 @@ class Destination:
         """Takes the partitions in turn. If all seem to be down, it prefers one that has an owner and has not failed itself."""
         now = time.monotonic()
         avoided = self._avoided_until
+        late = {owner for owner, due in self._unanswered.copy().values() if due <= now} if self._unanswered else ()
         first = next(self._turns)
         fallback = None
         for turn in range(first, first + len(owners)):
             partition = turn % len(owners)
             if owners[partition] and avoided.get(partition, 0) <= now:
-                if avoided.get(owners[partition], 0) <= now:
+                if avoided.get(owners[partition], 0) <= now and owners[partition] not in late:
                     return partition
                 fallback = partition
             next(self._turns)
         return first % len(owners) if fallback is None else fallback
+
+    @contextlib.contextmanager
+    def waiting_for(self, owner: str) -> Iterator[None]:
+        """Jobs without a key prefer other owners while this call is late."""
+        call = object()
+        self._unanswered[call] = (owner, time.monotonic() + _LATE_SECONDS)
+        try:
+            yield
+        finally:
+            del self._unanswered[call]
 
     def permit(self, owner: str) -> contextlib.AbstractAsyncContextManager[None]:
         """The I/O thread holds this during a call for the owner's partitions."""

@@ -99,7 +99,8 @@ class Sender:
         return await wait_on(self._cancel(name, key))
 
     def _put_named(self, request: Request) -> Job[Receipt]:
-        return _named_calls.put(self.destination, request.encode_named(self.name), request.repeatable_for() - _TRY_SECONDS)
+        longest_try = client_timeout(self._retry_for)
+        return _named_calls.put(self.destination, request.encode_named(self.name), request.repeatable_for() - longest_try)
 
     def _cancel(self, name: str, key: Data | None) -> Job[bool]:
         return _named_calls.cancel(self.destination, _cancel.encode_named(self.name, name, key or name))

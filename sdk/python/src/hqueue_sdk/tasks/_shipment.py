@@ -127,7 +127,8 @@ class Shipment:
     async def _send(self, call: Call) -> None:
         try:
             async with contextlib.nullcontext() if call.loans else self._destination.permit(call.owner):
-                results = await call.send(self._destination.brokers, self._patience)
+                with self._destination.waiting_for(call.owner):
+                    results = await call.send(self._destination.brokers, self._patience)
         except WithdrawnError:
             results = []
         except Error as error:
