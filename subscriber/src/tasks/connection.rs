@@ -44,7 +44,13 @@ impl Connection {
     }
 
     pub(super) async fn queue(&self) -> Result<&Queue, Error> {
-        self.queue.get_or_try_init(|| Box::pin(async { self.client().await?.queue(&self.spec.name) })).await
+        let open = || async {
+            let hqueue = self.client().await?;
+            // A put that waits for one partition must not hold up the replies for the others.
+            hqueue.client().reorder_replies();
+            hqueue.queue(&self.spec.name)
+        };
+        self.queue.get_or_try_init(|| Box::pin(open())).await
     }
 
     pub(super) async fn ensure_queue(&self) -> Result<(), Error> {

@@ -32,7 +32,8 @@ impl Request {
     async fn send(self: Arc<Self>, client: RpcClient) -> Result<Arc<Published>, Error> {
         let args = self.messages.lock().as_publish(Some(self.partition), &self.numbering);
         let count = self.messages.lock().count() as usize;
-        let result = call_publish(&client, &self.numbering, args, count).await;
+        let put = call_publish(&client, &self.numbering, args, count);
+        let result = self.shared.partitions.watch(Some(self.partition), put).await;
         result.map(Arc::new).inspect_err(|error| self.shared.partitions.note_failure(Some(self.partition), error))
     }
 }

@@ -1,13 +1,14 @@
 //! Chooses the partition of a job.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::queue::PARTITIONS_MAX_AGE;
 use crate::tasks::connection::Connection;
@@ -16,6 +17,8 @@ use crate::{Error, ErrorCode, partition_of_key};
 
 /// About as long as a failover takes.
 const AVOID_FOR: Duration = Duration::from_secs(5);
+/// A healthy partition answers sooner, even under load.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 /// The address of each partition's owner, which is empty if there is none.
 #[derive(Clone, Debug)]
@@ -83,6 +86,17 @@ impl Partitions {
         chosen
     }
 
+    /// Awaits a put, and avoids its partition while it is overdue. A frozen owner refuses nothing.
+    pub(super) async fn watch<T>(&self, partition: Option<i16>, put: impl Future<Output = T>) -> T {
+        let mut put = pin!(put);
+        loop {
+            match timeout(SLOW_AFTER, &mut put).await {
+                Ok(outcome) => return outcome,
+                Err(_) => self.failed_at.lock().extend(partition.map(|partition| (partition, Instant::now()))),
+            }
+        }
+    }
+
     pub(super) fn note_failure(&self, partition: Option<i16>, error: &Error) {
         if suggests_change(error) {
             self.is_outdated.store(true, Relaxed);
@@ -106,5 +120,23 @@ async fn look_up(connection: &Connection) -> Result<Vec<String>, Error> {
             admin.locations(queue.name()).await
         }
         found => found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_overdue_put_turns_jobs_away_from_all_partitions_of_its_owner() {
+        let partitions = Partitions::default();
+        let owners = Owners(["frozen", "healthy", "frozen"].map(str::to_owned).into());
+        let picks = async {
+            while partitions.failed_at.lock().is_empty() {
+                tokio::time::sleep(SLOW_AFTER / 10).await;
+            }
+            [(); 3].map(|()| partitions.pick(&owners))
+        };
+        assert_eq!(partitions.watch(Some(0), picks).await, [1; 3]);
     }
 }

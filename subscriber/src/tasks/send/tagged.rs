@@ -85,9 +85,8 @@ async fn try_once(connection: &Connection, requests: &mut [Request<'_>], attempt
             request.partition = Some(*picked.get_or_insert_with(|| partitions.pick(&owners)));
         }
     }
-    if requests.len() > 1
-        && let Some(outcomes) = attempt.call(send_together(&client, queue.name(), requests)).await?
-    {
+    let together = partitions.watch(picked, send_together(&client, queue.name(), requests));
+    if let Some(outcomes) = attempt.call(together).await? {
         return Ok(outcomes);
     }
     let mut outcomes = Vec::with_capacity(requests.len());
