@@ -239,7 +239,7 @@ fn a_revoked_connection_is_closed_even_if_its_calls_are_malformed() {
     security.auth("remove", &["shop"]).text();
     reload(&broker);
     wait("the client has to authenticate again", PATIENCE, || {
-        (0..64).any(|_| shop.call_encoded("authenticate", vec![0]).unwrap_err().code() == UNAUTHENTICATED)
+        (0..1024).any(|_| shop.call_encoded("authenticate", vec![0]).unwrap_err().code() == UNAUTHENTICATED)
     });
 }
 
@@ -251,7 +251,7 @@ fn a_revoked_connection_answers_a_whole_pipeline_of_calls() {
     security.auth("remove", &["shop"]).text();
     reload(&broker);
     // On a new connection the token would be refused before the call is read.
-    for _ in 0..64 {
+    for _ in 0..1024 {
         assert!(matches!(shop.call_encoded("authenticate", vec![0]), Err(ClientError::Exception { .. })));
     }
     assert_eq!(shop.put("orders", 0, "v").unwrap_err().code(), UNAUTHENTICATED);

@@ -16,9 +16,9 @@ use crate::refusal::Refusal;
 
 /// A connection is closed after this many consecutive calls without valid credentials.
 const MAX_FAILURES: u32 = 3;
-/// The same for a connection whose credentials were withdrawn while it was in use. It is well above the 64 calls that may be pipelined,
+/// The same for a connection whose credentials were withdrawn while it was in use. It is twice the calls that may be in flight,
 /// because a client cannot know whether an unanswered call has taken effect.
-const MAX_FAILURES_AFTER_USE: u32 = 256;
+const MAX_FAILURES_AFTER_USE: u32 = 2048;
 
 #[derive(Debug)]
 pub(super) struct Connection {
