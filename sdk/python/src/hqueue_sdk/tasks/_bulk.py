@@ -8,6 +8,7 @@ from .. import _runtime
 from .._errors import Error
 from .._threads import Waiter
 from ._entry import MAX_BYTES, MAX_JOBS, Entry
+from ._request import invented_keys
 from ._sender import Sender
 from ._shipment import Shipment, not_sent
 from ._task import Outlet, PreparedJob
@@ -77,6 +78,7 @@ class _Bulk:
         self._outlet = outlet
         self._target = outlet.target
         self._is_blocking = is_blocking
+        self._invent_key = invented_keys().__next__
         self._taken = 0
         self._filling = _Chunk(0)
         self._sent = _Chunk(0)
@@ -123,7 +125,7 @@ class _Bulk:
                 raise TypeError(f"expected the result of a task's job(), not {type(job).__name__}")
             if job._outlet is not self._outlet:
                 raise ValueError(f"the task {job.task} belongs to another Tasks object")
-            entry = Entry(job._request) if job._request.can_share_call and isinstance(self._target, Sender) else None
+            entry = Entry(job._request, self._invent_key) if job._request.can_share_call and isinstance(self._target, Sender) else None
         except (TypeError, ValueError, OverflowError) as error:
             await self._flush()
             self._failed.append(FailedJob(self._taken, job, error))
@@ -172,7 +174,7 @@ class _Bulk:
         _runtime.check_can_wait()
         self._done = Waiter() if self._is_blocking else asyncio.get_running_loop().create_future()
         wake = self._done.wake if isinstance(self._done, Waiter) else _runtime.waker(self._done)
-        self._shipment = Shipment(self._target.destination, lambda _: wake(), stops_at_failure=True)
+        self._shipment = Shipment(self._target.destination, lambda _: wake(), is_bulk=True)
         self._shipment.entries = self._sent.entries
         self._shipment.start_soon()
 

@@ -3,8 +3,7 @@
 import asyncio
 import contextlib
 import hashlib
-import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from .. import _encode, _fields, _put
 from .._encode import BOOL, I64, STOP, length
@@ -45,7 +44,7 @@ class Entry:
     wake: Action | None = None
     future: asyncio.Future[None] | None = None
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: Request, invent_key: Callable[[], str] = invent_key) -> None:
         key = to_bytes(request.key) if request.key else b""
         value = request.value
         due = b"" if request.delay is None and request.deliver_at is None else _due_fields(request)
@@ -56,7 +55,8 @@ class Entry:
             self.is_idempotent = True
             self.fields = _own_fields(key, unique) + due
         elif due:
-            self.fields = _own_fields(key or invent_key().encode(), os.urandom(16)) + due
+            unique = invent_key().encode()
+            self.fields = _own_fields(key or unique, unique) + due
         if self.fields:
             self.is_delayed = bool(due)
             tail = _encode.message_tail(None, request.headers)[0] if request.headers else STOP

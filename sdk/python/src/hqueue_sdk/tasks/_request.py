@@ -3,7 +3,7 @@
 import math
 import os
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -17,6 +17,13 @@ NO_KEY = "hq-any-"
 
 def invent_key() -> str:
     return NO_KEY + os.urandom(16).hex()
+
+
+def invented_keys() -> Iterator[str]:
+    """Draws a page of random bytes at a time, because each draw is a system call that hands the GIL to the I/O thread."""
+    while True:
+        for digits in os.urandom(4096).hex(" ", 16).split():
+            yield NO_KEY + digits
 
 
 @dataclass(kw_only=True)

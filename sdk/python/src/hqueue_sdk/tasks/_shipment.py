@@ -33,11 +33,12 @@ class Shipment:
     _can_combine = True
     """Whether the broker accepts several requests in one call."""
 
-    def __init__(self, destination: Destination, on_done: Callable[["Shipment"], object], *, stops_at_failure: bool = False) -> None:
+    def __init__(self, destination: Destination, on_done: Callable[["Shipment"], object], *, is_bulk: bool = False) -> None:
         self.entries: list[Entry] = []
         self._destination = destination
         self._on_done = on_done
-        self._stops_at_failure = stops_at_failure
+        self._is_bulk = is_bulk
+        """A chunk of `enqueue_many` stops at its first failure, and its jobs need no ids."""
         self._created = time.monotonic()
         self._numbering = [destination.take_numbering()]
         """This is empty once the numbering was given back, which must not happen twice."""
@@ -82,7 +83,7 @@ class Shipment:
         pauses = _runtime.backoffs()
         while True:
             await self._try()
-            if not self._pending() or (self.has_failed and self._stops_at_failure):
+            if not self._pending() or (self.has_failed and self._is_bulk):
                 break
             if self._should_pause:
                 self._should_pause = False
@@ -154,6 +155,11 @@ class Shipment:
 
     def _on_stored(self, batch: Batch, result: _decode.Published) -> None:
         self._destination.note_count(result.partitions)
+        if self._is_bulk:
+            stored = Receipt(result.partition, None)
+            for entry in batch.entries:
+                entry.outcome = stored
+            return
         is_duplicate = result.duplicate and batch.entries[0].is_idempotent
         for index, entry in enumerate(batch.entries):
             entry.outcome = Receipt(result.partition, result.ids[index].public() if result.ids else None, is_duplicate, result.handle)
