@@ -403,3 +403,26 @@ fn a_refusal_may_have_taken_effect_only_if_the_broker_had_begun_the_request() {
     // OFFLINE, BUSY, FAILED, and a code of a later release.
     assert_eq!((1..=12).filter(is_uncertain).collect::<Vec<_>>(), [6, 8, 9, 12]);
 }
+
+#[tokio::test]
+async fn a_repeated_call_takes_the_first_reply_that_holds_for_both_tries() {
+    let answered = async |answering: usize, code: TErrorCode| {
+        let (listener, address) = listen().await;
+        let client = client(&[&address]).with_call_timeout(Duration::from_secs(60)).repeating();
+        client.replace_silent_connections();
+        let server = async {
+            let mut tries = [Server::accept(&listener).await, Server::accept(&listener).await];
+            let sequences = [tries[0].read_renew().await.0, tries[1].read_renew().await.0];
+            let body = Renew::encode_result(Protocol::Binary, &Err(HQueueError::new(code.0, None, None)));
+            tries[answering].answer(sequences[answering], 2, &body).await;
+            tries
+        };
+        let args = renew(1);
+        let (_open, result) = tokio::join!(server, client.call::<Renew>(&args));
+        result.unwrap_err()
+    };
+    let (first, second, full) =
+        tokio::join!(answered(0, TErrorCode::TOO_LARGE), answered(1, TErrorCode::TOO_LARGE), answered(1, TErrorCode::NO_SPACE));
+    assert_eq!([first.code(), second.code()], [Some(TErrorCode::TOO_LARGE); 2]);
+    assert!(full.may_have_been_carried_out());
+}

@@ -5,10 +5,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::{PendingCall, RpcClient};
 use crate::client::connection::Connection;
 use crate::client::{ClientError, FIRST_PATIENCE, health};
+use crate::generated::TErrorCode;
 use crate::rpc::{DescribeQueue, GetQueueLocations, Method};
 
 /// These change nothing, so they are always repeated.
@@ -67,6 +70,7 @@ impl RpcClient {
         let mut reply = Box::pin(call.reply_or_leave());
         let mut patience = FIRST_PATIENCE;
         let mut unanswered = None;
+        let mut earlier = FuturesUnordered::new();
         let result = loop {
             let repeat = Box::pin(async {
                 connection.silence.reaches(patience).await;
@@ -74,6 +78,10 @@ impl RpcClient {
             });
             let repeat = tokio::select! {
                 biased;
+                Some(result) = earlier.next() => match result {
+                    Ok(answer) if is_conclusive(&answer) => return Ok(answer),
+                    _ => continue,
+                },
                 result = &mut reply => break result,
                 repeat = repeat => repeat,
             };
@@ -81,17 +89,25 @@ impl RpcClient {
             if let Ok(repeat) = repeat {
                 unanswered = Some(ClientError::Timeout { address: connection.address().to_owned(), after: patience });
                 connection = Arc::clone(&repeat.connection);
-                reply.set(PendingCall { deadline, ..repeat }.reply_or_leave());
+                let next = Box::pin(PendingCall { deadline, ..repeat }.reply_or_leave());
+                // A broker that is only slow answers the earlier try first.
+                earlier.push(std::mem::replace(&mut reply, next));
             }
             patience *= 2;
         };
         // The failure of a repeat says nothing about the try that was not answered.
         let may_hide_effect = match &result {
-            Ok((body, _)) => health::refusal(body).is_some(),
+            Ok(answer) => !is_conclusive(answer),
             Err(error) => !error.may_have_been_carried_out(),
         };
         unanswered.filter(|_| may_hide_effect && !is_lookup).map_or(result, Err)
     }
+}
+
+/// Whether a reply holds for every try of its call: it is a success, or refuses the request for its content.
+fn is_conclusive((body, _): &(Bytes, bool)) -> bool {
+    health::refusal(body)
+        .is_none_or(|refusal| matches!(refusal.code.map(TErrorCode), Some(TErrorCode::INVALID | TErrorCode::TOO_LARGE)))
 }
 
 impl Pipeline {
