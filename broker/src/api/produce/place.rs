@@ -208,12 +208,14 @@ impl Placer {
 
     /// Stores the put, unless a former partition has it. `picked` is the partition to try first.
     pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>) -> PutResult {
+        // Waiting for its turn counts, or each of a connection's puts for a dead owner would add its own timeout.
+        let arrived = Instant::now();
         if put.options.naming.is_some() {
             // Its lookups change what they find, so they must not overtake an earlier put of the name.
             put.turn(None).await;
         }
         for partition in std::mem::take(&mut put.former) {
-            let found = match self.complete(Arc::clone(&queue), put.lookup(partition), None).await {
+            let found = match self.complete(Arc::clone(&queue), put.lookup(partition), None, arrived).await {
                 Err(refusal) if put.options.naming.is_none() => return Err(refusal.not_stored()),
                 found => TPublishResult::from(found?),
             };
@@ -221,11 +223,11 @@ impl Placer {
                 return Ok(PutReceipt::Complete(found));
             }
         }
-        self.complete(queue, put, picked).await
+        self.complete(queue, put, picked, arrived).await
     }
 
-    async fn complete(&self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>) -> PutResult {
-        match self.place(&queue, &mut put, picked).await.map_err(|refusal| rejected(&queue, refusal))? {
+    async fn complete(&self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>, arrived: Instant) -> PutResult {
+        match self.place(&queue, &mut put, picked, arrived).await.map_err(|refusal| rejected(&queue, refusal))? {
             Placed::Forwarded(result) => Ok(PutReceipt::Complete(TPublishResult {
                 forwarded: Some(true),
                 partitions: Some(queue.partitions().into()),
@@ -240,11 +242,17 @@ impl Placer {
     }
 
     /// Follows the partition's route until the put can be appended here or another broker has acknowledged it.
-    async fn place(&self, queue: &Queue, put: &mut DeferredPut, mut picked: Option<i16>) -> Result<Placed, Refusal> {
+    async fn place(
+        &self,
+        queue: &Queue,
+        put: &mut DeferredPut,
+        mut picked: Option<i16>,
+        arrived: Instant,
+    ) -> Result<Placed, Refusal> {
         if let Some(partition) = put.last_partition() {
             self.broker.registry.find_partition(queue, partition).await.map_err(Refusal::not_stored)?;
         }
-        let (arrived, mut unreachable) = (Instant::now(), Vec::new());
+        let mut unreachable = Vec::new();
         loop {
             let partition =
                 picked.take().map_or_else(|| self.pick(put.context.origin, queue, put.requested, &unreachable), Ok)?;
