@@ -221,5 +221,6 @@ def test_the_manual(hqueue_broker, tmp_path):
     with project.manage("hqueue_worker", "--queue", "mail") as worker:
         wait_until_consumed(hqueue_broker, "shop-mail")
         worker.terminate()
-        assert "Welcome, ann@example.com: attempt 1" in output_of(worker)
+        # The lines of concurrent jobs can run together.
+        assert "Welcome, ann@example.com: attempt 1" in "".join(output_of(worker))
     assert len(rows(hqueue_broker, "delayed", "list", "shop-mail")) == 1
