@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::generated::{HQueueError, TErrorCode};
-use crate::rpc::{GetQueueLocations, GetQueueLocationsArgs, Method, Renew, RenewArgs};
+use crate::rpc::{GetQueueLocations, GetQueueLocationsArgs, Method, Publish, PublishArgs, Renew, RenewArgs};
 use crate::wire::Protocol;
 
 async fn listen() -> (TcpListener, String) {
@@ -412,13 +412,16 @@ async fn a_repeated_call_takes_the_first_reply_that_holds_for_both_tries() {
         client.replace_silent_connections();
         let server = async {
             let mut tries = [Server::accept(&listener).await, Server::accept(&listener).await];
-            let sequences = [tries[0].read_renew().await.0, tries[1].read_renew().await.0];
-            let body = Renew::encode_result(Protocol::Binary, &Err(HQueueError::new(code.0, None, None)));
-            tries[answering].answer(sequences[answering], 2, &body).await;
+            let mut head = [0; 4 + 8 + Publish::NAME.len()];
+            let server = &mut tries[answering];
+            server.0.read_exact(&mut head).await.unwrap();
+            let sequence = server.0.read_i32().await.unwrap();
+            let body = Publish::encode_result(Protocol::Binary, &Err(HQueueError::new(code.0, None, None)));
+            server.answer_as(Publish::NAME, sequence, 2, &body).await;
             tries
         };
-        let args = renew(1);
-        let (_open, result) = tokio::join!(server, client.call::<Renew>(&args));
+        let args = PublishArgs { queue_name: "q".into(), request: Default::default() };
+        let (_open, result) = tokio::join!(server, client.call::<Publish>(&args));
         result.unwrap_err()
     };
     let (first, second, full) =
