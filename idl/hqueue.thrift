@@ -745,7 +745,9 @@ struct TMessageStanding {
   /** Its id in <queue>.dlq. */
   12: optional TMessageID letterID,
   /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has. */
-  13: list<TCallDetails> calls
+  13: list<TCallDetails> calls,
+  /** `text` as it is written for a caller that may not consume: without the key and without a webhook's response. */
+  14: optional string redactedText
 }
 
 /** The storage and delivery status of a message. */
@@ -837,7 +839,9 @@ struct TJob {
   /** Waiting: the error of its last attempt, if that is still known. */
   10: optional string error,
   /** How many messages the call has, or how many wait with this one because they are ordered after it. It includes this one. */
-  11: i64 messages
+  11: i64 messages,
+  /** The start of its value, for display. Left out for a caller that may not consume. */
+  12: optional binary arguments
 }
 
 struct TJobs {
@@ -899,6 +903,87 @@ struct TBlockedPartition {
   5: i64 messages
 }
 
+/** Something that an operator should know. The broker decides this, and clients only show it. */
+struct TProblem {
+  /** docs/status.md lists the kinds. New values may be added. */
+  1: string kind,
+  /** critical, warning or notice. A notice does not fail `status --check`. */
+  2: string severity,
+  /** A sentence, written from the fields below after those that the caller may not see were removed. It does not name the subscriber. */
+  3: string text,
+  /** The subject. Without a queue, it is a broker or the cluster. */
+  4: optional string broker,
+  5: optional string queue,
+  6: optional string subscriber,
+  7: optional binary topic,
+  8: optional string endpoint,
+  /** The partition and the id of a message that shows the problem. */
+  9: optional i16 partition,
+  10: optional string messageID,
+  /** The parts of the sentence before and after the keys. They never quote a key or a response. */
+  11: string summary,
+  12: optional string detail,
+  /** Each is replaced with (hidden) for a caller that may not consume. */
+  13: optional list<binary> keys,
+  /** The number of messages that wait because of it. */
+  14: optional i64 backlog,
+  /** The latest error, and its time in RFC 3339. */
+  15: optional string error,
+  16: optional string errorTime,
+  /** The start of a webhook's response. Absent for a caller that may not consume. */
+  17: optional string responseBody,
+  /** It concerns every queue and names none, so a caller that may monitor any queue sees it. */
+  18: optional bool affectsAllQueues
+}
+
+/** A subscriber's unfinished messages, by what they wait for. Delayed messages that are not due are not included. */
+struct TWorkload {
+  /** They are due, and wait only for a consumer or for their turn. */
+  1: i64 ready,
+  /** They are in calls. */
+  2: i64 running,
+  /** They wait for a retry, the end of a deferral or an operator, or are ordered after a message that does. */
+  3: i64 waiting,
+  /** How long the oldest ready message has been due. */
+  4: double readySeconds
+}
+
+/** The figures of one task. The counters start at zero when a broker starts. */
+struct TTaskStatus {
+  /** Absent: the sum of the tasks that have no entry of their own. */
+  1: optional binary topic,
+  2: i64 finished,
+  /** Attempts that failed or timed out. */
+  3: i64 failed,
+  /** Jobs that became dead letters. */
+  4: i64 dead,
+  /** The time that all attempts ran. */
+  5: i64 runMicros,
+  /** The attempts that finished and that failed in the last few minutes. */
+  6: i64 recentFinished,
+  7: i64 recentFailed,
+  /** The latest error, its time in RFC 3339, and the job that had it. */
+  8: optional string lastError,
+  9: optional string lastErrorTime,
+  10: optional i16 lastErrorPartition,
+  11: optional string lastErrorID,
+  /** The dead letters that are stored now. */
+  12: optional i64 deadLetters
+}
+
+/** A consumer that is attached with a number of slots. */
+struct TWorkerStatus {
+  /** As in TSubscriptionStatus.endpoints. */
+  1: string name,
+  2: i32 slots,
+  /** The slots that are in use. */
+  3: i32 running,
+  /** Absent: it takes every topic. */
+  4: optional list<binary> tasks,
+  /** How long it has had no free slot and finished nothing. Absent while it has a free slot. */
+  5: optional i64 fullMs
+}
+
 struct TSubscriptionStatus {
   1: Text name,
   /** active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused, held (by --hold-delivery) or broken. */
@@ -947,7 +1032,13 @@ struct TSubscriptionStatus {
   /** Unfinished messages that a seek, a new filter, a truncation or a task's policy has skipped. This count survives restarts too. */
   34: optional i64 totalSkipped,
   /** See pauseTopics. */
-  35: optional list<binary> pausedTopics
+  35: optional list<binary> pausedTopics,
+  /** The worst first. Absent before 0.1.4, like the fields below. */
+  36: optional list<TProblem> problems,
+  37: optional TWorkload workload,
+  /** Empty unless its workers have declared tasks. */
+  38: optional list<TTaskStatus> tasks,
+  39: optional list<TWorkerStatus> workers
 }
 
 struct TPartitionStatus {
@@ -978,7 +1069,11 @@ struct TQueueStatus {
   /** When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC. */
   9: optional map<string, i64> oldestDeadLetters,
   /** How many of the delayed messages are schedules. */
-  10: optional i64 schedules
+  10: optional i64 schedules,
+  /** The worst first, including those of its subscribers. Absent before 0.1.4. */
+  11: optional list<TProblem> problems,
+  /** At least this many more were left out. */
+  12: optional i64 omittedProblems
 }
 
 struct TBrokerStatus {
@@ -1012,7 +1107,9 @@ struct TQueueSummary {
   /** The largest lagSeconds of its subscriptions. */
   10: optional double lagSeconds,
   /** enabled or disabled */
-  11: optional string state
+  11: optional string state,
+  /** At least this many of its problems were left out of TClusterStatus.problems. */
+  12: optional i64 omittedProblems
 }
 
 /** The rows for one queue in an application's outbox. */
@@ -1044,7 +1141,9 @@ struct TClusterStatus {
   /** For brokers: the warnings that concern one queue, by its name. Those under the empty name concern every queue. */
   6: optional map<string, list<string>> queueWarnings,
   /** The queues that have waiting or failed rows in an outbox. */
-  15: optional list<TOutboxBacklog> outbox
+  15: optional list<TOutboxBacklog> outbox,
+  /** The worst first. Absent before 0.1.4. */
+  16: optional list<TProblem> problems
 }
 
 /** A backup that is ready to be read. */
@@ -1125,6 +1224,15 @@ struct TEndedWaits {
   1: i64 waits,
   /** False: the count leaves out some partitions. */
   2: bool exact
+}
+
+struct TInterrupted {
+  /** The messages that become dead letters. 0: they finished first. */
+  1: i64 messages,
+  /** How many of them were running. */
+  2: i64 running,
+  /** How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart. */
+  3: i64 remaining
 }
 
 /**
@@ -1251,7 +1359,16 @@ service HQueueAdminService {
   /** Stops pushing the messages of these topics. They wait, and so do the messages that are ordered after them. Calls in flight finish. */
   void pauseTopics(1: Text queueName, 2: Text subscriber, 3: list<binary> topics) throws (1: HQueueError error),
   /** Ends the pause of these topics, which no other method does. */
-  void unpauseTopics(1: Text queueName, 2: Text subscriber, 3: list<binary> topics) throws (1: HQueueError error)
+  void unpauseTopics(1: Text queueName, 2: Text subscriber, 3: list<binary> topics) throws (1: HQueueError error),
+  /** Dead-letters an unfinished message, and cancels its handler if it is running. With dryRun nothing is changed. */
+  TInterrupted interruptMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID id, 5: bool dryRun)
+      throws (1: HQueueError error),
+  /** Like skipKey, and cancels the handlers that are running the key's messages. */
+  TInterrupted interruptKey(1: Text queueName, 2: Text subscriber, 3: Text key, 4: bool dryRun) throws (1: HQueueError error),
+  /** Ends the wait of one message, but not a pause. */
+  TEndedWaits resumeMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID id) throws (1: HQueueError error),
+  /** Like listJobs, for one topic. */
+  TJobs listTopicJobs(1: Text queueName, 2: Text subscriber, 3: Text topic, 4: i32 limit) throws (1: HQueueError error)
 }
 
 /**

@@ -125,6 +125,7 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
         wait_ms: None,
         letter_i_d: facts.letter.as_ref().map(|letter| wire(letter.id)),
         calls: Some(calls(facts)),
+        redacted_text: None,
     };
     match verdict {
         Verdict::Delivered { at, call } | Verdict::Redriven { at, call } => {

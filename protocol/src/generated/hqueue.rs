@@ -5199,10 +5199,12 @@ pub struct TMessageStanding {
   pub letter_i_d: Option<TMessageID>,
   /// Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has.
   pub calls: Option<Vec<TCallDetails>>,
+  /// `text` as it is written for a caller that may not consume: without the key and without a webhook's response.
+  pub redacted_text: Option<String>,
 }
 
 impl TMessageStanding {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(subscriber: F1, state: F2, reason: F3, text: F4, time: F5, endpoint: F6, attempts: F7, last_error: F8, behind: F9, ahead: F10, wait_ms: F11, letter_i_d: F12, calls: F13) -> TMessageStanding where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<i32>>, F8: Into<Option<String>>, F9: Into<Option<TMessageID>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<TMessageID>>, F13: Into<Option<Vec<TCallDetails>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14>(subscriber: F1, state: F2, reason: F3, text: F4, time: F5, endpoint: F6, attempts: F7, last_error: F8, behind: F9, ahead: F10, wait_ms: F11, letter_i_d: F12, calls: F13, redacted_text: F14) -> TMessageStanding where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<i32>>, F8: Into<Option<String>>, F9: Into<Option<TMessageID>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<TMessageID>>, F13: Into<Option<Vec<TCallDetails>>>, F14: Into<Option<String>> {
     TMessageStanding {
       subscriber: subscriber.into(),
       state: state.into(),
@@ -5217,6 +5219,7 @@ impl TMessageStanding {
       wait_ms: wait_ms.into(),
       letter_i_d: letter_i_d.into(),
       calls: calls.into(),
+      redacted_text: redacted_text.into(),
     }
   }
 }
@@ -5237,6 +5240,7 @@ impl TSerializable for TMessageStanding {
     let mut f_11: Option<i64> = None;
     let mut f_12: Option<TMessageID> = None;
     let mut f_13: Option<Vec<TCallDetails>> = Some(Vec::new());
+    let mut f_14: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5302,6 +5306,10 @@ impl TSerializable for TMessageStanding {
           i_prot.read_list_end()?;
           f_13 = Some(val);
         },
+        14 => {
+          let val = i_prot.read_string()?;
+          f_14 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5323,6 +5331,7 @@ impl TSerializable for TMessageStanding {
       wait_ms: f_11,
       letter_i_d: f_12,
       calls: f_13,
+      redacted_text: f_14,
     };
     Ok(ret)
   }
@@ -5398,6 +5407,11 @@ impl TSerializable for TMessageStanding {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.redacted_text {
+      o_prot.write_field_begin(&TFieldIdentifier::new("redactedText", TType::String, 14))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5419,6 +5433,7 @@ impl Default for TMessageStanding {
       wait_ms: Some(0),
       letter_i_d: None,
       calls: Some(Vec::new()),
+      redacted_text: Some("".to_owned()),
     }
   }
 }
@@ -6151,10 +6166,12 @@ pub struct TJob {
   pub error: Option<String>,
   /// How many messages the call has, or how many wait with this one because they are ordered after it. It includes this one.
   pub messages: Option<i64>,
+  /// The start of its value, for display. Left out for a caller that may not consume.
+  pub arguments: Option<Vec<u8>>,
 }
 
 impl TJob {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(partition: F1, id: F2, topic: F3, key: F4, attempt: F5, worker: F6, running_ms: F7, due_ms: F8, reason: F9, error: F10, messages: F11) -> TJob where F1: Into<Option<i16>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(partition: F1, id: F2, topic: F3, key: F4, attempt: F5, worker: F6, running_ms: F7, due_ms: F8, reason: F9, error: F10, messages: F11, arguments: F12) -> TJob where F1: Into<Option<i16>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i32>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<i64>>, F12: Into<Option<Vec<u8>>> {
     TJob {
       partition: partition.into(),
       id: id.into(),
@@ -6167,6 +6184,7 @@ impl TJob {
       reason: reason.into(),
       error: error.into(),
       messages: messages.into(),
+      arguments: arguments.into(),
     }
   }
 }
@@ -6185,6 +6203,7 @@ impl TSerializable for TJob {
     let mut f_9: Option<String> = None;
     let mut f_10: Option<String> = None;
     let mut f_11: Option<i64> = Some(0);
+    let mut f_12: Option<Vec<u8>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6236,6 +6255,10 @@ impl TSerializable for TJob {
           let val = i_prot.read_i64()?;
           f_11 = Some(val);
         },
+        12 => {
+          let val = i_prot.read_bytes()?;
+          f_12 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6255,6 +6278,7 @@ impl TSerializable for TJob {
       reason: f_9,
       error: f_10,
       messages: f_11,
+      arguments: f_12,
     };
     Ok(ret)
   }
@@ -6316,6 +6340,11 @@ impl TSerializable for TJob {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.arguments {
+      o_prot.write_field_begin(&TFieldIdentifier::new("arguments", TType::String, 12))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6335,6 +6364,7 @@ impl Default for TJob {
       reason: Some("".to_owned()),
       error: Some("".to_owned()),
       messages: Some(0),
+      arguments: Some(Vec::new()),
     }
   }
 }
@@ -7003,6 +7033,806 @@ impl Default for TBlockedPartition {
 }
 
 //
+// TProblem
+//
+
+/// Something that an operator should know. The broker decides this, and clients only show it.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TProblem {
+  /// docs/status.md lists the kinds. New values may be added.
+  pub kind: Option<String>,
+  /// critical, warning or notice. A notice does not fail `status --check`.
+  pub severity: Option<String>,
+  /// A sentence, written from the fields below after those that the caller may not see were removed. It does not name the subscriber.
+  pub text: Option<String>,
+  /// The subject. Without a queue, it is a broker or the cluster.
+  pub broker: Option<String>,
+  pub queue: Option<String>,
+  pub subscriber: Option<String>,
+  pub topic: Option<Vec<u8>>,
+  pub endpoint: Option<String>,
+  /// The partition and the id of a message that shows the problem.
+  pub partition: Option<i16>,
+  pub message_i_d: Option<String>,
+  /// The parts of the sentence before and after the keys. They never quote a key or a response.
+  pub summary: Option<String>,
+  pub detail: Option<String>,
+  /// Each is replaced with (hidden) for a caller that may not consume.
+  pub keys: Option<Vec<Vec<u8>>>,
+  /// The number of messages that wait because of it.
+  pub backlog: Option<i64>,
+  /// The latest error, and its time in RFC 3339.
+  pub error: Option<String>,
+  pub error_time: Option<String>,
+  /// The start of a webhook's response. Absent for a caller that may not consume.
+  pub response_body: Option<String>,
+  /// It concerns every queue and names none, so a caller that may monitor any queue sees it.
+  pub affects_all_queues: Option<bool>,
+}
+
+impl TProblem {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18>(kind: F1, severity: F2, text: F3, broker: F4, queue: F5, subscriber: F6, topic: F7, endpoint: F8, partition: F9, message_i_d: F10, summary: F11, detail: F12, keys: F13, backlog: F14, error: F15, error_time: F16, response_body: F17, affects_all_queues: F18) -> TProblem where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<Vec<u8>>>, F8: Into<Option<String>>, F9: Into<Option<i16>>, F10: Into<Option<String>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<Vec<Vec<u8>>>>, F14: Into<Option<i64>>, F15: Into<Option<String>>, F16: Into<Option<String>>, F17: Into<Option<String>>, F18: Into<Option<bool>> {
+    TProblem {
+      kind: kind.into(),
+      severity: severity.into(),
+      text: text.into(),
+      broker: broker.into(),
+      queue: queue.into(),
+      subscriber: subscriber.into(),
+      topic: topic.into(),
+      endpoint: endpoint.into(),
+      partition: partition.into(),
+      message_i_d: message_i_d.into(),
+      summary: summary.into(),
+      detail: detail.into(),
+      keys: keys.into(),
+      backlog: backlog.into(),
+      error: error.into(),
+      error_time: error_time.into(),
+      response_body: response_body.into(),
+      affects_all_queues: affects_all_queues.into(),
+    }
+  }
+}
+
+impl TSerializable for TProblem {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TProblem> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<String> = Some("".to_owned());
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<String> = None;
+    let mut f_6: Option<String> = None;
+    let mut f_7: Option<Vec<u8>> = None;
+    let mut f_8: Option<String> = None;
+    let mut f_9: Option<i16> = None;
+    let mut f_10: Option<String> = None;
+    let mut f_11: Option<String> = Some("".to_owned());
+    let mut f_12: Option<String> = None;
+    let mut f_13: Option<Vec<Vec<u8>>> = None;
+    let mut f_14: Option<i64> = None;
+    let mut f_15: Option<String> = None;
+    let mut f_16: Option<String> = None;
+    let mut f_17: Option<String> = None;
+    let mut f_18: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bytes()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_string()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_i16()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_string()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_string()?;
+          f_12 = Some(val);
+        },
+        13 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_54 = i_prot.read_bytes()?;
+            val.push(list_elem_54);
+          }
+          i_prot.read_list_end()?;
+          f_13 = Some(val);
+        },
+        14 => {
+          let val = i_prot.read_i64()?;
+          f_14 = Some(val);
+        },
+        15 => {
+          let val = i_prot.read_string()?;
+          f_15 = Some(val);
+        },
+        16 => {
+          let val = i_prot.read_string()?;
+          f_16 = Some(val);
+        },
+        17 => {
+          let val = i_prot.read_string()?;
+          f_17 = Some(val);
+        },
+        18 => {
+          let val = i_prot.read_bool()?;
+          f_18 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TProblem {
+      kind: f_1,
+      severity: f_2,
+      text: f_3,
+      broker: f_4,
+      queue: f_5,
+      subscriber: f_6,
+      topic: f_7,
+      endpoint: f_8,
+      partition: f_9,
+      message_i_d: f_10,
+      summary: f_11,
+      detail: f_12,
+      keys: f_13,
+      backlog: f_14,
+      error: f_15,
+      error_time: f_16,
+      response_body: f_17,
+      affects_all_queues: f_18,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TProblem");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.kind {
+      o_prot.write_field_begin(&TFieldIdentifier::new("kind", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.severity {
+      o_prot.write_field_begin(&TFieldIdentifier::new("severity", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.text {
+      o_prot.write_field_begin(&TFieldIdentifier::new("text", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.broker {
+      o_prot.write_field_begin(&TFieldIdentifier::new("broker", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queue", TType::String, 5))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.subscriber {
+      o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 7))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.endpoint {
+      o_prot.write_field_begin(&TFieldIdentifier::new("endpoint", TType::String, 8))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partition", TType::I16, 9))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.message_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messageID", TType::String, 10))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.summary {
+      o_prot.write_field_begin(&TFieldIdentifier::new("summary", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.detail {
+      o_prot.write_field_begin(&TFieldIdentifier::new("detail", TType::String, 12))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.keys {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keys", TType::List, 13))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.backlog {
+      o_prot.write_field_begin(&TFieldIdentifier::new("backlog", TType::I64, 14))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 15))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error_time {
+      o_prot.write_field_begin(&TFieldIdentifier::new("errorTime", TType::String, 16))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.response_body {
+      o_prot.write_field_begin(&TFieldIdentifier::new("responseBody", TType::String, 17))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.affects_all_queues {
+      o_prot.write_field_begin(&TFieldIdentifier::new("affectsAllQueues", TType::Bool, 18))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TProblem {
+  fn default() -> Self {
+    TProblem{
+      kind: Some("".to_owned()),
+      severity: Some("".to_owned()),
+      text: Some("".to_owned()),
+      broker: Some("".to_owned()),
+      queue: Some("".to_owned()),
+      subscriber: Some("".to_owned()),
+      topic: Some(Vec::new()),
+      endpoint: Some("".to_owned()),
+      partition: Some(0),
+      message_i_d: Some("".to_owned()),
+      summary: Some("".to_owned()),
+      detail: Some("".to_owned()),
+      keys: Some(Vec::new()),
+      backlog: Some(0),
+      error: Some("".to_owned()),
+      error_time: Some("".to_owned()),
+      response_body: Some("".to_owned()),
+      affects_all_queues: Some(false),
+    }
+  }
+}
+
+//
+// TWorkload
+//
+
+/// A subscriber's unfinished messages, by what they wait for. Delayed messages that are not due are not included.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TWorkload {
+  /// They are due, and wait only for a consumer or for their turn.
+  pub ready: Option<i64>,
+  /// They are in calls.
+  pub running: Option<i64>,
+  /// They wait for a retry, the end of a deferral or an operator, or are ordered after a message that does.
+  pub waiting: Option<i64>,
+  /// How long the oldest ready message has been due.
+  pub ready_seconds: Option<OrderedFloat<f64>>,
+}
+
+impl TWorkload {
+  pub fn new<F1, F2, F3, F4>(ready: F1, running: F2, waiting: F3, ready_seconds: F4) -> TWorkload where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<OrderedFloat<f64>>> {
+    TWorkload {
+      ready: ready.into(),
+      running: running.into(),
+      waiting: waiting.into(),
+      ready_seconds: ready_seconds.into(),
+    }
+  }
+}
+
+impl TSerializable for TWorkload {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TWorkload> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<OrderedFloat<f64>> = Some(OrderedFloat::from(0.0));
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = OrderedFloat::from(i_prot.read_double()?);
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TWorkload {
+      ready: f_1,
+      running: f_2,
+      waiting: f_3,
+      ready_seconds: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TWorkload");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.ready {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ready", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.waiting {
+      o_prot.write_field_begin(&TFieldIdentifier::new("waiting", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.ready_seconds {
+      o_prot.write_field_begin(&TFieldIdentifier::new("readySeconds", TType::Double, 4))?;
+      o_prot.write_double(fld_var.into())?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TWorkload {
+  fn default() -> Self {
+    TWorkload{
+      ready: Some(0),
+      running: Some(0),
+      waiting: Some(0),
+      ready_seconds: Some(OrderedFloat::from(0.0)),
+    }
+  }
+}
+
+//
+// TTaskStatus
+//
+
+/// The figures of one task. The counters start at zero when a broker starts.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TTaskStatus {
+  /// Absent: the sum of the tasks that have no entry of their own.
+  pub topic: Option<Vec<u8>>,
+  pub finished: Option<i64>,
+  /// Attempts that failed or timed out.
+  pub failed: Option<i64>,
+  /// Jobs that became dead letters.
+  pub dead: Option<i64>,
+  /// The time that all attempts ran.
+  pub run_micros: Option<i64>,
+  /// The attempts that finished and that failed in the last few minutes.
+  pub recent_finished: Option<i64>,
+  pub recent_failed: Option<i64>,
+  /// The latest error, its time in RFC 3339, and the job that had it.
+  pub last_error: Option<String>,
+  pub last_error_time: Option<String>,
+  pub last_error_partition: Option<i16>,
+  pub last_error_i_d: Option<String>,
+  /// The dead letters that are stored now.
+  pub dead_letters: Option<i64>,
+}
+
+impl TTaskStatus {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(topic: F1, finished: F2, failed: F3, dead: F4, run_micros: F5, recent_finished: F6, recent_failed: F7, last_error: F8, last_error_time: F9, last_error_partition: F10, last_error_i_d: F11, dead_letters: F12) -> TTaskStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<i16>>, F11: Into<Option<String>>, F12: Into<Option<i64>> {
+    TTaskStatus {
+      topic: topic.into(),
+      finished: finished.into(),
+      failed: failed.into(),
+      dead: dead.into(),
+      run_micros: run_micros.into(),
+      recent_finished: recent_finished.into(),
+      recent_failed: recent_failed.into(),
+      last_error: last_error.into(),
+      last_error_time: last_error_time.into(),
+      last_error_partition: last_error_partition.into(),
+      last_error_i_d: last_error_i_d.into(),
+      dead_letters: dead_letters.into(),
+    }
+  }
+}
+
+impl TSerializable for TTaskStatus {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TTaskStatus> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<u8>> = None;
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<i64> = Some(0);
+    let mut f_5: Option<i64> = Some(0);
+    let mut f_6: Option<i64> = Some(0);
+    let mut f_7: Option<i64> = Some(0);
+    let mut f_8: Option<String> = None;
+    let mut f_9: Option<String> = None;
+    let mut f_10: Option<i16> = None;
+    let mut f_11: Option<String> = None;
+    let mut f_12: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_string()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_string()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_i16()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_i64()?;
+          f_12 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TTaskStatus {
+      topic: f_1,
+      finished: f_2,
+      failed: f_3,
+      dead: f_4,
+      run_micros: f_5,
+      recent_finished: f_6,
+      recent_failed: f_7,
+      last_error: f_8,
+      last_error_time: f_9,
+      last_error_partition: f_10,
+      last_error_i_d: f_11,
+      dead_letters: f_12,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TTaskStatus");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.finished {
+      o_prot.write_field_begin(&TFieldIdentifier::new("finished", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.failed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failed", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.dead {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dead", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.run_micros {
+      o_prot.write_field_begin(&TFieldIdentifier::new("runMicros", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.recent_finished {
+      o_prot.write_field_begin(&TFieldIdentifier::new("recentFinished", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.recent_failed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("recentFailed", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.last_error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastError", TType::String, 8))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.last_error_time {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastErrorTime", TType::String, 9))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.last_error_partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastErrorPartition", TType::I16, 10))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.last_error_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lastErrorID", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.dead_letters {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deadLetters", TType::I64, 12))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TTaskStatus {
+  fn default() -> Self {
+    TTaskStatus{
+      topic: Some(Vec::new()),
+      finished: Some(0),
+      failed: Some(0),
+      dead: Some(0),
+      run_micros: Some(0),
+      recent_finished: Some(0),
+      recent_failed: Some(0),
+      last_error: Some("".to_owned()),
+      last_error_time: Some("".to_owned()),
+      last_error_partition: Some(0),
+      last_error_i_d: Some("".to_owned()),
+      dead_letters: Some(0),
+    }
+  }
+}
+
+//
+// TWorkerStatus
+//
+
+/// A consumer that is attached with a number of slots.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TWorkerStatus {
+  /// As in TSubscriptionStatus.endpoints.
+  pub name: Option<String>,
+  pub slots: Option<i32>,
+  /// The slots that are in use.
+  pub running: Option<i32>,
+  /// Absent: it takes every topic.
+  pub tasks: Option<Vec<Vec<u8>>>,
+  /// How long it has had no free slot and finished nothing. Absent while it has a free slot.
+  pub full_ms: Option<i64>,
+}
+
+impl TWorkerStatus {
+  pub fn new<F1, F2, F3, F4, F5>(name: F1, slots: F2, running: F3, tasks: F4, full_ms: F5) -> TWorkerStatus where F1: Into<Option<String>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>> {
+    TWorkerStatus {
+      name: name.into(),
+      slots: slots.into(),
+      running: running.into(),
+      tasks: tasks.into(),
+      full_ms: full_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TWorkerStatus {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TWorkerStatus> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<i32> = Some(0);
+    let mut f_3: Option<i32> = Some(0);
+    let mut f_4: Option<Vec<Vec<u8>>> = None;
+    let mut f_5: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i32()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_55 = i_prot.read_bytes()?;
+            val.push(list_elem_55);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TWorkerStatus {
+      name: f_1,
+      slots: f_2,
+      running: f_3,
+      tasks: f_4,
+      full_ms: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TWorkerStatus");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("name", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.slots {
+      o_prot.write_field_begin(&TFieldIdentifier::new("slots", TType::I32, 2))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::I32, 3))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.tasks {
+      o_prot.write_field_begin(&TFieldIdentifier::new("tasks", TType::List, 4))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.full_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("fullMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TWorkerStatus {
+  fn default() -> Self {
+    TWorkerStatus{
+      name: Some("".to_owned()),
+      slots: Some(0),
+      running: Some(0),
+      tasks: Some(Vec::new()),
+      full_ms: Some(0),
+    }
+  }
+}
+
+//
 // TSubscriptionStatus
 //
 
@@ -7056,10 +7886,16 @@ pub struct TSubscriptionStatus {
   pub total_skipped: Option<i64>,
   /// See pauseTopics.
   pub paused_topics: Option<Vec<Vec<u8>>>,
+  /// The worst first. Absent before 0.1.4, like the fields below.
+  pub problems: Option<Vec<TProblem>>,
+  pub workload: Option<TWorkload>,
+  /// Empty unless its workers have declared tasks.
+  pub tasks: Option<Vec<TTaskStatus>>,
+  pub workers: Option<Vec<TWorkerStatus>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34, F35>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34, paused_topics: F35) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>>, F35: Into<Option<Vec<Vec<u8>>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34, F35, F36, F37, F38, F39>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34, paused_topics: F35, problems: F36, workload: F37, tasks: F38, workers: F39) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>>, F35: Into<Option<Vec<Vec<u8>>>>, F36: Into<Option<Vec<TProblem>>>, F37: Into<Option<TWorkload>>, F38: Into<Option<Vec<TTaskStatus>>>, F39: Into<Option<Vec<TWorkerStatus>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -7091,6 +7927,10 @@ impl TSubscriptionStatus {
       total_expired: total_expired.into(),
       total_skipped: total_skipped.into(),
       paused_topics: paused_topics.into(),
+      problems: problems.into(),
+      workload: workload.into(),
+      tasks: tasks.into(),
+      workers: workers.into(),
     }
   }
 }
@@ -7128,6 +7968,10 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_33: Option<i64> = None;
     let mut f_34: Option<i64> = None;
     let mut f_35: Option<Vec<Vec<u8>>> = None;
+    let mut f_36: Option<Vec<TProblem>> = None;
+    let mut f_37: Option<TWorkload> = None;
+    let mut f_38: Option<Vec<TTaskStatus>> = None;
+    let mut f_39: Option<Vec<TWorkerStatus>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7147,8 +7991,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_string()?;
-            val.push(list_elem_54);
+            let list_elem_56 = i_prot.read_string()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7157,8 +8001,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = i_prot.read_bytes()?;
-            val.push(list_elem_55);
+            let list_elem_57 = i_prot.read_bytes()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7211,8 +8055,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_56);
+            let list_elem_58 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -7221,8 +8065,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_string()?;
-            val.push(list_elem_57);
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -7231,8 +8075,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = i_prot.read_bytes()?;
-            val.push(list_elem_58);
+            let list_elem_60 = i_prot.read_bytes()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -7245,9 +8089,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_59 = i_prot.read_string()?;
-            let map_val_60 = i_prot.read_string()?;
-            val.insert(map_key_59, map_val_60);
+            let map_key_61 = i_prot.read_string()?;
+            let map_val_62 = i_prot.read_string()?;
+            val.insert(map_key_61, map_val_62);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -7260,8 +8104,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = i_prot.read_string()?;
-            val.push(list_elem_61);
+            let list_elem_63 = i_prot.read_string()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -7270,8 +8114,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_64 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -7280,8 +8124,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_65 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -7294,8 +8138,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_bytes()?;
-            val.push(list_elem_64);
+            let list_elem_66 = i_prot.read_bytes()?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -7304,8 +8148,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_i16()?;
-            val.push(list_elem_65);
+            let list_elem_67 = i_prot.read_i16()?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -7322,11 +8166,45 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_bytes()?;
-            val.push(list_elem_66);
+            let list_elem_68 = i_prot.read_bytes()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
+        },
+        36 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_69 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_69);
+          }
+          i_prot.read_list_end()?;
+          f_36 = Some(val);
+        },
+        37 => {
+          let val = TWorkload::read_from_in_protocol(i_prot)?;
+          f_37 = Some(val);
+        },
+        38 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_70 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_70);
+          }
+          i_prot.read_list_end()?;
+          f_38 = Some(val);
+        },
+        39 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_71 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
+          }
+          i_prot.read_list_end()?;
+          f_39 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -7366,6 +8244,10 @@ impl TSerializable for TSubscriptionStatus {
       total_expired: f_33,
       total_skipped: f_34,
       paused_topics: f_35,
+      problems: f_36,
+      workload: f_37,
+      tasks: f_38,
+      workers: f_39,
     };
     Ok(ret)
   }
@@ -7571,6 +8453,38 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.problems {
+      o_prot.write_field_begin(&TFieldIdentifier::new("problems", TType::List, 36))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.workload {
+      o_prot.write_field_begin(&TFieldIdentifier::new("workload", TType::Struct, 37))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.tasks {
+      o_prot.write_field_begin(&TFieldIdentifier::new("tasks", TType::List, 38))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.workers {
+      o_prot.write_field_begin(&TFieldIdentifier::new("workers", TType::List, 39))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7609,6 +8523,10 @@ impl Default for TSubscriptionStatus {
       total_expired: Some(0),
       total_skipped: Some(0),
       paused_topics: Some(Vec::new()),
+      problems: Some(Vec::new()),
+      workload: None,
+      tasks: Some(Vec::new()),
+      workers: Some(Vec::new()),
     }
   }
 }
@@ -7799,10 +8717,14 @@ pub struct TQueueStatus {
   pub oldest_dead_letters: Option<BTreeMap<String, i64>>,
   /// How many of the delayed messages are schedules.
   pub schedules: Option<i64>,
+  /// The worst first, including those of its subscribers. Absent before 0.1.4.
+  pub problems: Option<Vec<TProblem>>,
+  /// At least this many more were left out.
+  pub omitted_problems: Option<i64>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8, oldest_dead_letters: F9, schedules: F10) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8, oldest_dead_letters: F9, schedules: F10, problems: F11, omitted_problems: F12) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<i64>>, F11: Into<Option<Vec<TProblem>>>, F12: Into<Option<i64>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
@@ -7814,6 +8736,8 @@ impl TQueueStatus {
       dead_letters: dead_letters.into(),
       oldest_dead_letters: oldest_dead_letters.into(),
       schedules: schedules.into(),
+      problems: problems.into(),
+      omitted_problems: omitted_problems.into(),
     }
   }
 }
@@ -7831,6 +8755,8 @@ impl TSerializable for TQueueStatus {
     let mut f_8: Option<BTreeMap<String, i64>> = None;
     let mut f_9: Option<BTreeMap<String, i64>> = None;
     let mut f_10: Option<i64> = None;
+    let mut f_11: Option<Vec<TProblem>> = None;
+    let mut f_12: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7850,8 +8776,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_72 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7860,8 +8786,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_73 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7870,8 +8796,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_string()?;
-            val.push(list_elem_69);
+            let list_elem_74 = i_prot.read_string()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7888,9 +8814,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_70 = i_prot.read_string()?;
-            let map_val_71 = i_prot.read_i64()?;
-            val.insert(map_key_70, map_val_71);
+            let map_key_75 = i_prot.read_string()?;
+            let map_val_76 = i_prot.read_i64()?;
+            val.insert(map_key_75, map_val_76);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -7899,9 +8825,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_72 = i_prot.read_string()?;
-            let map_val_73 = i_prot.read_i64()?;
-            val.insert(map_key_72, map_val_73);
+            let map_key_77 = i_prot.read_string()?;
+            let map_val_78 = i_prot.read_i64()?;
+            val.insert(map_key_77, map_val_78);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7909,6 +8835,20 @@ impl TSerializable for TQueueStatus {
         10 => {
           let val = i_prot.read_i64()?;
           f_10 = Some(val);
+        },
+        11 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_79 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
+          }
+          i_prot.read_list_end()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_i64()?;
+          f_12 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -7928,6 +8868,8 @@ impl TSerializable for TQueueStatus {
       dead_letters: f_8,
       oldest_dead_letters: f_9,
       schedules: f_10,
+      problems: f_11,
+      omitted_problems: f_12,
     };
     Ok(ret)
   }
@@ -8006,6 +8948,20 @@ impl TSerializable for TQueueStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.problems {
+      o_prot.write_field_begin(&TFieldIdentifier::new("problems", TType::List, 11))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.omitted_problems {
+      o_prot.write_field_begin(&TFieldIdentifier::new("omittedProblems", TType::I64, 12))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8024,6 +8980,8 @@ impl Default for TQueueStatus {
       dead_letters: Some(BTreeMap::new()),
       oldest_dead_letters: Some(BTreeMap::new()),
       schedules: Some(0),
+      problems: Some(Vec::new()),
+      omitted_problems: Some(0),
     }
   }
 }
@@ -8204,10 +9162,12 @@ pub struct TQueueSummary {
   pub lag_seconds: Option<OrderedFloat<f64>>,
   /// enabled or disabled
   pub state: Option<String>,
+  /// At least this many of its problems were left out of TClusterStatus.problems.
+  pub omitted_problems: Option<i64>,
 }
 
 impl TQueueSummary {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8, dead_letters: F9, lag_seconds: F10, state: F11) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<OrderedFloat<f64>>>, F11: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8, dead_letters: F9, lag_seconds: F10, state: F11, omitted_problems: F12) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<OrderedFloat<f64>>>, F11: Into<Option<String>>, F12: Into<Option<i64>> {
     TQueueSummary {
       name: name.into(),
       partitions: partitions.into(),
@@ -8220,6 +9180,7 @@ impl TQueueSummary {
       dead_letters: dead_letters.into(),
       lag_seconds: lag_seconds.into(),
       state: state.into(),
+      omitted_problems: omitted_problems.into(),
     }
   }
 }
@@ -8238,6 +9199,7 @@ impl TSerializable for TQueueSummary {
     let mut f_9: Option<BTreeMap<String, i64>> = None;
     let mut f_10: Option<OrderedFloat<f64>> = None;
     let mut f_11: Option<String> = None;
+    let mut f_12: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -8277,8 +9239,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_80 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -8287,9 +9249,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_75 = i_prot.read_string()?;
-            let map_val_76 = i_prot.read_i64()?;
-            val.insert(map_key_75, map_val_76);
+            let map_key_81 = i_prot.read_string()?;
+            let map_val_82 = i_prot.read_i64()?;
+            val.insert(map_key_81, map_val_82);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -8301,6 +9263,10 @@ impl TSerializable for TQueueSummary {
         11 => {
           let val = i_prot.read_string()?;
           f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_i64()?;
+          f_12 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -8321,6 +9287,7 @@ impl TSerializable for TQueueSummary {
       dead_letters: f_9,
       lag_seconds: f_10,
       state: f_11,
+      omitted_problems: f_12,
     };
     Ok(ret)
   }
@@ -8391,6 +9358,11 @@ impl TSerializable for TQueueSummary {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.omitted_problems {
+      o_prot.write_field_begin(&TFieldIdentifier::new("omittedProblems", TType::I64, 12))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8410,6 +9382,7 @@ impl Default for TQueueSummary {
       dead_letters: Some(BTreeMap::new()),
       lag_seconds: Some(OrderedFloat::from(0.0)),
       state: Some("".to_owned()),
+      omitted_problems: Some(0),
     }
   }
 }
@@ -8588,10 +9561,12 @@ pub struct TClusterStatus {
   pub queue_warnings: Option<BTreeMap<String, Vec<String>>>,
   /// The queues that have waiting or failed rows in an outbox.
   pub outbox: Option<Vec<TOutboxBacklog>>,
+  /// The worst first. Absent before 0.1.4.
+  pub problems: Option<Vec<TProblem>>,
 }
 
 impl TClusterStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F15>(brokers: F1, queues: F2, trouble: F3, warnings: F4, partial: F5, queue_warnings: F6, outbox: F15) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<bool>>, F6: Into<Option<BTreeMap<String, Vec<String>>>>, F15: Into<Option<Vec<TOutboxBacklog>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F15, F16>(brokers: F1, queues: F2, trouble: F3, warnings: F4, partial: F5, queue_warnings: F6, outbox: F15, problems: F16) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<bool>>, F6: Into<Option<BTreeMap<String, Vec<String>>>>, F15: Into<Option<Vec<TOutboxBacklog>>>, F16: Into<Option<Vec<TProblem>>> {
     TClusterStatus {
       brokers: brokers.into(),
       queues: queues.into(),
@@ -8600,6 +9575,7 @@ impl TClusterStatus {
       partial: partial.into(),
       queue_warnings: queue_warnings.into(),
       outbox: outbox.into(),
+      problems: problems.into(),
     }
   }
 }
@@ -8614,6 +9590,7 @@ impl TSerializable for TClusterStatus {
     let mut f_5: Option<bool> = None;
     let mut f_6: Option<BTreeMap<String, Vec<String>>> = None;
     let mut f_15: Option<Vec<TOutboxBacklog>> = None;
+    let mut f_16: Option<Vec<TProblem>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -8625,8 +9602,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_83 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8635,8 +9612,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_84 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8649,8 +9626,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = i_prot.read_string()?;
-            val.push(list_elem_79);
+            let list_elem_85 = i_prot.read_string()?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8663,15 +9640,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_80 = i_prot.read_string()?;
+            let map_key_86 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_81: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_87: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_82 = i_prot.read_string()?;
-              map_val_81.push(list_elem_82);
+              let list_elem_88 = i_prot.read_string()?;
+              map_val_87.push(list_elem_88);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_80, map_val_81);
+            val.insert(map_key_86, map_val_87);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -8680,11 +9657,21 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_89 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
+        },
+        16 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_90 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
+          }
+          i_prot.read_list_end()?;
+          f_16 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -8701,6 +9688,7 @@ impl TSerializable for TClusterStatus {
       partial: f_5,
       queue_warnings: f_6,
       outbox: f_15,
+      problems: f_16,
     };
     Ok(ret)
   }
@@ -8767,6 +9755,15 @@ impl TSerializable for TClusterStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.problems {
+      o_prot.write_field_begin(&TFieldIdentifier::new("problems", TType::List, 16))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8782,6 +9779,7 @@ impl Default for TClusterStatus {
       partial: Some(false),
       queue_warnings: Some(BTreeMap::new()),
       outbox: Some(Vec::new()),
+      problems: Some(Vec::new()),
     }
   }
 }
@@ -8922,9 +9920,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_84 = i_prot.read_string()?;
-            let map_val_85 = i_prot.read_string()?;
-            val.insert(map_key_84, map_val_85);
+            let map_key_91 = i_prot.read_string()?;
+            let map_val_92 = i_prot.read_string()?;
+            val.insert(map_key_91, map_val_92);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -9123,8 +10121,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = i_prot.read_i16()?;
-            val.push(list_elem_86);
+            let list_elem_93 = i_prot.read_i16()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9372,8 +10370,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = i_prot.read_string()?;
-            val.push(list_elem_87);
+            let list_elem_94 = i_prot.read_string()?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9382,8 +10380,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = i_prot.read_bytes()?;
-            val.push(list_elem_88);
+            let list_elem_95 = i_prot.read_bytes()?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9392,9 +10390,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_89 = i_prot.read_string()?;
-            let map_val_90 = i_prot.read_string()?;
-            val.insert(map_key_89, map_val_90);
+            let map_key_96 = i_prot.read_string()?;
+            let map_val_97 = i_prot.read_string()?;
+            val.insert(map_key_96, map_val_97);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -9403,8 +10401,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_string()?;
-            val.push(list_elem_91);
+            let list_elem_98 = i_prot.read_string()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9766,6 +10764,102 @@ impl Default for TEndedWaits {
 }
 
 //
+// TInterrupted
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TInterrupted {
+  /// The messages that become dead letters. 0: they finished first.
+  pub messages: Option<i64>,
+  /// How many of them were running.
+  pub running: Option<i64>,
+  /// How many of them are not stored as dead letters yet. The brokers go on with those, also after a restart.
+  pub remaining: Option<i64>,
+}
+
+impl TInterrupted {
+  pub fn new<F1, F2, F3>(messages: F1, running: F2, remaining: F3) -> TInterrupted where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<i64>> {
+    TInterrupted {
+      messages: messages.into(),
+      running: running.into(),
+      remaining: remaining.into(),
+    }
+  }
+}
+
+impl TSerializable for TInterrupted {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TInterrupted> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TInterrupted {
+      messages: f_1,
+      running: f_2,
+      remaining: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TInterrupted");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.remaining {
+      o_prot.write_field_begin(&TFieldIdentifier::new("remaining", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TInterrupted {
+  fn default() -> Self {
+    TInterrupted{
+      messages: Some(0),
+      running: Some(0),
+      remaining: Some(0),
+    }
+  }
+}
+
+//
 // TKeptLetter
 //
 
@@ -9923,8 +11017,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_99 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9933,8 +11027,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10204,8 +11298,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_101 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -14202,8 +15296,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_102 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14496,8 +15590,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_103 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -14753,8 +15847,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14943,8 +16037,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_bytes()?;
-            val.push(list_elem_98);
+            let list_elem_105 = i_prot.read_bytes()?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15078,8 +16172,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = i_prot.read_bytes()?;
-            val.push(list_elem_99);
+            let list_elem_106 = i_prot.read_bytes()?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15159,8 +16253,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -16477,8 +17571,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_108 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16836,8 +17930,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_109 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -16917,8 +18011,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_110 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18013,8 +19107,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_111 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18170,8 +19264,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_112 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18320,6 +19414,14 @@ pub trait THQueueAdminServiceSyncClient {
   fn pause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
   /// Ends the pause of these topics, which no other method does.
   fn unpause_topics(&mut self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
+  /// Dead-letters an unfinished message, and cancels its handler if it is running. With dryRun nothing is changed.
+  fn interrupt_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID, dry_run: bool) -> thrift::Result<TInterrupted>;
+  /// Like skipKey, and cancels the handlers that are running the key's messages.
+  fn interrupt_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TInterrupted>;
+  /// Ends the wait of one message, but not a pause.
+  fn resume_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
+  /// Like listJobs, for one topic.
+  fn list_topic_jobs(&mut self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -19669,6 +20771,114 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn interrupt_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID, dry_run: bool) -> thrift::Result<TInterrupted> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceInterruptMessageArgs { queue_name, subscriber, partition_i_d, id, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("interruptMessage", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceInterruptMessageResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn interrupt_key(&mut self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TInterrupted> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceInterruptKeyArgs { queue_name, subscriber, key, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("interruptKey", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceInterruptKeyResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn resume_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceResumeMessageArgs { queue_name, subscriber, partition_i_d, id };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("resumeMessage", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceResumeMessageResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn list_topic_jobs(&mut self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceListTopicJobsArgs { queue_name, subscriber, topic, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listTopicJobs", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceListTopicJobsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -19776,6 +20986,14 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_pause_topics(&self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
   /// Ends the pause of these topics, which no other method does.
   fn handle_unpause_topics(&self, queue_name: Text, subscriber: Text, topics: Vec<Vec<u8>>) -> thrift::Result<()>;
+  /// Dead-letters an unfinished message, and cancels its handler if it is running. With dryRun nothing is changed.
+  fn handle_interrupt_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID, dry_run: bool) -> thrift::Result<TInterrupted>;
+  /// Like skipKey, and cancels the handlers that are running the key's messages.
+  fn handle_interrupt_key(&self, queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> thrift::Result<TInterrupted>;
+  /// Ends the wait of one message, but not a pause.
+  fn handle_resume_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TEndedWaits>;
+  /// Like listJobs, for one topic.
+  fn handle_list_topic_jobs(&self, queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> thrift::Result<TJobs>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -19934,6 +21152,18 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_unpause_topics(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_unpause_topics(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_interrupt_message(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_interrupt_message(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_interrupt_key(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_interrupt_key(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_resume_message(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_resume_message(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_topic_jobs(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_list_topic_jobs(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -22880,6 +24110,246 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_interrupt_message<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceInterruptMessageArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_interrupt_message(args.queue_name, args.subscriber, args.partition_i_d, args.id, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceInterruptMessageResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceInterruptMessageResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("interruptMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_interrupt_key<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceInterruptKeyArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_interrupt_key(args.queue_name, args.subscriber, args.key, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceInterruptKeyResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceInterruptKeyResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("interruptKey", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_resume_message<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceResumeMessageArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_resume_message(args.queue_name, args.subscriber, args.partition_i_d, args.id) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceResumeMessageResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceResumeMessageResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("resumeMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_list_topic_jobs<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceListTopicJobsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_topic_jobs(args.queue_name, args.subscriber, args.topic, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceListTopicJobsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceListTopicJobsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listTopicJobs", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -23033,6 +24503,18 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "unpauseTopics" => {
         self.process_unpause_topics(message_ident.sequence_number, i_prot, o_prot)
       },
+      "interruptMessage" => {
+        self.process_interrupt_message(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "interruptKey" => {
+        self.process_interrupt_key(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "resumeMessage" => {
+        self.process_resume_message(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "listTopicJobs" => {
+        self.process_list_topic_jobs(message_ident.sequence_number, i_prot, o_prot)
+      },
       method => {
         Err(
           thrift::Error::Application(
@@ -23138,8 +24620,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = i_prot.read_string()?;
-            val.push(list_elem_106);
+            let list_elem_113 = i_prot.read_string()?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23261,8 +24743,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_114 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24113,9 +25595,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_108 = i_prot.read_string()?;
-            let map_val_109 = i_prot.read_string()?;
-            val.insert(map_key_108, map_val_109);
+            let map_key_115 = i_prot.read_string()?;
+            let map_val_116 = i_prot.read_string()?;
+            val.insert(map_key_115, map_val_116);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -24487,8 +25969,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = i_prot.read_i16()?;
-            val.push(list_elem_110);
+            let list_elem_117 = i_prot.read_i16()?;
+            val.push(list_elem_117);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -24628,8 +26110,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_118);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24785,8 +26267,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_119 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -25154,8 +26636,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_113);
+            let list_elem_120 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26017,8 +27499,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_121 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26378,8 +27860,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_115 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_115);
+            let list_elem_122 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26639,8 +28121,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_116 = i_prot.read_string()?;
-            val.push(list_elem_116);
+            let list_elem_123 = i_prot.read_string()?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27260,8 +28742,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = i_prot.read_i16()?;
-            val.push(list_elem_117);
+            let list_elem_124 = i_prot.read_i16()?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -27729,8 +29211,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_125 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -28064,8 +29546,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_126 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -28150,8 +29632,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -29089,8 +30571,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = i_prot.read_i16()?;
-            val.push(list_elem_121);
+            let list_elem_128 = i_prot.read_i16()?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -29418,8 +30900,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = i_prot.read_bytes()?;
-            val.push(list_elem_122);
+            let list_elem_129 = i_prot.read_bytes()?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -29554,8 +31036,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = i_prot.read_bytes()?;
-            val.push(list_elem_123);
+            let list_elem_130 = i_prot.read_bytes()?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -29644,6 +31126,649 @@ impl HQueueAdminServiceUnpauseTopicsResult {
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceUnpauseTopicsResult");
     o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceInterruptMessageArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceInterruptMessageArgs {
+  queue_name: Text,
+  subscriber: Text,
+  partition_i_d: i16,
+  id: TMessageID,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceInterruptMessageArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceInterruptMessageArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i16> = None;
+    let mut f_4: Option<TMessageID> = None;
+    let mut f_5: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceInterruptMessageArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptMessageArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptMessageArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptMessageArgs.id", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptMessageArgs.dry_run", &f_5)?;
+    let ret = HQueueAdminServiceInterruptMessageArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      id: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("interruptMessage_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::Struct, 4))?;
+    self.id.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 5))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceInterruptMessageResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceInterruptMessageResult {
+  result_value: Option<TInterrupted>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceInterruptMessageResult {
+  fn ok_or(self) -> thrift::Result<TInterrupted> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceInterruptMessage"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceInterruptMessageResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TInterrupted> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TInterrupted::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceInterruptMessageResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceInterruptMessageResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceInterruptKeyArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceInterruptKeyArgs {
+  queue_name: Text,
+  subscriber: Text,
+  key: Text,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceInterruptKeyArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceInterruptKeyArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bool()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceInterruptKeyArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptKeyArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptKeyArgs.key", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceInterruptKeyArgs.dry_run", &f_4)?;
+    let ret = HQueueAdminServiceInterruptKeyArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      key: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("interruptKey_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+    o_prot.write_bytes(&self.key)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 4))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceInterruptKeyResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceInterruptKeyResult {
+  result_value: Option<TInterrupted>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceInterruptKeyResult {
+  fn ok_or(self) -> thrift::Result<TInterrupted> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceInterruptKey"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceInterruptKeyResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TInterrupted> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TInterrupted::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceInterruptKeyResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceInterruptKeyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResumeMessageArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResumeMessageArgs {
+  queue_name: Text,
+  subscriber: Text,
+  partition_i_d: i16,
+  id: TMessageID,
+}
+
+impl HQueueAdminServiceResumeMessageArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeMessageArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i16> = None;
+    let mut f_4: Option<TMessageID> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceResumeMessageArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceResumeMessageArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceResumeMessageArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceResumeMessageArgs.id", &f_4)?;
+    let ret = HQueueAdminServiceResumeMessageArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      id: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("resumeMessage_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::Struct, 4))?;
+    self.id.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResumeMessageResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResumeMessageResult {
+  result_value: Option<TEndedWaits>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceResumeMessageResult {
+  fn ok_or(self) -> thrift::Result<TEndedWaits> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceResumeMessage"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeMessageResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TEndedWaits> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TEndedWaits::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceResumeMessageResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceResumeMessageResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListTopicJobsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListTopicJobsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  topic: Text,
+  limit: i32,
+}
+
+impl HQueueAdminServiceListTopicJobsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListTopicJobsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Text> = None;
+    let mut f_4: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.topic", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceListTopicJobsArgs.limit", &f_4)?;
+    let ret = HQueueAdminServiceListTopicJobsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      topic: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listTopicJobs_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 3))?;
+    o_prot.write_bytes(&self.topic)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 4))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListTopicJobsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListTopicJobsResult {
+  result_value: Option<TJobs>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceListTopicJobsResult {
+  fn ok_or(self) -> thrift::Result<TJobs> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceListTopicJobs"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListTopicJobsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobs> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobs::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceListTopicJobsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceListTopicJobsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     if let Some(ref fld_var) = self.error {
       o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
       fld_var.write_to_out_protocol(o_prot)?;
@@ -32075,8 +34200,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_124);
+            let list_elem_131 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -32313,8 +34438,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_125);
+            let list_elem_132 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32400,8 +34525,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = i_prot.read_i16()?;
-            val.push(list_elem_126);
+            let list_elem_133 = i_prot.read_i16()?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -32491,8 +34616,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = i_prot.read_i16()?;
-            val.push(list_elem_127);
+            let list_elem_134 = i_prot.read_i16()?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -32576,8 +34701,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_128);
+            let list_elem_135 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

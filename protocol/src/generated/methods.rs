@@ -85,6 +85,10 @@ methods! {
     ChangeSubscriber = "changeSubscriber" ChangeSubscriberArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: changes: TSubscriberChanges, 4: dry_run: bool) -> TSkippedMessages;
     PauseTopics = "pauseTopics" PauseTopicsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topics: Vec<Vec<u8>>) -> ();
     UnpauseTopics = "unpauseTopics" UnpauseTopicsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topics: Vec<Vec<u8>>) -> ();
+    InterruptMessage = "interruptMessage" InterruptMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: id: TMessageID, 5: dry_run: bool) -> TInterrupted;
+    InterruptKey = "interruptKey" InterruptKeyArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: key: Vec<u8>, 4: dry_run: bool) -> TInterrupted;
+    ResumeMessage = "resumeMessage" ResumeMessageArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: id: TMessageID) -> TEndedWaits;
+    ListTopicJobs = "listTopicJobs" ListTopicJobsArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: topic: Vec<u8>, 4: limit: i32) -> TJobs;
     AddDeadLetter = "addDeadLetter" AddDeadLetterArgs(1: queue_name: Vec<u8>, 2: letter: TMessage) -> ();
     Redeliver = "redeliver" RedeliverArgs(1: queue_name: Vec<u8>, 2: subscriber: Vec<u8>, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters" FindDeadLettersArgs(1: queue_name: Vec<u8>, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;

@@ -42,6 +42,7 @@ structs! {
     TSeekPreview,
     TSkippedMessages,
     TEndedWaits,
+    TInterrupted,
     TKeptLetter,
     TOffered,
 }

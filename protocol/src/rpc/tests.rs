@@ -55,6 +55,7 @@ samples! {
     TResent = TResent::new(true, false, None);
     TSkippedKey = TSkippedKey::new(1 << 40, 3);
     TOffered = TOffered::new(Vec::sample(), Vec::new(), "failed".to_owned(), None, true);
+    TInterrupted = TInterrupted::new(3, 2, 1);
     TEndedWaits = TEndedWaits::new(3, true);
     TSkippedMessages = TSkippedMessages::new(3, true, "warning".to_owned());
     TSeekPreview = TSeekPreview::new(3, 4, true);
@@ -277,6 +278,14 @@ same_bytes! {
         -> TSkippedMessages;
     ChangeSubscriber change_subscriber handle_change_subscriber
         ChangeSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges, dry_run: bool) -> TSkippedMessages;
+    InterruptMessage interrupt_message handle_interrupt_message
+        InterruptMessageArgs(queue_name: Text, subscriber: Text, partition: i16, id: TMessageID, dry_run: bool) -> TInterrupted;
+    InterruptKey interrupt_key handle_interrupt_key
+        InterruptKeyArgs(queue_name: Text, subscriber: Text, key: Text, dry_run: bool) -> TInterrupted;
+    ResumeMessage resume_message handle_resume_message
+        ResumeMessageArgs(queue_name: Text, subscriber: Text, partition: i16, id: TMessageID) -> TEndedWaits;
+    ListTopicJobs list_topic_jobs handle_list_topic_jobs
+        ListTopicJobsArgs(queue_name: Text, subscriber: Text, topic: Text, limit: i32) -> TJobs;
 }
 
 same_bytes! {

@@ -272,6 +272,7 @@ export const MESSAGE_STANDING_AHEAD = 10;
 export const MESSAGE_STANDING_WAIT_MS = 11;
 export const MESSAGE_STANDING_LETTER_ID = 12;
 export const MESSAGE_STANDING_CALLS = 13;
+export const MESSAGE_STANDING_REDACTED_TEXT = 14;
 
 // TExplanation
 export const EXPLANATION_QUEUE_NAME = 1;
@@ -324,6 +325,7 @@ export const JOB_DUE_MS = 8;
 export const JOB_REASON = 9;
 export const JOB_ERROR = 10;
 export const JOB_MESSAGES = 11;
+export const JOB_ARGUMENTS = 12;
 
 // TJobs
 export const JOBS_RUNNING = 1;
@@ -359,6 +361,53 @@ export const BLOCKED_PARTITION_ATTEMPTS = 3;
 export const BLOCKED_PARTITION_CAUSE = 4;
 export const BLOCKED_PARTITION_MESSAGES = 5;
 
+// TProblem
+export const PROBLEM_KIND = 1;
+export const PROBLEM_SEVERITY = 2;
+export const PROBLEM_TEXT = 3;
+export const PROBLEM_BROKER = 4;
+export const PROBLEM_QUEUE = 5;
+export const PROBLEM_SUBSCRIBER = 6;
+export const PROBLEM_TOPIC = 7;
+export const PROBLEM_ENDPOINT = 8;
+export const PROBLEM_PARTITION = 9;
+export const PROBLEM_MESSAGE_ID = 10;
+export const PROBLEM_SUMMARY = 11;
+export const PROBLEM_DETAIL = 12;
+export const PROBLEM_KEYS = 13;
+export const PROBLEM_BACKLOG = 14;
+export const PROBLEM_ERROR = 15;
+export const PROBLEM_ERROR_TIME = 16;
+export const PROBLEM_RESPONSE_BODY = 17;
+export const PROBLEM_AFFECTS_ALL_QUEUES = 18;
+
+// TWorkload
+export const WORKLOAD_READY = 1;
+export const WORKLOAD_RUNNING = 2;
+export const WORKLOAD_WAITING = 3;
+export const WORKLOAD_READY_SECONDS = 4;
+
+// TTaskStatus
+export const TASK_STATUS_TOPIC = 1;
+export const TASK_STATUS_FINISHED = 2;
+export const TASK_STATUS_FAILED = 3;
+export const TASK_STATUS_DEAD = 4;
+export const TASK_STATUS_RUN_MICROS = 5;
+export const TASK_STATUS_RECENT_FINISHED = 6;
+export const TASK_STATUS_RECENT_FAILED = 7;
+export const TASK_STATUS_LAST_ERROR = 8;
+export const TASK_STATUS_LAST_ERROR_TIME = 9;
+export const TASK_STATUS_LAST_ERROR_PARTITION = 10;
+export const TASK_STATUS_LAST_ERROR_ID = 11;
+export const TASK_STATUS_DEAD_LETTERS = 12;
+
+// TWorkerStatus
+export const WORKER_STATUS_NAME = 1;
+export const WORKER_STATUS_SLOTS = 2;
+export const WORKER_STATUS_RUNNING = 3;
+export const WORKER_STATUS_TASKS = 4;
+export const WORKER_STATUS_FULL_MS = 5;
+
 // TSubscriptionStatus
 export const SUBSCRIPTION_STATUS_NAME = 1;
 export const SUBSCRIPTION_STATUS_STATE = 2;
@@ -390,6 +439,10 @@ export const SUBSCRIPTION_STATUS_PARTITIONS = 32;
 export const SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
 export const SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
 export const SUBSCRIPTION_STATUS_PAUSED_TOPICS = 35;
+export const SUBSCRIPTION_STATUS_PROBLEMS = 36;
+export const SUBSCRIPTION_STATUS_WORKLOAD = 37;
+export const SUBSCRIPTION_STATUS_TASKS = 38;
+export const SUBSCRIPTION_STATUS_WORKERS = 39;
 
 // TPartitionStatus
 export const PARTITION_STATUS_PARTITION = 1;
@@ -412,6 +465,8 @@ export const QUEUE_STATUS_DELAYED_BYTES = 7;
 export const QUEUE_STATUS_DEAD_LETTERS = 8;
 export const QUEUE_STATUS_OLDEST_DEAD_LETTERS = 9;
 export const QUEUE_STATUS_SCHEDULES = 10;
+export const QUEUE_STATUS_PROBLEMS = 11;
+export const QUEUE_STATUS_OMITTED_PROBLEMS = 12;
 
 // TBrokerStatus
 export const BROKER_STATUS_NAME = 1;
@@ -434,6 +489,7 @@ export const QUEUE_SUMMARY_UNHEALTHY = 8;
 export const QUEUE_SUMMARY_DEAD_LETTERS = 9;
 export const QUEUE_SUMMARY_LAG_SECONDS = 10;
 export const QUEUE_SUMMARY_STATE = 11;
+export const QUEUE_SUMMARY_OMITTED_PROBLEMS = 12;
 
 // TOutboxBacklog
 export const OUTBOX_BACKLOG_DATABASE = 1;
@@ -452,6 +508,7 @@ export const CLUSTER_STATUS_WARNINGS = 4;
 export const CLUSTER_STATUS_PARTIAL = 5;
 export const CLUSTER_STATUS_QUEUE_WARNINGS = 6;
 export const CLUSTER_STATUS_OUTBOX = 15;
+export const CLUSTER_STATUS_PROBLEMS = 16;
 
 // TBackup
 export const BACKUP_ID = 1;
@@ -501,6 +558,11 @@ export const SKIPPED_MESSAGES_WARNING = 3;
 // TEndedWaits
 export const ENDED_WAITS_WAITS = 1;
 export const ENDED_WAITS_EXACT = 2;
+
+// TInterrupted
+export const INTERRUPTED_MESSAGES = 1;
+export const INTERRUPTED_RUNNING = 2;
+export const INTERRUPTED_REMAINING = 3;
 
 // TKeptLetter
 export const KEPT_LETTER_SUBSCRIBER = 1;
@@ -843,6 +905,31 @@ export const PAUSE_TOPICS_ARGS_TOPICS = 3;
 export const UNPAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
 export const UNPAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
 export const UNPAUSE_TOPICS_ARGS_TOPICS = 3;
+
+// The arguments of interruptMessage
+export const INTERRUPT_MESSAGE_ARGS_QUEUE_NAME = 1;
+export const INTERRUPT_MESSAGE_ARGS_SUBSCRIBER = 2;
+export const INTERRUPT_MESSAGE_ARGS_PARTITION_ID = 3;
+export const INTERRUPT_MESSAGE_ARGS_ID = 4;
+export const INTERRUPT_MESSAGE_ARGS_DRY_RUN = 5;
+
+// The arguments of interruptKey
+export const INTERRUPT_KEY_ARGS_QUEUE_NAME = 1;
+export const INTERRUPT_KEY_ARGS_SUBSCRIBER = 2;
+export const INTERRUPT_KEY_ARGS_KEY = 3;
+export const INTERRUPT_KEY_ARGS_DRY_RUN = 4;
+
+// The arguments of resumeMessage
+export const RESUME_MESSAGE_ARGS_QUEUE_NAME = 1;
+export const RESUME_MESSAGE_ARGS_SUBSCRIBER = 2;
+export const RESUME_MESSAGE_ARGS_PARTITION_ID = 3;
+export const RESUME_MESSAGE_ARGS_ID = 4;
+
+// The arguments of listTopicJobs
+export const LIST_TOPIC_JOBS_ARGS_QUEUE_NAME = 1;
+export const LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
+export const LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
+export const LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
 
 // The arguments of addDeadLetter
 export const ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;

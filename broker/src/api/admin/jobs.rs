@@ -112,5 +112,6 @@ fn to_wire(job: Job) -> TJob {
         reason: reason.map(str::to_owned),
         error: job.error,
         messages: Some(to_i64(job.messages)),
+        arguments: None,
     }
 }

@@ -102,6 +102,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
             all.sort_by_key(|c| c.partition);
             Some(all)
         },
+        problems: None,
         warnings: union(a.warnings, b.warnings),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
         keys: Some(keys::merge(a.keys.into_iter().chain(b.keys).flatten())),
@@ -112,6 +113,9 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         addresses: a.addresses.or(b.addresses),
         partitions: a.partitions.or(b.partitions),
         paused_topics: a.paused_topics.or(b.paused_topics),
+        workload: None,
+        tasks: None,
+        workers: None,
     }
 }
 

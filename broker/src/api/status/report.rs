@@ -167,6 +167,8 @@ impl Status {
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
             warnings: Some(warnings),
+            problems: None,
+            omitted_problems: None,
             delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),
             schedules: delayed.as_ref().map(|delayed| to_i64(delayed.schedules)),
             delayed_bytes: delayed.map(|delayed| to_i64(delayed.bytes)),
@@ -247,6 +249,7 @@ impl Status {
             warnings: Some(warnings.all),
             queue_warnings: Some(warnings.by_queue),
             partial: None,
+            problems: None,
         })
     }
 

@@ -98,6 +98,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         checkpoints: Some(checkpoints),
         warnings: Some(status.warnings()),
         blocked_keys: Some(status.blocked_keys()),
+        problems: None,
         keys: None,
         blocked_partitions: None,
         connections: status.connections().try_into().ok(),
@@ -106,6 +107,9 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         addresses: Some(record.addresses),
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
+        workload: None,
+        tasks: None,
+        workers: None,
     }
 }
 

@@ -45,6 +45,7 @@ pub async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, probe: 
         delivered_messages: Some(to_i64(delivered)),
         dead_letters: Some(dead_letters(registry, &queue.wire_name())),
         unhealthy: Some(unhealthy),
+        omitted_problems: None,
     }
 }
 

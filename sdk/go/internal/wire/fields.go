@@ -323,19 +323,20 @@ const (
 
 // TMessageStanding
 const (
-	MessageStandingSubscriber = 1
-	MessageStandingState      = 2
-	MessageStandingReason     = 3
-	MessageStandingText       = 4
-	MessageStandingTime       = 5
-	MessageStandingEndpoint   = 6
-	MessageStandingAttempts   = 7
-	MessageStandingLastError  = 8
-	MessageStandingBehind     = 9
-	MessageStandingAhead      = 10
-	MessageStandingWaitMs     = 11
-	MessageStandingLetterID   = 12
-	MessageStandingCalls      = 13
+	MessageStandingSubscriber   = 1
+	MessageStandingState        = 2
+	MessageStandingReason       = 3
+	MessageStandingText         = 4
+	MessageStandingTime         = 5
+	MessageStandingEndpoint     = 6
+	MessageStandingAttempts     = 7
+	MessageStandingLastError    = 8
+	MessageStandingBehind       = 9
+	MessageStandingAhead        = 10
+	MessageStandingWaitMs       = 11
+	MessageStandingLetterID     = 12
+	MessageStandingCalls        = 13
+	MessageStandingRedactedText = 14
 )
 
 // TExplanation
@@ -398,6 +399,7 @@ const (
 	JobReason    = 9
 	JobError     = 10
 	JobMessages  = 11
+	JobArguments = 12
 )
 
 // TJobs
@@ -446,6 +448,61 @@ const (
 	BlockedPartitionMessages  = 5
 )
 
+// TProblem
+const (
+	ProblemKind             = 1
+	ProblemSeverity         = 2
+	ProblemText             = 3
+	ProblemBroker           = 4
+	ProblemQueue            = 5
+	ProblemSubscriber       = 6
+	ProblemTopic            = 7
+	ProblemEndpoint         = 8
+	ProblemPartition        = 9
+	ProblemMessageID        = 10
+	ProblemSummary          = 11
+	ProblemDetail           = 12
+	ProblemKeys             = 13
+	ProblemBacklog          = 14
+	ProblemError            = 15
+	ProblemErrorTime        = 16
+	ProblemResponseBody     = 17
+	ProblemAffectsAllQueues = 18
+)
+
+// TWorkload
+const (
+	WorkloadReady        = 1
+	WorkloadRunning      = 2
+	WorkloadWaiting      = 3
+	WorkloadReadySeconds = 4
+)
+
+// TTaskStatus
+const (
+	TaskStatusTopic              = 1
+	TaskStatusFinished           = 2
+	TaskStatusFailed             = 3
+	TaskStatusDead               = 4
+	TaskStatusRunMicros          = 5
+	TaskStatusRecentFinished     = 6
+	TaskStatusRecentFailed       = 7
+	TaskStatusLastError          = 8
+	TaskStatusLastErrorTime      = 9
+	TaskStatusLastErrorPartition = 10
+	TaskStatusLastErrorID        = 11
+	TaskStatusDeadLetters        = 12
+)
+
+// TWorkerStatus
+const (
+	WorkerStatusName    = 1
+	WorkerStatusSlots   = 2
+	WorkerStatusRunning = 3
+	WorkerStatusTasks   = 4
+	WorkerStatusFullMs  = 5
+)
+
 // TSubscriptionStatus
 const (
 	SubscriptionStatusName              = 1
@@ -478,6 +535,10 @@ const (
 	SubscriptionStatusTotalExpired      = 33
 	SubscriptionStatusTotalSkipped      = 34
 	SubscriptionStatusPausedTopics      = 35
+	SubscriptionStatusProblems          = 36
+	SubscriptionStatusWorkload          = 37
+	SubscriptionStatusTasks             = 38
+	SubscriptionStatusWorkers           = 39
 )
 
 // TPartitionStatus
@@ -504,6 +565,8 @@ const (
 	QueueStatusDeadLetters       = 8
 	QueueStatusOldestDeadLetters = 9
 	QueueStatusSchedules         = 10
+	QueueStatusProblems          = 11
+	QueueStatusOmittedProblems   = 12
 )
 
 // TBrokerStatus
@@ -530,6 +593,7 @@ const (
 	QueueSummaryDeadLetters       = 9
 	QueueSummaryLagSeconds        = 10
 	QueueSummaryState             = 11
+	QueueSummaryOmittedProblems   = 12
 )
 
 // TOutboxBacklog
@@ -552,6 +616,7 @@ const (
 	ClusterStatusPartial       = 5
 	ClusterStatusQueueWarnings = 6
 	ClusterStatusOutbox        = 15
+	ClusterStatusProblems      = 16
 )
 
 // TBackup
@@ -619,6 +684,13 @@ const (
 const (
 	EndedWaitsWaits = 1
 	EndedWaitsExact = 2
+)
+
+// TInterrupted
+const (
+	InterruptedMessages  = 1
+	InterruptedRunning   = 2
+	InterruptedRemaining = 3
 )
 
 // TKeptLetter
@@ -1115,6 +1187,39 @@ const (
 	UnpauseTopicsArgsQueueName  = 1
 	UnpauseTopicsArgsSubscriber = 2
 	UnpauseTopicsArgsTopics     = 3
+)
+
+// The arguments of interruptMessage
+const (
+	InterruptMessageArgsQueueName   = 1
+	InterruptMessageArgsSubscriber  = 2
+	InterruptMessageArgsPartitionID = 3
+	InterruptMessageArgsID          = 4
+	InterruptMessageArgsDryRun      = 5
+)
+
+// The arguments of interruptKey
+const (
+	InterruptKeyArgsQueueName  = 1
+	InterruptKeyArgsSubscriber = 2
+	InterruptKeyArgsKey        = 3
+	InterruptKeyArgsDryRun     = 4
+)
+
+// The arguments of resumeMessage
+const (
+	ResumeMessageArgsQueueName   = 1
+	ResumeMessageArgsSubscriber  = 2
+	ResumeMessageArgsPartitionID = 3
+	ResumeMessageArgsID          = 4
+)
+
+// The arguments of listTopicJobs
+const (
+	ListTopicJobsArgsQueueName  = 1
+	ListTopicJobsArgsSubscriber = 2
+	ListTopicJobsArgsTopic      = 3
+	ListTopicJobsArgsLimit      = 4
 )
 
 // The arguments of addDeadLetter

@@ -276,6 +276,7 @@ final class FieldIds {
   static final int MESSAGE_STANDING_WAIT_MS = 11;
   static final int MESSAGE_STANDING_LETTER_ID = 12;
   static final int MESSAGE_STANDING_CALLS = 13;
+  static final int MESSAGE_STANDING_REDACTED_TEXT = 14;
 
   // TExplanation
   static final int EXPLANATION_QUEUE_NAME = 1;
@@ -328,6 +329,7 @@ final class FieldIds {
   static final int JOB_REASON = 9;
   static final int JOB_ERROR = 10;
   static final int JOB_MESSAGES = 11;
+  static final int JOB_ARGUMENTS = 12;
 
   // TJobs
   static final int JOBS_RUNNING = 1;
@@ -363,6 +365,53 @@ final class FieldIds {
   static final int BLOCKED_PARTITION_CAUSE = 4;
   static final int BLOCKED_PARTITION_MESSAGES = 5;
 
+  // TProblem
+  static final int PROBLEM_KIND = 1;
+  static final int PROBLEM_SEVERITY = 2;
+  static final int PROBLEM_TEXT = 3;
+  static final int PROBLEM_BROKER = 4;
+  static final int PROBLEM_QUEUE = 5;
+  static final int PROBLEM_SUBSCRIBER = 6;
+  static final int PROBLEM_TOPIC = 7;
+  static final int PROBLEM_ENDPOINT = 8;
+  static final int PROBLEM_PARTITION = 9;
+  static final int PROBLEM_MESSAGE_ID = 10;
+  static final int PROBLEM_SUMMARY = 11;
+  static final int PROBLEM_DETAIL = 12;
+  static final int PROBLEM_KEYS = 13;
+  static final int PROBLEM_BACKLOG = 14;
+  static final int PROBLEM_ERROR = 15;
+  static final int PROBLEM_ERROR_TIME = 16;
+  static final int PROBLEM_RESPONSE_BODY = 17;
+  static final int PROBLEM_AFFECTS_ALL_QUEUES = 18;
+
+  // TWorkload
+  static final int WORKLOAD_READY = 1;
+  static final int WORKLOAD_RUNNING = 2;
+  static final int WORKLOAD_WAITING = 3;
+  static final int WORKLOAD_READY_SECONDS = 4;
+
+  // TTaskStatus
+  static final int TASK_STATUS_TOPIC = 1;
+  static final int TASK_STATUS_FINISHED = 2;
+  static final int TASK_STATUS_FAILED = 3;
+  static final int TASK_STATUS_DEAD = 4;
+  static final int TASK_STATUS_RUN_MICROS = 5;
+  static final int TASK_STATUS_RECENT_FINISHED = 6;
+  static final int TASK_STATUS_RECENT_FAILED = 7;
+  static final int TASK_STATUS_LAST_ERROR = 8;
+  static final int TASK_STATUS_LAST_ERROR_TIME = 9;
+  static final int TASK_STATUS_LAST_ERROR_PARTITION = 10;
+  static final int TASK_STATUS_LAST_ERROR_ID = 11;
+  static final int TASK_STATUS_DEAD_LETTERS = 12;
+
+  // TWorkerStatus
+  static final int WORKER_STATUS_NAME = 1;
+  static final int WORKER_STATUS_SLOTS = 2;
+  static final int WORKER_STATUS_RUNNING = 3;
+  static final int WORKER_STATUS_TASKS = 4;
+  static final int WORKER_STATUS_FULL_MS = 5;
+
   // TSubscriptionStatus
   static final int SUBSCRIPTION_STATUS_NAME = 1;
   static final int SUBSCRIPTION_STATUS_STATE = 2;
@@ -394,6 +443,10 @@ final class FieldIds {
   static final int SUBSCRIPTION_STATUS_TOTAL_EXPIRED = 33;
   static final int SUBSCRIPTION_STATUS_TOTAL_SKIPPED = 34;
   static final int SUBSCRIPTION_STATUS_PAUSED_TOPICS = 35;
+  static final int SUBSCRIPTION_STATUS_PROBLEMS = 36;
+  static final int SUBSCRIPTION_STATUS_WORKLOAD = 37;
+  static final int SUBSCRIPTION_STATUS_TASKS = 38;
+  static final int SUBSCRIPTION_STATUS_WORKERS = 39;
 
   // TPartitionStatus
   static final int PARTITION_STATUS_PARTITION = 1;
@@ -416,6 +469,8 @@ final class FieldIds {
   static final int QUEUE_STATUS_DEAD_LETTERS = 8;
   static final int QUEUE_STATUS_OLDEST_DEAD_LETTERS = 9;
   static final int QUEUE_STATUS_SCHEDULES = 10;
+  static final int QUEUE_STATUS_PROBLEMS = 11;
+  static final int QUEUE_STATUS_OMITTED_PROBLEMS = 12;
 
   // TBrokerStatus
   static final int BROKER_STATUS_NAME = 1;
@@ -438,6 +493,7 @@ final class FieldIds {
   static final int QUEUE_SUMMARY_DEAD_LETTERS = 9;
   static final int QUEUE_SUMMARY_LAG_SECONDS = 10;
   static final int QUEUE_SUMMARY_STATE = 11;
+  static final int QUEUE_SUMMARY_OMITTED_PROBLEMS = 12;
 
   // TOutboxBacklog
   static final int OUTBOX_BACKLOG_DATABASE = 1;
@@ -456,6 +512,7 @@ final class FieldIds {
   static final int CLUSTER_STATUS_PARTIAL = 5;
   static final int CLUSTER_STATUS_QUEUE_WARNINGS = 6;
   static final int CLUSTER_STATUS_OUTBOX = 15;
+  static final int CLUSTER_STATUS_PROBLEMS = 16;
 
   // TBackup
   static final int BACKUP_ID = 1;
@@ -505,6 +562,11 @@ final class FieldIds {
   // TEndedWaits
   static final int ENDED_WAITS_WAITS = 1;
   static final int ENDED_WAITS_EXACT = 2;
+
+  // TInterrupted
+  static final int INTERRUPTED_MESSAGES = 1;
+  static final int INTERRUPTED_RUNNING = 2;
+  static final int INTERRUPTED_REMAINING = 3;
 
   // TKeptLetter
   static final int KEPT_LETTER_SUBSCRIBER = 1;
@@ -847,6 +909,31 @@ final class FieldIds {
   static final int UNPAUSE_TOPICS_ARGS_QUEUE_NAME = 1;
   static final int UNPAUSE_TOPICS_ARGS_SUBSCRIBER = 2;
   static final int UNPAUSE_TOPICS_ARGS_TOPICS = 3;
+
+  // The arguments of interruptMessage
+  static final int INTERRUPT_MESSAGE_ARGS_QUEUE_NAME = 1;
+  static final int INTERRUPT_MESSAGE_ARGS_SUBSCRIBER = 2;
+  static final int INTERRUPT_MESSAGE_ARGS_PARTITION_ID = 3;
+  static final int INTERRUPT_MESSAGE_ARGS_ID = 4;
+  static final int INTERRUPT_MESSAGE_ARGS_DRY_RUN = 5;
+
+  // The arguments of interruptKey
+  static final int INTERRUPT_KEY_ARGS_QUEUE_NAME = 1;
+  static final int INTERRUPT_KEY_ARGS_SUBSCRIBER = 2;
+  static final int INTERRUPT_KEY_ARGS_KEY = 3;
+  static final int INTERRUPT_KEY_ARGS_DRY_RUN = 4;
+
+  // The arguments of resumeMessage
+  static final int RESUME_MESSAGE_ARGS_QUEUE_NAME = 1;
+  static final int RESUME_MESSAGE_ARGS_SUBSCRIBER = 2;
+  static final int RESUME_MESSAGE_ARGS_PARTITION_ID = 3;
+  static final int RESUME_MESSAGE_ARGS_ID = 4;
+
+  // The arguments of listTopicJobs
+  static final int LIST_TOPIC_JOBS_ARGS_QUEUE_NAME = 1;
+  static final int LIST_TOPIC_JOBS_ARGS_SUBSCRIBER = 2;
+  static final int LIST_TOPIC_JOBS_ARGS_TOPIC = 3;
+  static final int LIST_TOPIC_JOBS_ARGS_LIMIT = 4;
 
   // The arguments of addDeadLetter
   static final int ADD_DEAD_LETTER_ARGS_QUEUE_NAME = 1;
