@@ -634,7 +634,9 @@ struct TQueueSpec {
   /** How long an idempotency key is remembered, in milliseconds. Absent: 2 minutes. */
   9: optional i64 dedupWindowMs,
   /** How messages are stored: none or zstd. Absent: none, unless the configuration has hbase.hqueue.compression. */
-  10: optional string compression
+  10: optional string compression,
+  /** jobs: a task layer creates it, so it is a problem if it has messages and no subscriber. Other values are ignored. */
+  11: optional string purpose
 }
 
 struct TQueueDescription {

@@ -23,6 +23,7 @@ mod outbox;
 mod partition;
 mod peer;
 mod placement;
+mod problem;
 mod reconcile;
 mod refusal;
 #[cfg(test)]
@@ -49,6 +50,8 @@ pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
     ProcessOptions, SMALLEST_TAIL_CACHE, Store, memory_limit,
 };
+#[doc(hidden)]
+pub use problem::older as older_brokers;
 pub use startup::Broker;
 pub use startup::StartError;
 pub use subscription::{NotForwarded, WebhookForwarder};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TOutboxBacklog, TQueueSummary};
 use serde::{Deserialize, Serialize};
 
+use crate::problem::StatusProblem;
 use crate::subscriber::Subscription;
 use crate::text::{list, name};
 
@@ -24,11 +25,24 @@ pub struct ClusterStatus {
     /// The queues that have waiting or failed rows in an outbox.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outbox: Vec<OutboxBacklog>,
+    /// The worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<StatusProblem>,
+    /// At least this many more were left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_problems: Option<i64>,
+}
+
+fn omitted_problems(status: &TClusterStatus) -> Option<i64> {
+    let count = status.queues.iter().flatten().filter_map(|queue| queue.omitted_problems).sum();
+    (count > 0).then_some(count)
 }
 
 impl From<TClusterStatus> for ClusterStatus {
     fn from(status: TClusterStatus) -> Self {
         Self {
+            omitted_problems: omitted_problems(&status),
+            problems: list(status.problems),
             brokers: list(status.brokers),
             queues: list(status.queues),
             trouble: status.trouble,
@@ -143,17 +157,33 @@ pub struct Overview {
     /// The queues that have waiting or failed rows in an outbox.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outbox: Vec<OutboxBacklog>,
+    /// The worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<StatusProblem>,
+    /// At least this many more were left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_problems: Option<i64>,
 }
 
 impl Overview {
     pub fn new(status: TClusterStatus, time_ms: i64) -> Self {
+        let omitted_problems = omitted_problems(&status);
         let mut queues: Vec<QueueOverview> = list(status.queues);
         queues.retain(|QueueOverview { summary, .. }| {
             !summary.name.ends_with(".dlq") || summary.offline > 0 || summary.subscriptions > 0
         });
         let warnings = status.trouble.into_iter().chain(status.warnings.unwrap_or_default()).collect();
         let partial = status.partial.filter(|partial| *partial);
-        Self { time_ms, brokers: list(status.brokers), warnings, partial, queues, outbox: list(status.outbox) }
+        Self {
+            time_ms,
+            brokers: list(status.brokers),
+            warnings,
+            partial,
+            queues,
+            outbox: list(status.outbox),
+            problems: list(status.problems),
+            omitted_problems,
+        }
     }
 }
 

@@ -13,7 +13,9 @@ mod new_message;
 mod obstacles;
 mod options;
 mod patch;
+mod problem;
 mod queue;
+mod ranges;
 mod subscriber;
 mod text;
 
@@ -24,6 +26,8 @@ pub use self::job::Jobs;
 pub use self::message::*;
 pub use self::new_message::*;
 pub use self::queue::*;
+#[doc(hidden)]
+pub use self::ranges::partitions as partition_ranges;
 pub use self::subscriber::*;
 pub use self::text::{escaped, rfc3339};
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options;
 use crate::patch::not_null;
+use crate::problem::StatusProblem;
 use crate::subscriber::Subscription;
 use crate::text::{list, name, rfc3339};
 
@@ -106,6 +107,12 @@ pub struct QueueStatus {
     /// Present if the request has a `limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     totals: Option<SubscriberTotals>,
+    /// The worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<StatusProblem>,
+    /// At least this many more were left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_problems: Option<i64>,
 }
 
 /// The sums over all subscribers of a list, including those that a `limit` has left out.
@@ -148,6 +155,8 @@ impl From<TQueueStatus> for QueueStatus {
             delayed_bytes: queue.delayed_bytes.filter(|bytes| *bytes > 0),
             schedules: queue.schedules.filter(|count| *count > 0),
             totals: None,
+            problems: list(queue.problems),
+            omitted_problems: queue.omitted_problems.filter(|count| *count > 0),
         }
     }
 }
@@ -249,6 +258,7 @@ impl From<NewQueue> for TQueueSpec {
             keep_unread: queue.keep_unread,
             compression: queue.compression,
             adopt: queue.adopt,
+            purpose: None,
             dedup_window_ms: queue.dedup_window_ms.or(queue.dedup_window),
         }
     }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::obstacles::{BlockedPartition, KeyStatus};
 use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
+use crate::problem::StatusProblem;
 use crate::text::{escaped, list, name};
 
 #[derive(Debug, Serialize)]
@@ -75,6 +76,9 @@ pub struct Subscription {
     keys: Vec<KeyStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The worst first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<StatusProblem>,
 }
 
 impl From<TSubscriptionStatus> for Subscription {
@@ -107,6 +111,7 @@ impl From<TSubscriptionStatus> for Subscription {
             blocked_partitions: list(status.blocked_partitions),
             keys: list(status.keys),
             warnings: status.warnings.unwrap_or_default(),
+            problems: list(status.problems),
         }
     }
 }

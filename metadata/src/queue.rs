@@ -27,6 +27,9 @@ const CHANGE_MARGIN_MS: i64 = 30_000;
 const CONFIGURATION_PREFIX: &str = "hbase.";
 /// The configuration key of [`Compression`]. It lacks the prefix, so no user of any release can have set it.
 const COMPRESSION_KEY: &str = "compression";
+/// The configuration key that marks a queue of jobs. It lacks the prefix for the same reason.
+const PURPOSE_KEY: &str = "purpose";
+const JOBS: &str = "jobs";
 const OUR_PREFIX: &str = "hbase.hqueue.";
 
 /// Whether a queue accepts puts and delivers messages.
@@ -185,7 +188,15 @@ impl QueueRecord {
             former_partitions: Vec::new(),
         };
         record.change_compression(spec.compression.as_deref())?;
+        if spec.purpose.as_deref() == Some(JOBS) {
+            record.configuration.insert(PURPOSE_KEY.to_owned(), JOBS.to_owned());
+        }
         Ok((name, record))
+    }
+
+    /// Whether a task layer has created the queue.
+    pub fn is_for_jobs(&self) -> bool {
+        self.configuration.get(PURPOSE_KEY).is_some_and(|purpose| purpose == JOBS)
     }
 
     pub fn compression(&self) -> Compression {
@@ -211,6 +222,7 @@ impl QueueRecord {
     pub fn attributes(&self) -> BTreeMap<String, String> {
         let mut attributes = self.configuration.clone();
         attributes.remove(COMPRESSION_KEY);
+        attributes.remove(PURPOSE_KEY);
         attributes
     }
 

@@ -13,6 +13,13 @@ import (
 
 func init() {
 	bridge.StoreJobs = storeJobs
+	bridge.EnsureJobQueue = ensureJobQueue
+}
+
+// ensureJobQueue marks a new queue, so that the broker reports it while it has no subscriber.
+func ensureJobQueue(ctx context.Context, client *Client, name string, options QueueOptions) error {
+	_, err := client.ensureQueue(ctx, name, options, "jobs")
+	return err
 }
 
 // storeJobs stores valid puts without names for package tasks, and returns a receipt or an error for each. It retries until the context

@@ -11,6 +11,7 @@ use hqueue_tests::delayed::{now_ms, put_at};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::holdups::{Baseline, parts};
 use hqueue_tests::message::to_put;
+use hqueue_tests::problems::assert_agreement;
 use hqueue_tests::silent::{HangsUp, NeverReads};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, Setup, wait};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -32,7 +33,7 @@ const HOLDING: [(&str, &str); 11] = [
     ("subscription", "A subscriber has no consumer"),
 ];
 /// The modules that keep no message beyond a call, whose failure they report to the caller.
-const PASSING: &str = "descriptors explain gateway http lib migrate no_postgres options origin placement refusal simulation startup \
+const PASSING: &str = "descriptors explain gateway http lib migrate no_postgres options origin placement problem refusal simulation startup \
                        tasks tests time trace webhook wire";
 
 fn read(path: &str) -> String {
@@ -44,16 +45,18 @@ fn every_module_of_the_broker_is_classified() {
     let stem = |entry: fs::DirEntry| entry.path().file_stem().unwrap().to_str().unwrap().to_owned();
     let modules: BTreeSet<String> = fs::read_dir(format!("{ROOT}/broker/src")).unwrap().flatten().map(stem).collect();
     let classified = HOLDING.iter().map(|(module, _)| *module).chain(PASSING.split(' ')).map(str::to_owned).collect();
-    assert_eq!(modules, classified, "if messages can wait in a new module, give it a `Cause` and a row in docs/alerts.md");
+    assert_eq!(
+        modules, classified,
+        "if messages can wait in a new module, give it a kind of problem and a row in docs/alerts.md"
+    );
     for (module, name) in HOLDING {
         assert!(parts().iter().any(|part| part.name == name), "{module}: {name:?} is not in docs/alerts.md");
     }
 }
 
-/// The compiler sees to it that every state of a subscription has a cause.
 #[test]
 fn every_cause_is_a_documented_part() {
-    let source = read("broker/src/api/status/holdups/cause.rs");
+    let source = read("broker/src/problem/released.rs");
     let causes: BTreeSet<&str> = source.split("=> \"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     let documented =
         parts().into_iter().filter_map(|part| part.metric.strip_prefix("hqueue_held_back{cause=\"")?.strip_suffix("\"}"));
@@ -240,5 +243,6 @@ fn out_of_memory(broker: &mut Broker, check: &dyn Fn(&Broker)) {
     for (n, endpoint) in endpoints.iter().enumerate() {
         broker.subscribe("q", &format!("s{n}"), &endpoint.address(), &[("batch-bytes", "15MB"), ("call-timeout", "10m")]);
     }
+    assert_agreement(broker, "memory", "");
     check(broker);
 }

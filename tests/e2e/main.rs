@@ -63,6 +63,7 @@ mod parallel_keys;
 mod pause_and_seek;
 mod paused_topics;
 mod positions;
+mod problems;
 mod publish;
 mod publish_many;
 mod pull;

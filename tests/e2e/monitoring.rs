@@ -31,7 +31,7 @@ fn a_failed_log_is_visible_until_it_recovers() {
     let (code, body) = readyz(&broker);
     assert!(code == 503 && body.contains("queue q rejects puts"), "{code} {body}");
     assert_eq!((metric("hqueue_log_failed"), http_get(broker.http_port(), "/healthz").0), (1.0, 200));
-    assert!(broker.run(&["status", "q"]).text().contains("in trouble:\n  partition 0"));
+    assert!(broker.run(&["status", "q"]).text().contains("\n  partition 0: online"));
 
     // A broker that is out of service gets no puts, so it must recover without one.
     limit_file_size(&broker, None);

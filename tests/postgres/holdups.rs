@@ -3,6 +3,7 @@
 use hqueue_tests::cluster::SHORT;
 use hqueue_tests::holdups::Baseline;
 use hqueue_tests::postgres::Postgres;
+use hqueue_tests::problems::assert_agreement;
 use hqueue_tests::{Broker, run};
 
 use crate::cluster::start;
@@ -38,6 +39,7 @@ fn an_outbox_shows_all_four_signals() {
     server.sql("SELECT hqueue_outbox.put('missing', 't', 'v'), hqueue_outbox.put('q', 't', repeat('v', 200001))");
     baseline.assert_signals(&broker, "Rows wait in an outbox");
     baseline.assert_signals(&broker, "An outbox has failed rows");
+    assert_agreement(&broker, "outbox", "q");
     baseline.assert_signals(&Broker::with_flags(&flags), "An outbox belongs to another cluster");
     server.stop();
     baseline.assert_signals(&broker, "An outbox cannot be relayed");

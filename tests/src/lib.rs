@@ -38,6 +38,7 @@ pub mod order;
 pub mod parallel_key;
 mod port;
 pub mod postgres;
+pub mod problems;
 pub mod raw;
 pub mod rising;
 pub mod schedules;

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use hqueue_metadata::MetadataStore;
+use hqueue_protocol::generated::TProblem;
 use hqueue_storage::admin::StoreAdmin;
+use parking_lot::Mutex;
 
 use super::access::AccessControl;
 use super::outbox_report::OutboxReports;
@@ -34,6 +36,8 @@ pub struct Context {
     pub store: Arc<dyn StoreAdmin>,
     pub memory: Ledger,
     pub outboxes: Arc<OutboxReports>,
+    /// The problems that the latest inspection of the store has found. It is too slow to repeat for every scrape.
+    pub inspected: Mutex<Vec<TProblem>>,
     pub checkpoints: Arc<CheckpointUpdater>,
     /// The broker was started with `--hold-delivery`.
     pub hold_delivery: bool,

@@ -63,7 +63,7 @@ use self::produce::stalled::StalledPuts;
 use self::status::figures::Figures;
 pub use self::status::figures::INTERVAL_MS;
 use self::status::greeter::Greeter;
-pub use self::status::holdups::{self, Holdup};
+pub use self::status::problems;
 use self::status::report::Status;
 pub use self::status::subscription_status::subscription_status;
 use self::subscribers::positions::Positions;

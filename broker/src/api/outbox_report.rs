@@ -6,9 +6,11 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use hqueue_protocol::duration;
-use hqueue_protocol::generated::TOutboxBacklog;
+use hqueue_protocol::generated::{TOutboxBacklog, TProblem};
 use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
+
+use crate::problem::Kind;
 
 /// Rows that wait this long get a warning even if nothing blocks them.
 const LATE: Duration = Duration::from_secs(60);
@@ -159,29 +161,30 @@ impl OutboxReports {
         self.all().iter().filter_map(of).collect()
     }
 
-    /// The warnings about the rows of all queues. Those that have waited longest are named, and the others are summed up.
-    pub fn row_warnings(&self) -> Vec<String> {
-        let mut lines = Vec::new();
+    /// Queues that do not exist are summed up, apart from those whose rows have waited longest.
+    pub fn row_problems(&self, exists: impl Fn(&str) -> bool) -> Vec<TProblem> {
+        let mut all = Vec::new();
         for report in self.all() {
             let RelayState::Active(mut backlogs) = report.state() else { continue };
             backlogs.retain(|backlog| cause(backlog).is_some() || backlog.failed > Some(0));
-            let others = backlogs.split_off(backlogs.len().min(NAMED_QUEUES));
-            lines.extend(backlogs.into_iter().flat_map(warnings));
+            let rest = backlogs.split_off(backlogs.len().min(NAMED_QUEUES)).into_iter();
+            let (existing, others): (Vec<_>, Vec<_>) = rest.partition(|backlog| backlog.queue.as_deref().is_some_and(&exists));
+            all.extend(backlogs.into_iter().chain(existing).flat_map(problems));
             let waiting = others.iter().filter(|backlog| cause(backlog).is_some()).count();
             let failed = others.iter().filter(|backlog| backlog.failed > Some(0)).count();
             for (kind, queues) in [("waiting", waiting), ("failed", failed)].into_iter().filter(|(_, queues)| *queues > 0) {
                 let database = &report.database;
-                lines.push(format!(
+                all.push(Kind::Outbox.problem(format!(
                     "the outbox in {database} has {kind} rows for other queues too, at least {queues}: see --format json"
-                ));
+                )));
             }
         }
-        lines
+        all
     }
 
-    pub fn queue_warnings(&self, queue: &[u8]) -> Vec<String> {
+    pub fn queue_problems(&self, queue: &[u8]) -> Vec<TProblem> {
         let is_wanted = |backlog: &TOutboxBacklog| backlog.queue.as_ref().is_some_and(|name| name.as_bytes() == queue);
-        self.backlogs().into_iter().filter(is_wanted).flat_map(warnings).collect()
+        self.backlogs().into_iter().filter(is_wanted).flat_map(problems).collect()
     }
 }
 
@@ -194,16 +197,17 @@ fn cause(backlog: &TOutboxBacklog) -> Option<String> {
     backlog.cause.clone().or_else(|| (age(backlog) > LATE).then(|| "the relay is catching up".to_owned()))
 }
 
-fn warnings(backlog: TOutboxBacklog) -> impl Iterator<Item = String> {
+fn problems(backlog: TOutboxBacklog) -> Vec<TProblem> {
     let age = age(&backlog);
     let cause = cause(&backlog);
-    let (database, queue) = (backlog.database.unwrap_or_default(), backlog.queue.unwrap_or_default());
-    let queue = if queue.is_empty() { "\"\"" } else { queue.as_str() };
+    let database = backlog.database.unwrap_or_default();
+    let name = backlog.queue.unwrap_or_default();
+    let queue = if name.is_empty() { "\"\"" } else { name.as_str() };
     let rows = |count: i64, kind: &str| {
         format!("the outbox in {database} has {count} {kind} row{} for queue {queue}", if count == 1 { "" } else { "s" })
     };
     let waiting = rows(backlog.waiting.unwrap_or(0), "waiting");
     let late = cause.map(|cause| format!("{waiting}, the oldest put {} ago: {cause}", duration::format(age)));
     let failed = backlog.failed.filter(|count| *count > 0).map(|count| rows(count, "failed") + ": see hqueue_outbox.failed");
-    late.into_iter().chain(failed)
+    late.into_iter().chain(failed).map(|text| Kind::Outbox.of_queue(&name, text)).collect()
 }

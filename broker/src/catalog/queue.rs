@@ -1,8 +1,8 @@
 //! An open queue.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueState};
 use hqueue_protocol::filter::Filter;
@@ -70,6 +70,8 @@ pub struct Queue {
     pub filter_changes: tokio::sync::Mutex<()>,
     /// Keeps a seek from coming between a commit and the check that precedes it.
     pub checkpoint_moves: Mutex<()>,
+    /// Whether its first messages were jobs. It is only set for a queue without subscribers.
+    pub holds_jobs: OnceLock<bool>,
     partitions: AtomicI16,
     subscriptions: RwLock<BTreeMap<String, Arc<Subscription>>>,
     assignment: RwLock<Option<Arc<Assignment>>>,
@@ -111,6 +113,7 @@ impl Queue {
             commands: tokio::sync::Mutex::default(),
             filter_changes: tokio::sync::Mutex::default(),
             checkpoint_moves: Mutex::default(),
+            holds_jobs: OnceLock::new(),
             assignment: RwLock::default(),
             former_owners: RwLock::default(),
             subscriptions: RwLock::default(),

@@ -19,4 +19,3 @@ pub use collect::Explainer;
 #[cfg(test)]
 pub use collect::state_of;
 pub use released::{Release, find_release};
-pub use words::hide_key;

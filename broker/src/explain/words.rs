@@ -15,6 +15,7 @@ use crate::partition::Found;
 use crate::peer::calls::FormerLetter;
 use crate::subscription::{Call, CallResult, Mover, What};
 use crate::time::Moment;
+use crate::webhook::without_excerpt;
 
 /// Of the calls that carried a message the last so many are told.
 const CALLS: usize = 20;
@@ -115,7 +116,7 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
         subscriber: Some(subscriber.to_vec()),
         state: Some(verdict.name().to_owned()),
         reason: None,
-        text: Some(text(facts, verdict) + &about_letters(facts, verdict)),
+        text: Some(text(facts, verdict, Content::Shown) + &about_letters(facts, verdict)),
         time: None,
         endpoint: None,
         attempts: None,
@@ -125,7 +126,7 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
         wait_ms: None,
         letter_i_d: facts.letter.as_ref().map(|letter| wire(letter.id)),
         calls: Some(calls(facts)),
-        redacted_text: None,
+        redacted_text: Some(text(facts, verdict, Content::Hidden) + &about_letters(facts, verdict)),
     };
     match verdict {
         Verdict::Delivered { at, call } | Verdict::Redriven { at, call } => {
@@ -212,7 +213,7 @@ fn result(id: MessageId, call: &Call) -> String {
     }
 }
 
-fn text(facts: &Facts, verdict: &Verdict) -> String {
+fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
     match verdict {
         Verdict::Delivered { at, call } if call.is_redelivery => format!("delivered, then resent to {} at {at}", call.endpoint),
         Verdict::Delivered { at, call } => format!("delivered to {} at {at}, attempt {}", call.endpoint, call.attempt),
@@ -227,7 +228,7 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
         Verdict::InFlight(call) => {
             format!("in a call to {} since {}, attempt {}", call.endpoint, call.began, call.attempts.saturating_add(1))
         }
-        Verdict::Waiting(wait) => waiting(facts, wait),
+        Verdict::Waiting(wait) => waiting(facts, wait, content),
         Verdict::Filtered { then: false } => "excluded by the topic filter or a condition on headers".to_owned(),
         Verdict::Filtered { then: true } => "excluded by the topic filter that applied at the time".to_owned(),
         Verdict::Gone(why) => format!("removed before delivery: {}", why_gone(*why)),
@@ -236,12 +237,12 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
                 "dead-lettered after {}, in the dead-letter queue as {}: {}",
                 attempts(letter.attempts),
                 letter.id,
-                letter.error
+                content.error(&letter.error)
             )
         }
         Verdict::LetterAway { at } => format!("dead-lettered at {at}"),
         Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
-        Verdict::LetterRemoved(letter) => removed(letter),
+        Verdict::LetterRemoved(letter) => removed(letter, content),
         Verdict::PassedOver { at, by: Mover::Hand } => format!("skipped at {at}: the checkpoint was moved by hand"),
         Verdict::PassedOver { at, by: Mover::Task(Stale::Missed) } => {
             format!("skipped at {at}: a later occurrence of its schedule was waiting")
@@ -254,7 +255,7 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
     }
 }
 
-fn removed(letter: &FormerLetter) -> String {
+fn removed(letter: &FormerLetter, content: Content) -> String {
     let how = match letter.removal {
         Some(Removal::Accepted) => "redriven and accepted",
         Some(Removal::Dropped) => "dropped",
@@ -265,7 +266,7 @@ fn removed(letter: &FormerLetter) -> String {
         "dead-lettered at {} after {tries}, then {how} at {}: {}",
         Moment(letter.stored_ms),
         Moment(letter.removed_ms),
-        letter.error
+        content.error(&letter.error)
     )
 }
 
@@ -302,17 +303,20 @@ fn soon(wait: Option<Duration>, what: &str) -> String {
     format!("{what} in {}", duration::format(Duration::from_millis(u64::try_from(rounded.as_millis()).unwrap_or(u64::MAX))))
 }
 
-const BEFORE_KEY: &str = " (key ";
-const AFTER_KEY: &str = " is blocked)";
+/// Whether a sentence may quote keys and the responses of webhooks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Shown,
+    Hidden,
+}
 
-/// Removes the message key from an explanation, which may have come from another broker.
-pub fn hide_key(text: &mut String) {
-    if let Some((start, end)) = text.find(BEFORE_KEY).zip(text.rfind(AFTER_KEY)).filter(|(start, end)| start < end) {
-        text.replace_range(start..end, " (its key");
+impl Content {
+    fn error(self, error: &str) -> &str {
+        if self == Self::Shown { error } else { without_excerpt(error) }
     }
 }
 
-fn waiting(facts: &Facts, wait: &Wait) -> String {
+fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
     let again = soon(wait.wait, "retrying");
     let endpoint = wait.endpoint.as_deref().unwrap_or_default();
@@ -360,11 +364,12 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     match wait.key.as_deref() {
         None => {}
         Some([]) => text.push_str(" (messages without a key are blocked)"),
-        Some(key) => text.push_str(&format!("{BEFORE_KEY}{:?}{AFTER_KEY}", String::from_utf8_lossy(key))),
+        Some(_) if content == Content::Hidden => text.push_str(" (its key is blocked)"),
+        Some(key) => text.push_str(&format!(" (key {:?} is blocked)", String::from_utf8_lossy(key))),
     }
     if let Some(error) = error_of(facts, wait) {
         text.push_str(": ");
-        text.push_str(&error);
+        text.push_str(content.error(&error));
     }
     match facts.ahead {
         0 => {}

@@ -20,6 +20,7 @@ use crate::catalog::{Change, Queue};
 use crate::memory::{Charge, Size};
 use crate::partition::TopicFilter;
 use crate::placement::Placement;
+use crate::problem::Kind;
 use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, QueueParts, ResumeVia, Retention, SubscriberKey, Subscription, Takes};
 use crate::time::Moment;
@@ -181,9 +182,9 @@ impl<'a> Subscriber<'a> {
         let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX).await;
         let pause =
             record.pause_reason.filter(|_| record.paused).map(|reason| format!("paused until `unpause`, because {reason}"));
-        subscription.status().set_warnings(
-            [pause, warning, self.slots.values().find_map(CheckpointSlot::warning)].into_iter().flatten().collect(),
-        );
+        let loss = self.slots.values().find_map(CheckpointSlot::warning);
+        let found = [(Kind::EndpointDown, pause), (Kind::Settings, warning), (Kind::MessagesLost, loss)];
+        subscription.status().set_problems(found.into_iter().filter_map(|(kind, text)| Some(kind.problem(text?))).collect());
         if is_stored && retain != retained {
             let store = |record: &mut SubscriptionRecord| {
                 record.retained_topics.clone_from(&retain);

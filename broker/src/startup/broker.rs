@@ -21,7 +21,7 @@ use super::secure_start::{restrict_data, secure_cluster, warn_if_open};
 use super::services::{Foundation, Services};
 use super::start_error::StartError;
 use super::stores::Stores;
-use crate::api::{BrokerIdentity, holdups};
+use crate::api::{BrokerIdentity, problems};
 use crate::cluster::SessionBook;
 use crate::http::{self, Guard, MetricsSource};
 use crate::memory::MemoryBudgets;
@@ -190,7 +190,7 @@ async fn start_services(
     let services = Services::start(foundation, memory).await?;
     let api = Arc::clone(&services.api);
     services.context.scope.spawn_until_stop(async move { api.figures().record_history().await });
-    services.context.scope.spawn_until_stop(holdups::log_holdups(Arc::clone(&services.context)));
+    services.context.scope.spawn_until_stop(problems::log_problems(Arc::clone(&services.context)));
     services.reconciler.loaded(LISTEN_DELAY).await;
     for path in folder.unknown_queues(|name| services.context.registry.contains(name)) {
         tracing::warn!(

@@ -108,6 +108,7 @@ impl Services {
             checkpoints,
             hold_delivery,
             memory: memory.ledger.clone(),
+            inspected: parking_lot::Mutex::default(),
             outboxes: Arc::default(),
             scope: scope.clone(),
         });

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | `repair` | Replacing a damaged table of waiting messages |
 //! | `subscription`, `parts` | Construction, reconfiguration and shutdown |
-//! | `status`, `warnings` | What operators are told |
+//! | `status`, `problems` | What operators are told |
 //! | `worker` | Reading, scheduling and dead-lettering of one partition |
 //! | `endpoint` | Routing, connections and calls |
 //! | `transport` | Thrift calls, streams and webhooks, behind one trait |
@@ -38,6 +38,7 @@ mod health;
 mod letter;
 mod outcome;
 mod parts;
+mod problems;
 mod records;
 mod repair;
 mod report;
@@ -48,7 +49,6 @@ mod status;
 #[expect(clippy::module_inception, reason = "the file is named after its type")]
 mod subscription;
 mod transport;
-mod warnings;
 mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
@@ -72,7 +72,6 @@ pub use subscription::Subscription;
 pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
-pub use warnings::{hide_warned_key, warned_key};
 pub use worker::{
     Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unfinished,
     Unreplayable, Unskippable, lag, list_jobs,

@@ -7,12 +7,14 @@ use std::sync::{Arc, OnceLock};
 
 use hqueue_delivery::{Blockage, KeyStanding, MessageState};
 use hqueue_metadata::Ordering;
+use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::key::is_invented;
 use parking_lot::{Mutex, RwLock};
 
 use super::endpoint::EndpointGroup;
-use super::warnings;
+use super::problems;
 use super::worker::{SubscriptionWorker, Summary, WorkerContext};
+use crate::problem::Kind;
 
 /// The most blocked keys that `status` lists.
 const MAX_BLOCKED_KEYS: usize = 100;
@@ -57,7 +59,7 @@ impl SubscriptionState {
 pub(super) struct Conditions {
     /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
-    warnings: Mutex<Vec<String>>,
+    problems: Mutex<Vec<TProblem>>,
     is_near_expiry: AtomicBool,
 }
 
@@ -91,38 +93,38 @@ impl Status<'_> {
     }
 
     /// Sets the conditions that `status` reports although delivery continues.
-    pub fn set_warnings(&self, warnings: Vec<String>) {
-        *self.conditions.warnings.lock() = warnings;
+    pub fn set_problems(&self, problems: Vec<TProblem>) {
+        *self.conditions.problems.lock() = problems;
     }
 
+    /// The problems that its figures do not show. They have no subject yet.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<TProblem> {
         let partitions = self.summaries();
-        let of_partitions = warnings::of_partitions(&self.context.reporter, &self.context.options(), partitions);
         let reporter = &self.context.reporter;
-        let notices = [
-            reporter.stored_notice.get(),
-            reporter.passed_notice.get(),
-            reporter.pull_notice.get(),
-            reporter.record_notice.get(),
-            reporter.trouble.warning(),
-        ];
-        let notices = notices.into_iter().flatten();
-        let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
+        let options = self.context.options();
         let endpoints = self.group().endpoints();
-        let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(partitions)) };
-        let unapplied = reporter.options_notice.get().filter(|_| !endpoints.is_empty());
-        let filter = warnings::of_topics(self.context.filter().exact_topics(), &self.context.reporter);
-        let may_overtake = self.context.options().ordering != Ordering::Partition;
-        let hanging = endpoints.iter().filter(|_| may_overtake).filter_map(|endpoint| warnings::of_hanging(endpoint));
-        stored
-            .chain(warnings::of_endpoints(&endpoints))
-            .chain(hanging)
-            .chain(unserved)
-            .chain(filter)
-            .chain(unapplied)
-            .chain(of_partitions)
-            .collect()
+        let mut all = self.conditions.problems.lock().clone();
+        for (kind, notice) in [
+            (Kind::Settings, reporter.stored_notice.get()),
+            (Kind::Settings, reporter.passed_notice.get()),
+            (Kind::Settings, reporter.pull_notice.get()),
+            (Kind::Storage, reporter.record_notice.get()),
+            (Kind::Stuck, reporter.trouble.warning()),
+        ] {
+            all.extend(notice.map(|text| kind.problem(text)));
+        }
+        if !endpoints.is_empty() {
+            all.extend(problems::of_endpoints(&endpoints));
+            all.extend(problems::of_unserved(self.unserved(partitions)));
+            all.extend(reporter.options_notice.get().map(|text| Kind::Settings.problem(text)));
+        }
+        if options.ordering != Ordering::Partition {
+            all.extend(endpoints.iter().filter_map(|endpoint| problems::of_hanging(endpoint)));
+        }
+        all.extend(problems::of_topics(self.context.filter().exact_topics(), reporter));
+        all.extend(problems::of_partitions(reporter, &options, partitions));
+        all
     }
 
     fn unserved<'a>(&'a self, partitions: &'a [(i16, Summary)]) -> impl Iterator<Item = i16> + 'a {

@@ -45,7 +45,15 @@ fn mask(body: &[u8], secrets: &[String]) -> Vec<u8> {
 
 /// The error without its excerpt.
 pub fn without_excerpt(error: &str) -> &str {
-    error.split_once(SEPARATOR).map_or(error, |(error, _)| error)
+    split_excerpt(error).0
+}
+
+pub fn split_excerpt(error: &str) -> (&str, Option<&str>) {
+    error.split_once(SEPARATOR).map_or((error, None), |(error, body)| (error, Some(body)))
+}
+
+pub fn join_excerpt(error: &str, body: Option<&str>) -> String {
+    body.map_or_else(|| error.to_owned(), |body| format!("{error}{SEPARATOR}{body}"))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod request;
 mod signature;
 
 pub use client::{HttpClient, Post, PostError, Response};
-pub use excerpt::{excerpt, without_excerpt};
+pub use excerpt::{excerpt, join_excerpt, split_excerpt, without_excerpt};
 pub use headers::{FixedHeaders, HEADERS_OPTION, Secrets};
 pub use id::WebhookId;
 pub use request::{Encoder, WebhookTarget};

@@ -1,11 +1,14 @@
 //! `hqueue list_subscribers`
 
 use clap::Args;
+use hqueue::{Admin, Error, SubscriptionReport};
+use hqueue_broker::older_brokers;
+use hqueue_protocol::generated::TSubscriptionStatus;
 use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{print_json, print_subscribers};
+use crate::output::{Problems, print_json, print_subscribers};
 use crate::values;
 
 /// List the subscribers of a queue.
@@ -20,10 +23,18 @@ pub(crate) struct ListSubscribers {
 impl ListSubscribers {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
+        let subscribers = fetch(&admin, &self.queue).await?;
         if self.connection.is_json() {
-            let args = rpc::ListSubscribersArgs { queue_name: self.queue.into() };
-            return print_json(&hqueue_json::SubscriberList::from(admin.call::<rpc::ListSubscribers>(&args).await?));
+            return print_json(&hqueue_json::SubscriberList::from(subscribers));
         }
-        print_subscribers(&admin.subscription_reports(&self.queue).await?)
+        let problems = Problems::of_subscribers(&subscribers);
+        let reports: Vec<_> = subscribers.into_iter().map(SubscriptionReport::read).collect::<Result<_, _>>()?;
+        print_subscribers(&reports, &problems)
     }
+}
+
+pub(super) async fn fetch(admin: &Admin, queue: &str) -> Result<Vec<TSubscriptionStatus>, Error> {
+    let mut subscribers = admin.call::<rpc::ListSubscribers>(&rpc::ListSubscribersArgs { queue_name: queue.into() }).await?;
+    older_brokers::complete_subscribers(queue, &mut subscribers);
+    Ok(subscribers)
 }

@@ -2,12 +2,16 @@
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
-use hqueue::{Admin, ClusterStatus};
+use hqueue::{Admin, ClusterReport, QueueReport};
+use hqueue_broker::older_brokers;
+use hqueue_protocol::generated::TClusterStatus;
 use hqueue_protocol::rpc;
 
+use super::list_subscribers;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Subscribers, cluster_problems, print_cluster_text, print_json, print_queue_status, queue_problems};
+use crate::output::{Problems, Subscribers, escaped, print_cluster_text, print_json, print_queue_status};
+use crate::stderr::say;
 use crate::values;
 
 /// Queues that are asked after at once.
@@ -15,15 +19,14 @@ const AT_ONCE: usize = 16;
 
 /// Show brokers and queues, or the partitions and subscriptions of one queue.
 ///
-/// Problems are listed at the end: partitions that are offline or reject puts; subscribers that are blocked, failing, broken,
-/// retrying or have a backlog but no endpoint, with their last error; blocked partitions and keys; stored dead letters; and
-/// warnings. DEAD-LETTERED counts since the brokers started.
+/// Problems are listed at the end, the worst first: for example offline partitions, subscribers that make no progress, failing tasks
+/// and stored dead letters. Notices, such as a pause, may be intended. DEAD-LETTERED counts since the brokers started.
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     /// The queue to show in detail. By default, all brokers and queues are summarized.
     #[arg(value_parser = values::queue)]
     queue: Option<String>,
-    /// Exit with 1 if there is any problem, or if you may monitor no queue.
+    /// Exit with 1 if there is any problem other than a notice, or if you may monitor no queue.
     ///
     /// By default, problems are listed and the exit code is 0.
     #[arg(long)]
@@ -36,33 +39,37 @@ impl Status {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
         let admin = hqueue.admin();
-        let is_json = self.connection.is_json();
-        if is_json {
-            self.keep_checking(print_status_json(&admin, self.queue.clone()).await)?;
-            if !self.check {
-                return Ok(());
-            }
+        match &self.queue {
+            Some(queue) => self.show_queue(&admin, queue).await,
+            None => self.show_cluster(&admin).await,
         }
-        let problems = if let Some(queue) = &self.queue {
-            let status = admin.queue_report(queue).await?;
-            let ttl_seconds = admin.describe_queue(queue).await.ok().map(|queue| queue.ttl_seconds);
-            if !is_json {
-                self.keep_checking(print_queue_status(&status, ttl_seconds))?;
-            }
-            queue_problems(&status, ttl_seconds)
+    }
+
+    async fn show_queue(&self, admin: &Admin, queue: &str) -> Result<(), Failure> {
+        let mut status = admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?;
+        older_brokers::complete_queue(&mut status);
+        let problems = Problems::of_queue(&status);
+        self.keep_checking(if self.connection.is_json() {
+            print_json(&hqueue_json::QueueStatus::from(status))
         } else {
-            let status = admin.cluster_report().await?;
-            let subscribers = subscribers(&admin, &status.status).await;
-            if !is_json {
-                self.keep_checking(print_cluster_text(&status, &subscribers))?;
-            }
-            status.status.trouble.iter().cloned().chain(cluster_problems(&status, &subscribers)).collect()
-        };
-        match problems.as_slice() {
-            [only] if self.check => Err(Failure::failed(format!("1 problem: {only}"))),
-            [first, ..] if self.check => Err(Failure::failed(format!("{} problems, starting with: {first}", problems.len()))),
-            _ => Ok(()),
-        }
+            print_queue_status(&QueueReport::read(status)?, &problems)
+        })?;
+        if self.check { problems.check() } else { Ok(()) }
+    }
+
+    async fn show_cluster(&self, admin: &Admin) -> Result<(), Failure> {
+        let mut status = admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?;
+        let is_json = self.connection.is_json();
+        let is_older = status.problems.is_none();
+        let subscribers = if is_json && !is_older { Subscribers::new() } else { subscribers(admin, &status).await };
+        older_brokers::complete_cluster(&mut status, |queue| subscribers.get(queue)?.as_ref().ok().cloned());
+        let problems = Problems::of_cluster(&status);
+        self.keep_checking(if is_json {
+            print_json(&hqueue_json::ClusterStatus::from(status))
+        } else {
+            print_cluster_text(&ClusterReport::read(status), &subscribers, &problems)
+        })?;
+        if self.check { problems.check() } else { Ok(()) }
     }
 
     /// A closed pipe normally ends a command with success, which must not happen to a check.
@@ -74,20 +81,15 @@ impl Status {
     }
 }
 
-async fn print_status_json(admin: &Admin, queue: Option<String>) -> Result<(), Failure> {
-    let Some(queue_name) = queue.map(String::into_bytes) else {
-        return print_json(&hqueue_json::ClusterStatus::from(
-            admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?,
-        ));
-    };
-    print_json(&hqueue_json::QueueStatus::from(admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name }).await?))
-}
-
-/// Those of every queue that has any.
-async fn subscribers(admin: &Admin, status: &ClusterStatus) -> Subscribers {
-    let queues = status.queues.iter().filter(|queue| queue.subscriptions > 0).map(|queue| queue.name.clone());
-    let asked = queues.map(|queue| async move {
-        let known = admin.subscription_reports(&queue).await;
+/// The subscribers of every queue that has any.
+async fn subscribers(admin: &Admin, status: &TClusterStatus) -> Subscribers {
+    let queues = status.queues.iter().flatten().filter(|queue| queue.subscriptions > Some(0));
+    let names: Vec<_> = queues.filter_map(|queue| String::from_utf8(queue.name.clone()?).ok()).collect();
+    let asked = names.into_iter().map(|queue| async move {
+        let known = list_subscribers::fetch(admin, &queue).await;
+        if let Err(error) = &known {
+            say(format_args!("hqueue: queue {queue}: cannot list its subscribers: {}", escaped(error.to_string().as_bytes())));
+        }
         (queue, known)
     });
     stream::iter(asked).buffered(AT_ONCE).collect().await

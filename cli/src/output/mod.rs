@@ -2,23 +2,20 @@
 
 mod explanation;
 mod message;
-mod ranges;
+mod problems;
 mod status;
 mod table;
-mod trouble;
 mod verification;
 
-pub(crate) use hqueue_json::escaped;
+pub(crate) use hqueue_json::{escaped, partition_ranges as partitions};
 
 pub(crate) use self::explanation::print_explanation;
 pub(crate) use self::message::{write_dead_letter, write_message, write_placed, write_stack_trace};
-pub(crate) use self::ranges::partitions;
+pub(crate) use self::problems::Problems;
 pub(crate) use self::status::{
-    Subscribers, cluster_problems, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
-    queue_problems,
+    Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
 };
 pub(crate) use self::table::Table;
-pub(crate) use self::trouble::whose;
 pub(crate) use self::verification::print_verification;
 
 use std::io::{self, Write};
@@ -37,6 +34,11 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 
 pub(crate) fn topic_list(topics: &[impl AsRef<[u8]>]) -> String {
     topics.iter().map(|topic| escaped(topic.as_ref())).collect::<Vec<_>>().join(", ")
+}
+
+/// Names the owner of an offline partition.
+pub(crate) fn whose(owner: &str) -> String {
+    if owner.is_empty() { "no broker owns it yet".to_owned() } else { format!("with broker {}", escaped(owner.as_bytes())) }
 }
 
 /// Describes the damaged messages that a read has skipped, if there were any.

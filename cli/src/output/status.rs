@@ -1,13 +1,15 @@
 //! Queues and subscriptions, as tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use hqueue::{ClusterReport, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
 use hqueue_json::rfc3339;
+use hqueue_protocol::generated::TSubscriptionStatus;
 
+use super::escaped;
+use super::problems::{Problems, is_notice};
 use super::table::Table;
-use super::{escaped, trouble};
 use crate::failure::Failure;
 use crate::stderr::{note, say};
 use crate::stdout::stdout;
@@ -50,10 +52,10 @@ pub(crate) fn print_description(
 }
 
 /// The subscribers of each queue, or why they are not known.
-pub(crate) type Subscribers = BTreeMap<String, Result<Vec<SubscriptionReport>, Error>>;
+pub(crate) type Subscribers = BTreeMap<String, Result<Vec<TSubscriptionStatus>, Error>>;
 
 /// `status` without a queue.
-pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribers) -> Result<(), Failure> {
+pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribers, problems: &Problems) -> Result<(), Failure> {
     let status = &report.status;
     let mut out = stdout();
     if let Some(trouble) = &status.trouble {
@@ -77,9 +79,13 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
         let (in_trouble, dead_lettered) = match subscribers.get(&q.name) {
             None => ("0".to_owned(), "0".to_owned()),
             Some(Ok(all)) => {
-                let has_letters = |name| report.dead_letters.get(&q.name).is_some_and(|counts| counts.contains_key(name));
-                let in_trouble = all.iter().filter(|s| trouble::is_in_trouble(s) || has_letters(&s.status.name)).count();
-                (in_trouble.to_string(), all.iter().map(|s| s.status.dead_lettered).sum::<i64>().to_string())
+                let is_in_trouble = |status: &&TSubscriptionStatus| {
+                    let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
+                    let has_letters = report.dead_letters.get(&q.name).is_some_and(|counts| counts.contains_key(&*name));
+                    has_letters || !status.problems.iter().flatten().all(is_notice)
+                };
+                let dead_lettered: i64 = all.iter().filter_map(|status| status.dead_lettered).sum();
+                (all.iter().filter(is_in_trouble).count().to_string(), dead_lettered.to_string())
             }
             Some(Err(_)) => ("?".to_owned(), "?".to_owned()),
         };
@@ -88,42 +94,11 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
     }
     writeln!(out)?;
     queues.write(&mut out)?;
-    Ok(trouble::write(&mut out, &cluster_problems(report, subscribers))?)
-}
-
-/// What `status` lists as trouble.
-pub(crate) fn cluster_problems(report: &ClusterReport, subscribers: &Subscribers) -> Vec<String> {
-    let mut lines = trouble::of_cluster(&report.status);
-    lines.extend(trouble::of_warnings(&report.warnings));
-    for (queue, known) in subscribers {
-        match known {
-            Ok(all) => lines.extend(trouble::of_subscribers(all, &format!(" of queue {queue}"))),
-            Err(error) => {
-                lines.push(format!("queue {queue}: cannot list its subscribers: {}", escaped(error.to_string().as_bytes())))
-            }
-        }
-    }
-    for (queue, counts) in &report.dead_letters {
-        for (name, count) in counts {
-            lines.push(format!(
-                "subscriber {name} of queue {queue}: has dead letters, see dlq list {queue} {name}; {count} stored"
-            ));
-        }
-    }
-    lines
-}
-
-/// What `status QUEUE` lists as trouble.
-pub(crate) fn queue_problems(queue: &QueueReport, ttl_seconds: Option<i64>) -> Vec<String> {
-    let mut lines = trouble::of_partitions(&queue.partitions);
-    lines.extend(trouble::of_warnings(&queue.warnings));
-    lines.extend(trouble::of_subscribers(&queue.subscriptions, ""));
-    lines.extend(trouble::of_letters(queue, ttl_seconds));
-    lines
+    Ok(problems.write(&mut out)?)
 }
 
 /// `status QUEUE`.
-pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) -> Result<(), Failure> {
+pub(crate) fn print_queue_status(queue: &QueueReport, problems: &Problems) -> Result<(), Failure> {
     let mut out = stdout();
     let delayed = match queue.delayed_messages {
         0 => String::new(),
@@ -145,15 +120,15 @@ pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) 
     }
     table.write(&mut out)?;
     writeln!(out)?;
-    Ok(write_subscriptions(&mut out, &queue.subscriptions, &queue_problems(queue, ttl_seconds))?)
+    Ok(write_subscriptions(&mut out, &queue.subscriptions, problems)?)
 }
 
 /// `list_subscribers`.
-pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
-    Ok(write_subscriptions(&mut stdout(), subscribers, &trouble::of_subscribers(subscribers, ""))?)
+pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport], problems: &Problems) -> Result<(), Failure> {
+    Ok(write_subscriptions(&mut stdout(), subscribers, problems)?)
 }
 
-fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport], problems: &[String]) -> io::Result<()> {
+fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport], problems: &Problems) -> io::Result<()> {
     let mut table = Table::new(&[
         "SUBSCRIBER",
         "STATE",
@@ -189,10 +164,11 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         ]);
     }
     table.write(out)?;
-    // Of those in trouble it stands there.
-    for s in subscriptions.iter().map(|report| &report.status).filter(|s| trouble::of_state(s).is_none()) {
+    let quoted: BTreeSet<_> = problems.with_errors().collect();
+    for s in subscriptions.iter().map(|report| &report.status).filter(|s| !quoted.contains(s.name.as_str())) {
         if let Some(error) = &s.last_error {
-            writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), super::error_text(error))?;
+            let time = s.last_error_time.as_deref().unwrap_or("at an unknown time");
+            writeln!(out, "last error of {}, {time}: {}", s.name, super::error_text(error))?;
         }
     }
     for report in subscriptions.iter().filter(|report| !report.paused_topics.is_empty()) {
@@ -202,7 +178,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         writeln!(out, "skipped for {} by commands or task policies: {}", report.status.name, report.total_skipped)?;
     }
     write_keys(out, subscriptions)?;
-    trouble::write(out, problems)
+    problems.write(out)
 }
 
 fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io::Result<()> {
@@ -214,7 +190,7 @@ fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io:
         for key in &report.keys {
             table.row(vec![
                 report.status.name.clone(),
-                trouble::key_name(&key.key),
+                if key.key.is_empty() { "(no key)".into() } else { escaped(&key.key).into_owned() },
                 format!("{}{}", key.backlog, if key.backlog_exact { "" } else { "+" }),
                 or_dash(key.held.as_deref().unwrap_or_default()),
                 key.wait.map_or_else(|| "-".to_owned(), |wait| format!("{:.1} s", wait.as_secs_f64())),

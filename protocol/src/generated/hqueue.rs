@@ -4134,10 +4134,12 @@ pub struct TQueueSpec {
   pub dedup_window_ms: Option<i64>,
   /// How messages are stored: none or zstd. Absent: none, unless the configuration has hbase.hqueue.compression.
   pub compression: Option<String>,
+  /// jobs: a task layer creates it, so it is a problem if it has messages and no subscriber. Other values are ignored.
+  pub purpose: Option<String>,
 }
 
 impl TQueueSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9, compression: F10) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>>, F10: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9, compression: F10, purpose: F11) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>>, F10: Into<Option<String>>, F11: Into<Option<String>> {
     TQueueSpec {
       name: name.into(),
       partitions: partitions.into(),
@@ -4149,6 +4151,7 @@ impl TQueueSpec {
       adopt: adopt.into(),
       dedup_window_ms: dedup_window_ms.into(),
       compression: compression.into(),
+      purpose: purpose.into(),
     }
   }
 }
@@ -4166,6 +4169,7 @@ impl TSerializable for TQueueSpec {
     let mut f_8: Option<bool> = None;
     let mut f_9: Option<i64> = None;
     let mut f_10: Option<String> = None;
+    let mut f_11: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -4220,6 +4224,10 @@ impl TSerializable for TQueueSpec {
           let val = i_prot.read_string()?;
           f_10 = Some(val);
         },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -4238,6 +4246,7 @@ impl TSerializable for TQueueSpec {
       adopt: f_8,
       dedup_window_ms: f_9,
       compression: f_10,
+      purpose: f_11,
     };
     Ok(ret)
   }
@@ -4299,6 +4308,11 @@ impl TSerializable for TQueueSpec {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.purpose {
+      o_prot.write_field_begin(&TFieldIdentifier::new("purpose", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4317,6 +4331,7 @@ impl Default for TQueueSpec {
       adopt: Some(false),
       dedup_window_ms: Some(0),
       compression: Some("".to_owned()),
+      purpose: Some("".to_owned()),
     }
   }
 }

@@ -144,3 +144,9 @@ def test_enqueues_follow_a_queue_that_is_altered_or_created_again(broker: Broker
     broker.run("alter", "q", "--partitions", "8", "--yes")
     wait("the new partition count", uses_a_new_partition)
     assert web.finish().logged("dropped") == []
+
+
+def test_a_queue_that_an_enqueue_creates_is_reported_while_it_has_no_worker(broker: Broker, serve: Serve) -> None:
+    serve(broker.url, "mail").enqueue("mail keyed key=a")
+    [status] = broker.rows("status", "q")
+    assert [(problem["kind"], problem["backlog"]) for problem in status["problems"]] == [("no_subscriber", 1)]

@@ -10,8 +10,11 @@ import (
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/bridge"
 	"hqueue.invalid/sdk/go/internal/wire"
 )
+
+var ensureJobQueue = bridge.EnsureJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions) error)
 
 const (
 	defaultRetryFor = 30 * time.Second
@@ -150,7 +153,7 @@ func isQueueMissing(err error) bool {
 
 // createQueue stores no job, so its error never has MaybeStored.
 func (r *Registry) createQueue(ctx context.Context, client *hqueue.Client) error {
-	_, err := client.EnsureQueue(ctx, r.queue, r.config.Queue)
+	err := ensureJobQueue(ctx, client, r.queue, r.config.Queue)
 	var failure *hqueue.Error
 	if !errors.As(err, &failure) {
 		return err

@@ -42,6 +42,8 @@ const DEFAULT_TTL_MS = 7 * 86_400_000;
 
 /** For the SDK's own use. */
 export let sessionOf: (client: Client) => Session;
+/** For the task layer. It marks a new queue, so that the broker reports it while it has no subscriber. */
+export let ensureJobQueue: (client: Client, name: string, options: QueueOptions & CallOptions) => Promise<Queue>;
 
 /** One client serves a whole process. While it has no worker and nothing to send, it does not keep the process alive. */
 export class Client {
@@ -49,6 +51,7 @@ export class Client {
 
   static {
     sessionOf = (client) => client.#session;
+    ensureJobQueue = (client, name, options) => client.#ensureQueue(name, options, "jobs");
   }
 
   /** Creates a client that connects on first use. A string is the URL. */
@@ -70,14 +73,19 @@ export class Client {
   }
 
   /** Creates the queue if it is missing. A queue that exists keeps its settings, and needs no admin grant. */
-  async ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
+  ensureQueue(name: string, options: QueueOptions & CallOptions = {}): Promise<Queue> {
+    return this.#ensureQueue(name, options, "");
+  }
+
+  async #ensureQueue(name: string, options: QueueOptions & CallOptions, purpose: string): Promise<Queue> {
     checkOptions("ensureQueue", options);
     const queue = this.queue(name);
     const spec = new Writer()
       .data(F.QUEUE_SPEC_NAME, name)
       .i32(F.QUEUE_SPEC_PARTITIONS, checkInteger("partitions", options.partitions ?? DEFAULT_PARTITIONS, 1, MAX_PARTITIONS))
       .i64(F.QUEUE_SPEC_TTL_SECONDS, Math.round(checkNumber("ttlMs", options.ttlMs ?? DEFAULT_TTL_MS, 1000) / 1000))
-      .dataMap(F.QUEUE_SPEC_CONFIGURATION, []);
+      .dataMap(F.QUEUE_SPEC_CONFIGURATION, [])
+      .data(F.QUEUE_SPEC_PURPOSE, purpose);
     const link = this.#session.queries;
     try {
       await link.call("describeQueue", new Writer().data(F.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name).finish(), true, options);

@@ -213,6 +213,7 @@ export const QUEUE_SPEC_KEEP_UNREAD = 7;
 export const QUEUE_SPEC_ADOPT = 8;
 export const QUEUE_SPEC_DEDUP_WINDOW_MS = 9;
 export const QUEUE_SPEC_COMPRESSION = 10;
+export const QUEUE_SPEC_PURPOSE = 11;
 
 // TQueueDescription
 export const QUEUE_DESCRIPTION_NAME = 1;

@@ -67,11 +67,15 @@ impl Admin {
 
     /// Creates a queue if it is missing, and returns whether it did. An existing queue keeps its settings, and requires no `admin` grant.
     pub async fn ensure_queue(&self, spec: &QueueSpec) -> Result<bool, Error> {
+        self.ensure_queue_with(spec, &CreateOptions::default()).await
+    }
+
+    pub(crate) async fn ensure_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<bool, Error> {
         match self.describe_queue(&spec.name).await {
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
             described => return described.map(|_| false),
         }
-        match self.create_queue(spec).await {
+        match self.create_queue_with(spec, options).await {
             Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
             created => created.map(|_| true),
         }
@@ -99,6 +103,7 @@ impl Admin {
             keep_unread: spec.keep_unread.then_some(true),
             compression: options.compression.map(|compression| compression.name().to_owned()),
             adopt: options.adopt.then_some(true),
+            purpose: options.for_jobs.then(|| "jobs".to_owned()),
             dedup_window_ms: options.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
         };
         let mut notices = self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?;

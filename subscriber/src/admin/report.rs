@@ -115,7 +115,9 @@ pub struct KeyReport {
 }
 
 impl ClusterReport {
-    pub(super) fn read(mut status: TClusterStatus) -> Self {
+    /// Not part of the stable API.
+    #[doc(hidden)]
+    pub fn read(mut status: TClusterStatus) -> Self {
         let versions = status.brokers.iter().flatten().filter_map(|b| b.name.clone().zip(b.version.clone())).collect();
         let queues = status.queues.iter_mut().flatten();
         let dead_letters = queues.filter_map(|queue| Some((text(queue.name.clone()), queue.dead_letters.take()?))).collect();
@@ -125,7 +127,9 @@ impl ClusterReport {
 }
 
 impl QueueReport {
-    pub(super) fn read(queue: TQueueStatus) -> Result<Self, Error> {
+    /// Not part of the stable API.
+    #[doc(hidden)]
+    pub fn read(queue: TQueueStatus) -> Result<Self, Error> {
         let partitions = queue.partitions.unwrap_or_default().into_iter().map(PartitionReport::read);
         let subscriptions = queue.subscriptions.unwrap_or_default().into_iter().map(SubscriptionReport::read);
         Ok(Self {
@@ -161,7 +165,9 @@ impl PartitionReport {
 }
 
 impl SubscriptionReport {
-    pub(super) fn read(mut status: TSubscriptionStatus) -> Result<Self, Error> {
+    /// Not part of the stable API.
+    #[doc(hidden)]
+    pub fn read(mut status: TSubscriptionStatus) -> Result<Self, Error> {
         Ok(Self {
             filter: Filter::from_wire(status.filter.take()),
             warnings: status.warnings.take().unwrap_or_default(),

@@ -91,4 +91,5 @@ pub struct CreateOptions {
     pub dedup_window: Option<Duration>,
     /// How messages are stored. By default they are not compressed.
     pub compression: Option<Compression>,
+    pub(crate) for_jobs: bool,
 }

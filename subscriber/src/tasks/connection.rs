@@ -10,7 +10,7 @@ use super::environment;
 use super::put::{JobPut, Way};
 use super::retry::{Attempt, Retry};
 use super::send::{Shared, numbered, tagged};
-use crate::{Admin, DelayedPut, Error, ErrorCode, HQueue, Published, Queue, QueueSpec};
+use crate::{Admin, CreateOptions, DelayedPut, Error, ErrorCode, HQueue, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
 /// Jobs survive an outage of the workers over a long weekend.
@@ -54,7 +54,8 @@ impl Connection {
     }
 
     pub(super) async fn ensure_queue(&self) -> Result<(), Error> {
-        match Box::pin(self.client().await?.admin().ensure_queue(&self.spec)).await {
+        let options = CreateOptions { for_jobs: true, ..CreateOptions::default() };
+        match Box::pin(self.client().await?.admin().ensure_queue_with(&self.spec, &options)).await {
             Err(Error::Refused { code: code @ ErrorCode::Forbidden, message }) => {
                 Err(Error::Refused { code, message: format!("cannot find or create queue {}: {message}", self.spec.name) })
             }

@@ -32,6 +32,7 @@ pub(super) fn hosts<'a>(addresses: impl IntoIterator<Item = &'a String>) -> Stri
 pub(super) fn new_queue(spec: &TQueueSpec) -> String {
     let TQueueSpec {
         name: _,
+        purpose: _,
         partitions,
         ttl_seconds,
         configuration,

@@ -1,16 +1,12 @@
 //! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
 
-use std::collections::BTreeSet;
-
 use hqueue_protocol::generated::{
-    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobs, TQueueDescription, TQueueStatus, TSubscriptionStatus,
+    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobs, TProblem, TQueueDescription, TQueueStatus, TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
-use crate::api::status::warnings::EVERY_QUEUE;
-use crate::explain::hide_key;
-use crate::subscription::hide_warned_key;
+use crate::problem::{Kind, list, older, released, sentence};
 use crate::webhook::without_excerpt;
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
@@ -35,34 +31,33 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
         if let Some(outbox) = &mut status.outbox {
             outbox.retain(|rows| rows.queue.as_ref().is_some_and(|name| principal.may(Action::Monitor, name.as_bytes(), None)));
         }
-        let mut by_queue = status.queue_warnings.take().unwrap_or_default();
-        if !principal.may_everywhere(Action::Consume) {
-            by_queue.values_mut().chain(&mut status.warnings).flatten().for_each(hide_warned_key);
+        let problems = status.problems.get_or_insert_default();
+        if !principal.may_everywhere(Action::Monitor) {
+            status.partial = Some(true);
+            let sees_a_queue = status.queues.as_ref().is_some_and(|queues| !queues.is_empty());
+            // A problem of the installation may name any queue.
+            problems.retain(|problem| match &problem.queue {
+                Some(queue) => principal.may(Action::Monitor, queue.as_bytes(), None),
+                None => sees_a_queue && problem.affects_all_queues == Some(true),
+            });
+            if !sees_a_queue {
+                let blind = format!("no queue is checked: {} has no monitor grant on any existing queue", principal.name());
+                problems.push(Kind::Incomplete.problem(status.trouble.get_or_insert(blind).as_str()));
+                list::arrange(problems);
+            }
         }
-        if principal.may_everywhere(Action::Monitor) {
-            return;
-        }
-        status.partial = Some(true);
-        let sees_a_queue = status.queues.as_ref().is_some_and(|queues| !queues.is_empty());
-        // The other warnings may name any queue.
-        by_queue.retain(|queue, _| match queue.as_str() {
-            EVERY_QUEUE => sees_a_queue,
-            queue => principal.may(Action::Monitor, queue.as_bytes(), None),
-        });
-        status.warnings = Some(by_queue.into_values().flatten().collect::<BTreeSet<_>>().into_iter().collect());
-        if !sees_a_queue {
-            let name = principal.name();
-            status.trouble.get_or_insert(format!("no queue is checked: {name} has no monitor grant on any existing queue"));
-        }
+        hide_problems(principal, problems);
+        released::set_cluster_warnings(status);
+        status.queue_warnings = None;
     }
 }
 
 impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
     fn filter(&self, principal: &Principal, status: &mut TQueueStatus) {
         hide_content(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
-        if !principal.may(Action::Consume, &self.queue_name, None) {
-            status.warnings.iter_mut().flatten().for_each(hide_warned_key);
-        }
+        let problems = status.problems.get_or_insert_default();
+        hide_problems(principal, problems);
+        status.warnings = Some(released::shared_warnings(problems));
     }
 }
 
@@ -129,8 +124,8 @@ fn hide_details(principal: &Principal, queue: &[u8], explanation: &mut TExplanat
         for status in explanation.subscriptions.iter_mut().flatten() {
             status.calls.iter_mut().flatten().for_each(|call| call.trace = None);
             let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
-            results.chain([&mut status.text, &mut status.last_error]).flatten().for_each(hide_excerpt);
-            status.text.iter_mut().for_each(hide_key);
+            results.chain([&mut status.last_error]).flatten().for_each(hide_excerpt);
+            status.text = status.redacted_text.take().or_else(|| status.text.as_deref().map(older::redact_explanation));
         }
     }
 }
@@ -150,9 +145,23 @@ fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubsc
         for status in subscriptions {
             let keys = status.keys.iter_mut().flatten().filter_map(|entry| entry.key.as_mut());
             keys.chain(status.blocked_keys.iter_mut().flatten()).for_each(|key| *key = "(hidden)".into());
-            status.warnings.iter_mut().flatten().for_each(hide_warned_key);
+            let problems = status.problems.get_or_insert_default();
+            hide_problems(principal, problems);
+            status.warnings = Some(released::warnings(&*problems));
             let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
             causes.chain(&mut status.last_error).for_each(hide_excerpt);
+        }
+    }
+}
+
+fn hide_problems(principal: &Principal, problems: &mut [TProblem]) {
+    for problem in problems {
+        let may_consume = match &problem.queue {
+            Some(queue) => principal.may(Action::Consume, queue.as_bytes(), None),
+            None => principal.may_everywhere(Action::Consume),
+        };
+        if !may_consume {
+            sentence::hide(problem);
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) async fn check_change(broker: &Context, old: &QueueRecord, new: &Queu
 /// The store's notices about settings without effect.
 pub(super) fn notices(store: &dyn StoreAdmin, record: &QueueRecord) -> Vec<String> {
     if store.capabilities().is_shared || record.compression() == Compression::None {
-        return store.notices(&record.configuration);
+        return store.notices(&record.attributes());
     }
     let mut unused = record.attributes();
     let other_codec = unused.remove(ATTRIBUTE).filter(|name| !is_keyword(name, "zstd"));

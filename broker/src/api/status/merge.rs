@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
 use super::keys;
+use crate::problem::{list, older, released};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
 
 /// Adds what another broker says of a queue: each answers for its own partitions.
-pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
-    status.warnings = union(status.warnings.take(), other.warnings);
+pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, mut other: TQueueStatus) {
+    older::adapt_queue(&mut other);
+    status.problems.get_or_insert_default().extend(other.problems.unwrap_or_default());
     status.delayed_messages = status.delayed_messages.into_iter().chain(other.delayed_messages).reduce(i64::saturating_add);
     status.schedules = status.schedules.into_iter().chain(other.schedules).reduce(i64::saturating_add);
     status.delayed_bytes = status.delayed_bytes.into_iter().chain(other.delayed_bytes).reduce(i64::saturating_add);
@@ -28,6 +30,7 @@ pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStat
 /// Adds another broker's figures for a queue, except the count of offline partitions.
 pub fn merge_summaries(ours: &mut TQueueSummary, theirs: &TQueueSummary) {
     ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
+    ours.omitted_problems = ours.omitted_problems.max(theirs.omitted_problems);
     ours.lag_messages = sum(ours.lag_messages, theirs.lag_messages);
     ours.lag_seconds = ours.lag_seconds.max(theirs.lag_seconds);
     ours.put_messages = sum(ours.put_messages, theirs.put_messages);
@@ -75,6 +78,8 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
     let (last_error, last_error_time) = (newer.last_error.clone(), newer.last_error_time.clone());
     let rank = |state: &Option<String>| STATES.iter().position(|s| Some(*s) == state.as_deref()).unwrap_or(STATES.len());
     let state = if rank(&b.state) < rank(&a.state) { b.state } else { a.state };
+    let mut problems: Vec<_> = a.problems.into_iter().chain(b.problems).flatten().collect();
+    list::arrange(&mut problems);
     TSubscriptionStatus {
         name: a.name,
         state,
@@ -102,8 +107,8 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
             all.sort_by_key(|c| c.partition);
             Some(all)
         },
-        problems: None,
-        warnings: union(a.warnings, b.warnings),
+        warnings: Some(released::warnings(&problems)),
+        problems: Some(problems),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
         keys: Some(keys::merge(a.keys.into_iter().chain(b.keys).flatten())),
         blocked_partitions: union(a.blocked_partitions, b.blocked_partitions),

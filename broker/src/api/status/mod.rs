@@ -1,13 +1,12 @@
 //! Reports on this broker and its cluster.
 
-pub mod diagnostics;
 pub mod figures;
-mod full_queue;
 pub mod greeter;
-pub mod holdups;
 mod keys;
+mod members;
 pub mod merge;
+pub mod probe;
+pub mod problems;
 pub mod report;
 pub mod subscription_status;
 pub mod summary;
-pub mod warnings;

@@ -4,24 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{
-    TBrokerStatus, TClusterStatus, TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus,
-};
+use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TProblem, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use hqueue_storage::store::PartitionStatistics;
 
-use super::diagnostics::{StoreProbe, queue_warnings, unserved_data, vanished_queues};
+use super::members::members;
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
+use super::probe::StoreProbe;
 use super::subscription_status::{in_detail, lag_among, omits_partitions, or_default_if_unowned};
-use super::warnings::{EVERY_QUEUE, Warnings};
-use super::{holdups, summary};
+use super::{problems, summary};
 use crate::api::RequestContext;
-use crate::api::context::{BrokerIdentity, Context};
+use crate::api::context::Context;
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
-use crate::cluster::{Feature, hex};
+use crate::cluster::Feature;
 use crate::peer::{Access, Route};
-use crate::placement::Placement;
+use crate::problem::status::{finish_cluster, finish_queue, shorten_cluster};
+use crate::problem::{Kind, older, released};
 use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
@@ -53,7 +52,9 @@ impl Status {
 
     pub async fn queue(&self, context: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
         let (local, reports) = tokio::join!(self.queue_local(context, args.clone()), self.ask_peers::<rpc::QueueStatus>(&args));
-        Ok(self.merge(&args.queue_name, local?, reports))
+        let mut status = self.merge(&args.queue_name, local?, reports);
+        finish_queue(&mut status);
+        Ok(status)
     }
 
     /// The status of a queue with only one of its subscribers.
@@ -67,6 +68,7 @@ impl Status {
         let (local, reports) = tokio::join!(self.subscriber_local(context, args.clone()), remote);
         let mut status = self.merge(&args.queue_name, local?, reports);
         status.subscriptions.get_or_insert_default().retain(|found| found.name.as_ref() == Some(&args.subscriber));
+        finish_queue(&mut status);
         Ok(status)
     }
 
@@ -82,11 +84,11 @@ impl Status {
         mut status: TQueueStatus,
         reports: Vec<(String, Result<TQueueStatus, Refusal>)>,
     ) -> TQueueStatus {
-        let mut warnings = Vec::new();
+        let mut found = Vec::new();
         for (broker, report) in reports {
             match report {
                 Ok(report) => merge_statuses(&mut status, &broker, report),
-                Err(refusal) => warnings.push(format!("no status from {broker}: {refusal}")),
+                Err(refusal) => found.push(Kind::Incomplete.problem(format!("no status from {broker}: {refusal}"))),
             }
         }
         let mut owners = BTreeSet::new();
@@ -101,9 +103,8 @@ impl Status {
                 subscription.lag_exact = Some(false);
             }
         }
-        warnings.extend(owners.iter().filter_map(|owner| self.down_warning(owner)));
-        warnings.extend(self.session_warning());
-        status.warnings = union(status.warnings, Some(warnings));
+        found.extend(owners.iter().filter_map(|owner| problems::broker::of_pinned(&self.broker, owner)));
+        status.problems.get_or_insert_default().extend(found);
         status
     }
 
@@ -113,29 +114,30 @@ impl Status {
 
     /// Reports on this broker's partitions, and on one subscriber or all.
     async fn report(&self, args: rpc::QueueStatusArgs, subscriber: Option<&str>) -> Result<TQueueStatus, Refusal> {
-        let (mut partitions, mut subscriptions, probe) = (Vec::new(), Vec::new(), StoreProbe::new(&*self.broker.store));
-        let mut warnings =
-            unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, Some(&args.queue_name)).await;
-        warnings.extend(self.broker.outboxes.queue_warnings(&args.queue_name));
-        warnings.extend(self.broker.outboxes.relay_warnings(&self.broker.identity.name));
+        let mut partitions = Vec::new();
+        let mut subscriptions = Vec::new();
+        let probe = StoreProbe::new(&*self.broker.store);
+        let mut found = problems::broker::of_unserved_data(&self.broker, Some(&args.queue_name)).await;
+        found.extend(self.broker.outboxes.queue_problems(&args.queue_name));
         let mut delayed = None;
         let state = match self.broker.registry.find(&args.queue_name).await {
             Ok(queue) => {
                 if !queue.delayed.wait_until_loaded().await {
-                    warnings.push(format!(
-                        "{} is still loading the delayed messages of queue {}",
-                        self.broker.identity.name, queue.name
-                    ));
+                    let name = queue.name.as_str();
+                    let text = format!("{} is still loading the delayed messages of queue {name}", self.broker.identity.name);
+                    found.push(Kind::Incomplete.of_queue(name, text));
                 }
                 delayed = Some(queue.delayed.summary());
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
                 let listed = subscriber.map_or_else(|| queue.subscriptions(), |name| Vec::from_iter(queue.subscription(name)));
                 for subscription in &listed {
                     let lag = probe.read(lag_among(&queue, subscription, listed.len())).await.unwrap_or_default();
-                    subscriptions.push(in_detail(subscription, &lag));
+                    subscriptions.push(in_detail(&queue, subscription, &lag));
                 }
-                warnings.extend(queue_warnings(&self.broker, &queue).await);
-                warnings.extend(self.dead_letter_warning(&queue));
+                found.extend(self.read_problems(&queue, &probe).await);
+                found.extend(problems::queue::known(&self.broker, &queue));
+                found.extend(problems::queue::of_letters(&self.broker, &queue, subscriber));
+                found.extend(self.uncounted_letters(&queue));
                 queue.record().0.state
             }
             Err(refusal) => {
@@ -151,14 +153,12 @@ impl Status {
                     )
                 };
                 partitions.extend((0..record.partitions).map(offline));
-                warnings.push(self.warning(queue));
+                found.push(problems::queue::of_unavailable(&self.broker, queue));
                 record.state
             }
         };
-        warnings.extend(self.outage_warning());
-        warnings.extend(holdups::warnings(holdups::of_broker(&self.broker)));
-        warnings.extend(self.broker.router.conflict());
-        warnings.extend(probe.warning(&self.broker.identity.name));
+        found.extend(problems::broker::of_all_queues(&self.broker));
+        found.extend(probe.problem(&self.broker.identity.name));
         Ok(TQueueStatus {
             dead_letters: Some(summary::dead_letters(&self.broker.registry, &args.queue_name)),
             oldest_dead_letters: Some(summary::oldest_dead_letters(&self.broker.registry, &args.queue_name)),
@@ -166,8 +166,8 @@ impl Status {
             state: Some(state.name().to_owned()),
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
-            warnings: Some(warnings),
-            problems: None,
+            warnings: Some(released::shared_warnings(&found)),
+            problems: Some(found),
             omitted_problems: None,
             delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),
             schedules: delayed.as_ref().map(|delayed| to_i64(delayed.schedules)),
@@ -179,9 +179,13 @@ impl Status {
         let (local, reports) =
             tokio::join!(self.cluster_local(context, args.clone()), self.ask_peers::<rpc::ClusterStatus>(&args));
         let mut status = local?;
-        let down = status.brokers.iter().flatten().filter_map(|broker| self.down_warning(broker.name.as_ref()?));
-        status.warnings.get_or_insert_default().extend(down);
-        for (broker, report) in reports {
+        let down =
+            status.brokers.iter().flatten().filter_map(|broker| problems::broker::of_pinned(&self.broker, broker.name.as_ref()?));
+        status.problems.get_or_insert_default().extend(down);
+        for (broker, mut report) in reports {
+            if let Ok(report) = &mut report {
+                older::adapt_cluster(report);
+            }
             let theirs: BTreeMap<_, _> = report.iter().flat_map(|r| r.queues.iter().flatten()).map(|q| (&q.name, q)).collect();
             let known = report.iter().flat_map(|r| r.brokers.iter().flatten());
             let live: Vec<&str> =
@@ -192,65 +196,51 @@ impl Status {
             let Ok(report) = report.map_err(|refusal| status.trouble = status.trouble.take().or(Some(refusal.message))) else {
                 continue;
             };
-            status.warnings = union(status.warnings, report.warnings);
-            for (queue, warnings) in report.queue_warnings.unwrap_or_default() {
-                status.queue_warnings.get_or_insert_default().entry(queue).or_default().extend(warnings);
-            }
+            status.problems.get_or_insert_default().extend(report.problems.unwrap_or_default());
             status.outbox = union(status.outbox, report.outbox);
             // Only a broker itself knows whether it is the balancer.
             if let Some(known) = status.brokers.iter_mut().flatten().find(|known| known.name.as_ref() == Some(&broker)) {
                 known.balancer = report.brokers.iter().flatten().find(|b| b.name == known.name).and_then(|b| b.balancer);
             }
         }
+        finish_cluster(&mut status);
         Ok(status)
     }
 
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        let (mut queues, probe) = (BTreeMap::new(), StoreProbe::new(&*self.broker.store));
-        let name = &self.broker.identity.name;
-        let mut warnings = Warnings::default();
-        warnings.of_cluster(unserved_data(&*self.broker.store, &self.broker.registry, name, None).await);
-        warnings.of_cluster(self.broker.access.warnings().iter().map(|warning| format!("{name}: {warning}")));
-        warnings.of_cluster(self.broker.registry.footprint.warning().map(|warning| format!("{name}: {warning}")));
-        warnings.of_queue(EVERY_QUEUE, holdups::warnings(holdups::of_broker(&self.broker)));
-        for (queue, warning) in vanished_queues(&self.broker.registry) {
-            warnings.of_queue(&queue, [warning]);
-        }
+        let mut queues = BTreeMap::new();
+        let mut found = Vec::new();
+        let probe = StoreProbe::new(&*self.broker.store);
         for queue in self.broker.registry.unavailable() {
             queues.insert(queue.name.clone(), summary::unavailable(&queue));
-            warnings.of_queue(&queue.name, [self.warning(&queue)]);
         }
         let summarize = |queue: Arc<Queue>| {
             let probe = &probe;
-            async move { (summary::open(&self.broker.registry, &queue, self.unrouted(&queue), probe).await, queue) }
+            async move {
+                let (summary, mut problems) = summary::open(&self.broker.registry, &queue, self.unrouted(&queue), probe).await;
+                problems.extend(self.read_problems(&queue, probe).await);
+                (queue, summary, problems)
+            }
         };
-        for (summary, queue) in probe.each(self.broker.registry.queues(), summarize).await {
+        for (queue, summary, problems) in probe.each(self.broker.registry.queues(), summarize).await {
             queues.insert(queue.name.to_string(), summary);
-            warnings.of_queue(queue.name.as_str(), queue_warnings(&self.broker, &queue).await);
+            found.extend(problems);
         }
-        match self.outage_warning() {
-            Some(outage) => warnings.of_queue(EVERY_QUEUE, [outage]),
-            None => warnings.of_cluster(self.broker.store.inspect().await),
-        }
-        warnings.of_queue(EVERY_QUEUE, self.broker.router.conflict());
-        warnings.of_cluster(probe.warning(name));
-        warnings.of_queue(EVERY_QUEUE, self.broker.outboxes.relay_warnings(name));
-        warnings.of_cluster(self.broker.outboxes.row_warnings());
-        // The warnings above cover these.
-        let backlogs = self.broker.outboxes.backlogs();
-        for queue in backlogs.iter().filter_map(|backlog| backlog.queue.as_ref()) {
-            warnings.by_queue.entry(queue.clone()).or_default().extend(self.broker.outboxes.queue_warnings(queue.as_bytes()));
-        }
-        Ok(TClusterStatus {
-            outbox: Some(backlogs),
-            brokers: Some(self.brokers()),
+        problems::broker::inspect(&self.broker).await;
+        found.extend(problems::reported(&self.broker));
+        found.extend(probe.problem(&self.broker.identity.name));
+        let mut status = TClusterStatus {
+            outbox: Some(self.broker.outboxes.backlogs()),
+            brokers: Some(members(&self.broker)),
             queues: Some(queues.into_values().collect()),
-            trouble: self.session_warning(),
-            warnings: Some(warnings.all),
-            queue_warnings: Some(warnings.by_queue),
+            trouble: problems::broker::lost_session(&self.broker),
+            warnings: None,
+            queue_warnings: None,
             partial: None,
-            problems: None,
-        })
+            problems: Some(found),
+        };
+        shorten_cluster(&mut status);
+        Ok(status)
     }
 
     /// The address of the broker that serves each partition. It is empty for an offline partition.
@@ -288,33 +278,19 @@ impl Status {
         }
     }
 
-    fn warning(&self, queue: &Unavailable) -> String {
-        holdups::of_unavailable(&self.broker, queue).text
-    }
-
     /// Only the owner of the dead-letter queue counts the letters. Without one, a missing count must not be read as zero.
-    fn dead_letter_warning(&self, queue: &Queue) -> Option<String> {
+    fn uncounted_letters(&self, queue: &Queue) -> Option<TProblem> {
         let name = dead_letter_queue(queue.name.as_str());
         let Some(letters) = self.broker.registry.get(name.as_bytes()) else {
-            return self.broker.registry.unavailable().iter().find(|other| other.name == name).map(|other| self.warning(other));
+            let closed = self.broker.registry.unavailable().into_iter().find(|other| other.name == name)?;
+            return Some(problems::queue::of_unavailable(&self.broker, &closed));
         };
-        (self.unrouted(&letters) > 0).then(|| format!("dead letters are not counted, because queue {name} is offline"))
+        let text = format!("dead letters are not counted, because queue {name} is offline");
+        (self.unrouted(&letters) > 0).then(|| Kind::Incomplete.of_queue(queue.name.as_str(), text))
     }
 
-    fn session_warning(&self) -> Option<String> {
-        let consequence = "it accepts no puts, and its view of other brokers may be stale";
-        (!self.broker.router.has_session()).then(|| format!("{}: {consequence}", self.broker.router.lease().cut_off()))
-    }
-
-    fn outage_warning(&self) -> Option<String> {
-        self.broker.store.outage().map(|reason| format!("{} cannot reach the message store: {reason}", self.broker.identity.name))
-    }
-
-    fn down_warning(&self, broker: &str) -> Option<String> {
-        let Placement::Pinned(cluster) = self.broker.router.placement() else { return None };
-        (self.broker.router.has_session() && !broker.is_empty() && !cluster.members.brokers().contains_key(broker)).then(|| {
-            format!("{broker} is down: start it again or, if its data is permanently lost, run: hqueue decommission {broker}")
-        })
+    async fn read_problems(&self, queue: &Queue, probe: &StoreProbe) -> Vec<TProblem> {
+        probe.read(async { Ok(problems::queue::read(&self.broker, queue).await) }).await.unwrap_or_default()
     }
 
     async fn ask_peers<M: rpc::Method>(&self, args: &M::Args) -> Vec<(String, Result<M::Success, Refusal>)> {
@@ -356,34 +332,6 @@ impl Status {
         // A partition that cannot be written is still read and delivered.
         let rejection = queue.store.write_failure().filter(|_| is_online).map(|failure| format!("rejects puts: {failure}"));
         partition_status(partition, owner, is_online, rejection.or_else(|| route.offline_cause()), statistics)
-    }
-
-    /// The live brokers, and those that are down but still have partitions assigned.
-    fn brokers(&self) -> Vec<TBrokerStatus> {
-        let status = |name: &str, address: Option<&String>| TBrokerStatus {
-            name: Some(name.to_owned()),
-            address: Some(address.cloned().unwrap_or_default()),
-            state: Some(if address.is_some() { "online" } else { "offline" }.to_owned()),
-            session: None,
-            partitions: None,
-            balancer: None,
-            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-        };
-        let BrokerIdentity { name: our_name, address, .. } = &self.broker.identity;
-        let Some(cluster) = self.broker.router.placement().cluster() else { return vec![status(our_name, Some(address))] };
-        let live = cluster.members.brokers();
-        let mut counts: BTreeMap<String, usize> = live.keys().map(|name| (name.clone(), 0)).collect();
-        for assignment in self.broker.registry.queues().iter().filter_map(|queue| queue.assignment()) {
-            assignment.counts().into_iter().for_each(|(broker, count)| *counts.entry(broker).or_default() += count);
-        }
-        let describe = |(name, count): (&String, &usize)| TBrokerStatus {
-            session: live.get(name).and_then(|info| info.session).map(hex),
-            partitions: Some(to_i32(*count)),
-            balancer: (name == our_name).then(|| cluster.balancer.is_elected()),
-            version: live.get(name).map(|info| info.version.clone()).filter(|version| !version.is_empty()),
-            ..status(name, live.get(name).map(|info| &info.address))
-        };
-        counts.iter().map(describe).collect()
     }
 }
 

@@ -11,6 +11,7 @@ use hqueue_storage::store::StoreError;
 
 use super::keys;
 use crate::catalog::Queue;
+use crate::problem;
 use crate::refusal::Refusal;
 use crate::subscription::{Status, Subscription, SubscriptionWorker, lag};
 use crate::time::Moment;
@@ -39,11 +40,17 @@ impl Lag {
 
 /// One subscription, for the metrics.
 pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> Result<TSubscriptionStatus, Refusal> {
-    Ok(with_lag(subscription, &lag(queue, subscription).await?))
+    Ok(with_lag(queue, subscription, &lag(queue, subscription).await?))
 }
 
 /// One subscription, as `status` and `list_subscribers` show it.
-pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+pub fn in_detail(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+    let options = subscription.options().texts().into_iter().filter(|(_, text)| !text.is_empty());
+    TSubscriptionStatus { options: Some(options.collect()), ..with_lag(queue, subscription, lag) }
+}
+
+/// The same without the options.
+pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let status = subscription.status().with_keys();
     let blocked = status.blocked_partitions().map(|(partition, blockage)| TBlockedPartition {
         partition: Some(partition),
@@ -52,16 +59,13 @@ pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus 
         cause: Some(blockage.cause.clone()),
         messages: Some(to_i64(blockage.messages)),
     });
-    TSubscriptionStatus {
+    let mut wire = TSubscriptionStatus {
         keys: Some(keys::of_subscription(&status)),
         blocked_partitions: Some(blocked.collect()),
         ..to_wire(subscription, &status, lag)
-    }
-}
-
-/// The same without the lists of keys and blocked partitions.
-pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
-    to_wire(subscription, &subscription.status(), lag)
+    };
+    problem::subscriber::decide(&mut wire, queue.name.as_str(), queue.disabled.load(Ordering::Relaxed));
+    wire
 }
 
 fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubscriptionStatus {
@@ -96,13 +100,13 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),
         checkpoints: Some(checkpoints),
-        warnings: Some(status.warnings()),
+        warnings: None,
         blocked_keys: Some(status.blocked_keys()),
-        problems: None,
+        problems: Some(status.problems()),
         keys: None,
         blocked_partitions: None,
         connections: status.connections().try_into().ok(),
-        options: Some(subscription.options().texts().into_iter().filter(|(_, text)| !text.is_empty()).collect()),
+        options: None,
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
         addresses: Some(record.addresses),
         partitions: Some(record.partitions),
@@ -116,6 +120,11 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
 /// The lag of one subscriber in a report on all of them.
 pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
     lag_among(queue, subscription, queue.subscription_count()).await
+}
+
+/// The lag for a survey that nobody has asked for, which may take a hundredth of the effort of a report.
+pub async fn rough_lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
+    lag_among(queue, subscription, queue.subscription_count().saturating_mul(100)).await
 }
 
 /// The lag in a report on this many subscribers. Also brings the count of expired messages up to date.

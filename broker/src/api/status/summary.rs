@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_protocol::generated::{TQueueSummary, TSubscriptionStatus};
+use hqueue_protocol::generated::{TProblem, TQueueSummary, TSubscriptionStatus};
 
-use super::diagnostics::StoreProbe;
-use super::subscription_status::{Lag, lag, with_lag};
+use super::probe::StoreProbe;
+use super::subscription_status::{lag, with_lag};
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{LetterSummary, Queue, QueueRegistry, Unavailable};
-use crate::subscription::{Subscription, SubscriptionState};
+use crate::problem::{list, released};
 use crate::wire::{to_i32, to_i64};
 
 /// Keeps the status small when every subscriber of a queue fails at once.
@@ -21,19 +21,28 @@ pub fn unavailable(queue: &Unavailable) -> TQueueSummary {
     TQueueSummary { name: Some(queue.name.clone().into()), partitions, offline: partitions, state, ..Default::default() }
 }
 
-pub async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, probe: &StoreProbe) -> TQueueSummary {
+/// Also returns the problems of all its subscribers.
+pub async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, probe: &StoreProbe) -> (TQueueSummary, Vec<TProblem>) {
     let subscriptions = queue.subscriptions();
-    let (mut lag_messages, mut lag_seconds, mut delivered, mut unhealthy) = (0, 0.0, 0, Vec::new());
+    let mut lag_messages = 0;
+    let mut lag_seconds = 0.0;
+    let mut delivered = 0;
+    let mut unhealthy = Vec::new();
+    let mut problems = Vec::new();
     for subscription in &subscriptions {
         let lag = probe.read(lag(queue, subscription)).await.unwrap_or_default();
         lag_messages += lag.messages;
         lag_seconds = lag.seconds().max(lag_seconds);
         delivered += subscription.reporter().counters.delivered.load(Relaxed);
-        if unhealthy.len() < MAX_UNHEALTHY && needs_attention(subscription, &lag) {
-            unhealthy.push(TSubscriptionStatus { checkpoints: Some(Vec::new()), options: None, ..with_lag(subscription, &lag) });
+        let status = with_lag(queue, subscription, &lag);
+        problems.extend(status.problems.iter().flatten().cloned());
+        if status.problems.iter().flatten().any(released::is_unhealthy) {
+            unhealthy.push(without_lists(status));
+            unhealthy.sort_by_key(|status| status.problems.iter().flatten().next().map(list::rank));
+            unhealthy.truncate(MAX_UNHEALTHY);
         }
     }
-    TQueueSummary {
+    let summary = TQueueSummary {
         name: Some(queue.wire_name()),
         state: Some(queue.record().0.state.name().to_owned()),
         partitions: Some(queue.partitions().into()),
@@ -46,6 +55,18 @@ pub async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, probe: 
         dead_letters: Some(dead_letters(registry, &queue.wire_name())),
         unhealthy: Some(unhealthy),
         omitted_problems: None,
+    };
+    (summary, problems)
+}
+
+fn without_lists(status: TSubscriptionStatus) -> TSubscriptionStatus {
+    TSubscriptionStatus {
+        checkpoints: Some(Vec::new()),
+        keys: None,
+        blocked_partitions: None,
+        tasks: None,
+        workers: None,
+        ..status
     }
 }
 
@@ -62,18 +83,8 @@ pub fn oldest_dead_letters(registry: &QueueRegistry, queue: &[u8]) -> BTreeMap<S
         .collect()
 }
 
-fn letter_summaries(registry: &QueueRegistry, queue: &[u8]) -> Vec<LetterSummary> {
+pub fn letter_summaries(registry: &QueueRegistry, queue: &[u8]) -> Vec<LetterSummary> {
     let letters = registry.get(dead_letter_queue(&String::from_utf8_lossy(queue)).as_bytes()).filter(|letters| letters.owns(0));
     let summaries = letters.iter().flat_map(|letters| &letters.letters).flat_map(|index| index.summaries());
     summaries.filter(|summary| summary.stored > 0).collect()
-}
-
-fn needs_attention(subscription: &Subscription, lag: &Lag) -> bool {
-    let status = subscription.status();
-    let is_stalled = match status.state() {
-        SubscriptionState::Active | SubscriptionState::Held => false,
-        SubscriptionState::Waiting | SubscriptionState::Paused => lag.messages > 0,
-        _ => true,
-    };
-    is_stalled || !status.warnings().is_empty() || !status.blocked_keys().is_empty()
 }

@@ -4,8 +4,8 @@ mod cluster;
 mod dead_letters;
 mod deadline;
 mod delayed;
-mod holdups;
 mod outbox;
+mod problems;
 mod queues;
 mod responses;
 mod rotation;
@@ -26,8 +26,8 @@ use self::cluster::cluster_metrics;
 use self::dead_letters::DeadLetterMetrics;
 use self::deadline::Deadline;
 use self::delayed::DelayedMetrics;
-use self::holdups::{HoldupMetrics, loss_metrics};
 use self::outbox::outbox_metrics;
+use self::problems::{ProblemMetrics, loss_metrics, notify_metrics};
 use self::queues::QueueMetrics;
 use self::responses::ResponseCounters;
 use self::security::security_metrics;
@@ -35,7 +35,7 @@ use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
 use crate::api::Context;
-use crate::api::holdups::of_broker_and_queues;
+use crate::api::problems::{known, queue as queue_problems};
 use crate::memory::MemoryBudgets;
 use crate::memory::limit::Limit;
 use crate::time::Moment;
@@ -73,11 +73,12 @@ impl MetricsSource {
         security_metrics(&mut registry, &self.broker.access);
         outbox_metrics(&mut registry, &self.broker.outboxes);
         loss_metrics(&mut registry, &self.broker);
-        let holdups = HoldupMetrics::register(&mut registry);
-        holdups.record(of_broker_and_queues(&self.broker));
+        notify_metrics(&mut registry, &self.broker);
+        let problems = &ProblemMetrics::register(&mut registry);
+        problems.record(known(&self.broker));
         let mut left_out = 0;
         let queues = QueueMetrics::register(&mut registry);
-        let subscriptions = SubscriptionMetrics::register(&mut registry, holdups);
+        let subscriptions = SubscriptionMetrics::register(&mut registry, problems.clone());
         let dead_letters = DeadLetterMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
@@ -100,6 +101,7 @@ impl MetricsSource {
             reads.push(async move {
                 Box::pin(subscriptions.record(&queue, listed, deadline)).await;
                 Box::pin(dead_letters.record(&queue, deadline)).await;
+                problems.record(deadline.run(Box::pin(queue_problems::read(&self.broker, &queue))).await.unwrap_or_default());
             });
         }
         stream::iter(reads)

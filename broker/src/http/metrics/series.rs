@@ -37,3 +37,8 @@ pub(super) fn level(registry: &mut Registry, name: &str, help: &str, value: u64)
     gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
     registry.register(name, help, gauge);
 }
+
+/// Makes any bytes a valid label value, which the encoder does not do.
+pub(super) fn label(text: &[u8]) -> String {
+    hqueue_protocol::text::escaped(text).replace('\\', "\\\\").replace('"', "\\\"")
+}

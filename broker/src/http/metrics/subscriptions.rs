@@ -7,9 +7,9 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::deadline::Deadline;
-use super::holdups::HoldupMetrics;
+use super::problems::ProblemMetrics;
 use super::series::{Count, Level, Seconds, SubscriptionLabels};
-use crate::api::{holdups, subscription_status};
+use crate::api::subscription_status;
 use crate::catalog::Queue;
 use crate::subscription::Subscription;
 
@@ -41,12 +41,12 @@ pub(super) struct SubscriptionMetrics {
     calls: Count<ResultLabels>,
     call_time: Count<SubscriptionLabels>,
     last_error: Seconds<SubscriptionLabels>,
-    holdups: HoldupMetrics,
+    problems: ProblemMetrics,
 }
 
 impl SubscriptionMetrics {
-    pub(super) fn register(registry: &mut Registry, holdups: HoldupMetrics) -> Self {
-        let metrics = Self { holdups, ..Self::default() };
+    pub(super) fn register(registry: &mut Registry, problems: ProblemMetrics) -> Self {
+        let metrics = Self { problems, ..Self::default() };
         registry.register("lag_messages", "Matching messages not yet consumed", metrics.lag.clone());
         registry.register_with_unit("lag", "Age of the oldest unconsumed message", Unit::Seconds, metrics.lag_seconds.clone());
         registry.register("in_flight_messages", "Messages in calls in flight", metrics.in_flight.clone());
@@ -76,7 +76,7 @@ impl SubscriptionMetrics {
                 self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
                 self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
                 self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());
-                self.holdups.record(holdups::of_subscription(queue, &subscription, status.lag_messages > Some(0)));
+                self.problems.record(status.problems.unwrap_or_default());
             }
             self.delivered.get_or_create(&labels).inc_by(counters.delivered.load(Ordering::Relaxed));
             self.reread.get_or_create(&labels).inc_by(counters.reread.load(Ordering::Relaxed));

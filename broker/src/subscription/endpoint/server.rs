@@ -18,7 +18,9 @@ use super::scheduler::Scheduler;
 use super::stream_task::StreamTask;
 use crate::subscription::flow::{ConnectionAccount, DeliveryBudget, FlowOptions, Window};
 use crate::subscription::health::{Health, State};
+use crate::subscription::report::LastError;
 use crate::subscription::transport::{Connector, EndpointSpec, Link};
+use crate::time::Moment;
 use crate::webhook::without_excerpt;
 
 /// An endpoint that stays idle runs no task.
@@ -43,7 +45,7 @@ pub struct Endpoint {
     pub(super) stream_task: Option<StreamTask<Connection>>,
     scheduler: Mutex<Scheduler>,
     /// Why its last failed call or ping failed. The subscription's last error may come from another endpoint.
-    last_error: Mutex<Option<Box<str>>>,
+    last_error: Mutex<Option<LastError>>,
 }
 
 impl Endpoint {
@@ -140,7 +142,11 @@ impl Endpoint {
     }
 
     pub(super) fn note_error(&self, error: &str) {
-        *self.last_error.lock() = Some(without_excerpt(error).into());
+        *self.last_error.lock() = Some(LastError { text: error.to_owned(), at: Moment::now() });
+    }
+
+    pub fn last_error(&self) -> Option<LastError> {
+        self.last_error.lock().clone()
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -152,7 +158,7 @@ impl Endpoint {
         if self.is_reserved() {
             return "it is reserved for the last attempt of a message that may have crashed it".to_owned();
         }
-        self.last_error.lock().as_deref().unwrap_or_default().to_owned()
+        self.last_error().map(|error| without_excerpt(&error.text).to_owned()).unwrap_or_default()
     }
 
     pub fn connection_bytes(&self) -> usize {

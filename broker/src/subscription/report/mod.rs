@@ -23,7 +23,7 @@ pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use failures::HeldTrace;
 pub use jobs::{Job, Jobs, Stage};
-pub use reporter::{LOSS_SHOWN_MS, Reporter};
+pub use reporter::{LOSS_SHOWN_MS, LastError, Reporter};
 pub use standing::{InFlightCall, Standing};
 pub use trouble::Observed;
 pub use watchlist::{SubscriberKey, Watchlist, Watchlists};

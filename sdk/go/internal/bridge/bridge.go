@@ -6,3 +6,6 @@ const NoKeyPrefix = "hq-any-"
 
 // StoreJobs is the function storeJobs of package hqueue, whose types cannot be imported here.
 var StoreJobs any
+
+// EnsureJobQueue is the function ensureJobQueue of package hqueue.
+var EnsureJobQueue any

@@ -265,6 +265,7 @@ const (
 	QueueSpecAdopt         = 8
 	QueueSpecDedupWindowMs = 9
 	QueueSpecCompression   = 10
+	QueueSpecPurpose       = 11
 )
 
 // TQueueDescription

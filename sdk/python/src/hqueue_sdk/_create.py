@@ -10,8 +10,8 @@ from ._errors import Error, ErrorCode, has_code
 from ._silence import Patience
 
 
-def encode(name: str, partitions: int, ttl: float | timedelta) -> bytes:
-    """Returns the argument of `createQueue`."""
+def encode(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool = False) -> bytes:
+    """Returns the argument of `createQueue`. The broker reports a queue for jobs while it has no subscriber."""
     seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
     if not (isinstance(seconds, int | float) and 1 <= seconds < math.inf):
         raise ValueError(f"invalid ttl {ttl!r}: expected seconds or a timedelta, at least 1 s")
@@ -23,6 +23,7 @@ def encode(name: str, partitions: int, ttl: float | timedelta) -> bytes:
         _encode.number(_fields.QUEUE_SPEC_PARTITIONS, I32, partitions),
         _encode.number(_fields.QUEUE_SPEC_TTL_SECONDS, I64, round(seconds)),
         _encode.options(_fields.QUEUE_SPEC_CONFIGURATION, {}),
+        _encode.string(_fields.QUEUE_SPEC_PURPOSE, "jobs" if for_jobs else ""),
     )
 
 

@@ -1,6 +1,6 @@
 // Stores and cancels the jobs of one queue through one client, and retries while the broker restarts.
 
-import { type Client, DEFAULT_TIMEOUT_MS, type QueueOptions, sessionOf } from "../client";
+import { type Client, DEFAULT_TIMEOUT_MS, ensureJobQueue, type QueueOptions, sessionOf } from "../client";
 import { hasCode, HQueueError } from "../errors";
 import type { Data } from "../message";
 import type { CallLimits } from "../net/connection";
@@ -31,7 +31,7 @@ export class Sender {
     this.client = client;
     this.#session = sessionOf(client);
     this.#queue = queue;
-    this.#create = (options) => client.ensureQueue(queue, { partitions, ttlMs, ...options });
+    this.#create = (options) => ensureJobQueue(client, queue, { partitions, ttlMs, ...options });
     this.#layout = new Layout(queue, this.#session.jobs, (timeoutMs) => this.#create({ timeoutMs }));
     this.#numbered = new Numbered(this.#session, this.#layout);
   }

@@ -120,5 +120,6 @@ fn spec(name: &str, record: &QueueRecord, changes: &TQueueChanges, configuration
         keep_unread: changes.keep_unread,
         dedup_window_ms: changes.dedup_window_ms,
         adopt: None,
+        purpose: None,
     }
 }

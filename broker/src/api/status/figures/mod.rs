@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 pub use self::history::INTERVAL_MS;
 use self::history::{History, Series, merge};
-use super::diagnostics::StoreProbe;
+use super::probe::StoreProbe;
 use super::subscription_status::MAX_INSPECTED;
 use crate::api::RequestContext;
 use crate::api::context::Context;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Figures;
 use super::history::{INTERVAL_MS, Series};
-use crate::api::status::diagnostics::StoreProbe;
+use crate::api::status::probe::StoreProbe;
 use crate::api::status::subscription_status::count_lag;
 use crate::peer::calls::{Point, Sample};
 use crate::time::Moment;

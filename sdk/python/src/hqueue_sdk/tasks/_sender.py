@@ -72,7 +72,8 @@ class Sender:
         except Error as error:
             if not has_code(error, ErrorCode.NOT_FOUND):
                 raise
-            return call(self.client.ensure_queue(self.name, partitions=self._partitions, ttl=self._ttl))
+            block_on(self.destination.create())
+            return call(self.queue)
 
     def put(self, request: Request) -> Receipt:
         if request.transaction is not None:
@@ -107,7 +108,7 @@ class Sender:
 
     def _find_batcher(self) -> Batcher:
         if self._batcher is None:
-            spec = _create.encode(self.name, self._partitions, self._ttl)
+            spec = _create.encode(self.name, self._partitions, self._ttl, for_jobs=True)
             settings = (spec, self._retry_for)
             known = _batchers.setdefault(self.client, {})
             new_destination = functools.partial(Destination, self.client._brokers, self.name, *settings)

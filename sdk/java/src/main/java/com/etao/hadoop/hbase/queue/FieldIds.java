@@ -217,6 +217,7 @@ final class FieldIds {
   static final int QUEUE_SPEC_ADOPT = 8;
   static final int QUEUE_SPEC_DEDUP_WINDOW_MS = 9;
   static final int QUEUE_SPEC_COMPRESSION = 10;
+  static final int QUEUE_SPEC_PURPOSE = 11;
 
   // TQueueDescription
   static final int QUEUE_DESCRIPTION_NAME = 1;

@@ -106,14 +106,15 @@ public final class JobSender {
   }
 
   /** Returns a handle that does not retry, and whose named puts and cancellations have this patience. */
-  public Queue open(int patienceMs) {
+  public HQueue open(int patienceMs) {
     return new HQueue(queue.client, queue.name, false, 0, patienceMs);
   }
 
   /** Throws {@code missing} if the application lacks the grant. */
   public void createQueue(HQueueException missing, int patienceMs) throws HQueueException {
     try {
-      open(patienceMs).createIfMissing(partitions, ttl);
+      // The broker reports a queue with this mark while it has no subscriber.
+      open(patienceMs).createIfMissing(partitions, ttl, "jobs");
     } catch (HQueueException error) {
       if (error.getCode() != Code.FORBIDDEN) {
         throw error.withoutEffect();

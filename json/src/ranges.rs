@@ -1,7 +1,7 @@
 //! Numbers of partitions, as people write many of them.
 
 /// `0-2, 5`: numbers that follow one another stand as a range. They are given in order.
-pub(crate) fn ranges(numbers: &[i16]) -> String {
+fn ranges(numbers: &[i16]) -> String {
     let mut runs: Vec<(i16, i16)> = Vec::new();
     for number in numbers.iter().copied() {
         match runs.last_mut() {
@@ -14,7 +14,7 @@ pub(crate) fn ranges(numbers: &[i16]) -> String {
 }
 
 /// `partition 5`, `partitions 0-2, 5`.
-pub(crate) fn partitions(numbers: &[i16]) -> String {
+pub fn partitions(numbers: &[i16]) -> String {
     let noun = if numbers.len() == 1 { "partition" } else { "partitions" };
     format!("{noun} {}", ranges(numbers))
 }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_protocol::generated::TProblem;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
 use tokio::time::timeout;
 
 use crate::catalog::Queue;
 use crate::partition::MessageScanner;
-use crate::subscription::{SubscriptionWorker, warned_key};
+use crate::problem::Kind;
+use crate::subscription::SubscriptionWorker;
 
 /// A checkpoint is at the message before the unread one, so the lowest of them need not have the oldest unread message.
 const CANDIDATES: usize = 8;
@@ -17,7 +19,7 @@ const CANDIDATES: usize = 8;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns `None` unless puts are rejected, and the oldest unread message on this broker is held back.
-pub async fn warning(queue: &Queue, broker: &str) -> Option<String> {
+pub async fn problem(queue: &Queue, broker: &str) -> Option<TProblem> {
     if queue.lack_of_room().is_none() || !queue.record().0.retention.keep_unread {
         return None;
     }
@@ -32,16 +34,16 @@ pub async fn warning(queue: &Queue, broker: &str) -> Option<String> {
     let name = &queue.name;
     let partition = worker.partition();
     let summary = worker.summary(true);
-    let (key, advice) = if summary.keys.iter().any(|standing| standing.key == key && standing.held.is_some()) {
-        (warned_key(&key), "--key KEY` dead-letters the key's backlog".to_owned())
+    let (keys, advice) = if summary.keys.iter().any(|standing| standing.key == key && standing.held.is_some()) {
+        (Some(vec![key]), "--key KEY` dead-letters the key's backlog".to_owned())
     } else {
         summary.obstacles.first().filter(|obstacle| obstacle.id == id)?;
-        (String::new(), format!("--partition {partition}` dead-letters it"))
+        (None, format!("--partition {partition}` dead-letters it"))
     };
-    Some(format!(
-        "queue {name} has no room on {broker}, and --keep-unread keeps everything from message {id}{key} in partition {partition} on, \
-         which waits for subscriber {subscriber}; `skip {name} {subscriber} {advice}"
-    ))
+    let summary = format!("queue {name} has no room on {broker}, and --keep-unread keeps everything from message {id}");
+    let detail =
+        format!(" in partition {partition} on, which waits for subscriber {subscriber}; `skip {name} {subscriber} {advice}");
+    Some(TProblem { keys, detail: Some(detail), ..Kind::Stuck.of_queue(name.as_str(), summary) })
 }
 
 /// The workers with unread messages that have the lowest checkpoints, each with its subscriber's name.

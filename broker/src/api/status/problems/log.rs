@@ -1,0 +1,141 @@
+//! Logs each lasting problem once, and its end.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::generated::TProblem;
+use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
+
+use super::{broker, known, queue};
+use crate::api::context::Context;
+use crate::api::status::probe::StoreProbe;
+use crate::api::status::subscription_status::{rough_lag, with_lag};
+use crate::problem::{Severity, list, released, sentence};
+
+/// A problem is logged once two surveys in a row have found it. That leaves out a handover, a single retry and a consumer's restart.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// An inspection runs several queries, and what it finds changes slowly.
+const SURVEYS_PER_INSPECTION: u64 = 30;
+/// An outage can affect thousands of queues at once. The rest are logged by later surveys.
+const MAX_LINES: usize = 100;
+
+/// The fields of a line. They stay the same while the figures in its sentence change.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Subject {
+    kind: String,
+    cause: Option<&'static str>,
+    queue: String,
+    subscriber: String,
+    topic: Option<String>,
+    endpoint: Option<String>,
+}
+
+impl Subject {
+    fn of(problem: &TProblem) -> Self {
+        Self {
+            kind: problem.kind.clone().unwrap_or_default(),
+            cause: released::cause(problem),
+            queue: problem.queue.clone().unwrap_or_default(),
+            subscriber: problem.subscriber.clone().unwrap_or_default(),
+            topic: problem.topic.as_deref().map(|topic| escaped(topic).into_owned()),
+            endpoint: problem.endpoint.clone(),
+        }
+    }
+}
+
+/// Runs forever.
+pub async fn log_problems(context: Arc<Context>) {
+    let mut known = Known::default();
+    for round in 1_u64.. {
+        tokio::time::sleep(INTERVAL).await;
+        if round % SURVEYS_PER_INSPECTION == 0 {
+            broker::inspect(&context).await;
+        }
+        let (lasting, ended) = known.update(survey(&context).await);
+        for problem in lasting {
+            log_start(problem);
+        }
+        for Subject { kind, cause, queue, subscriber, topic, endpoint } in ended {
+            let text = if cause.is_some() { "messages are no longer held back" } else { "a problem has ended" };
+            tracing::info!(queue, subscriber, cause, kind, topic, endpoint, "{text}");
+        }
+    }
+}
+
+fn log_start(mut problem: TProblem) {
+    sentence::hide(&mut problem);
+    let text = sanitized(&sentence::headline(&problem), MAX_ERROR_BYTES);
+    let Subject { kind, cause, queue, subscriber, topic, endpoint } = Subject::of(&problem);
+    if cause.is_some() {
+        tracing::warn!(queue, subscriber, cause, kind, event = "messages_held_back", "messages are held back: {text}");
+    } else if Severity::of(&problem) == Severity::Notice {
+        tracing::info!(queue, subscriber, kind, topic, "notice: {text}");
+    } else {
+        tracing::warn!(queue, subscriber, kind, topic, endpoint, event = "problem", "a problem persists: {text}");
+    }
+}
+
+async fn survey(context: &Context) -> Vec<TProblem> {
+    let probe = StoreProbe::new(&*context.store);
+    let mut all = known(context);
+    for open in context.registry.queues() {
+        all.extend(probe.read(async { Ok(queue::read(context, &open).await) }).await.unwrap_or_default());
+        for subscription in open.subscriptions() {
+            let lag = probe.read(rough_lag(&open, &subscription)).await.unwrap_or_default();
+            all.extend(with_lag(&open, &subscription, &lag).problems.unwrap_or_default());
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+    all.sort_by_key(list::rank);
+    all
+}
+
+/// What the previous survey found, and whether it has been logged.
+#[derive(Default)]
+struct Known(BTreeMap<Subject, bool>);
+
+impl Known {
+    /// Returns the problems to log now, and the logged ones that have ended.
+    fn update(&mut self, found: Vec<TProblem>) -> (Vec<TProblem>, Vec<Subject>) {
+        let mut previous = std::mem::take(&mut self.0);
+        let mut lasting = Vec::new();
+        for problem in found {
+            let subject = Subject::of(&problem);
+            let is_logged = match previous.remove(&subject) {
+                Some(false) if lasting.len() < MAX_LINES => {
+                    lasting.push(problem);
+                    true
+                }
+                was_logged => was_logged == Some(true),
+            };
+            self.0.entry(subject).or_insert(is_logged);
+        }
+        (lasting, previous.into_iter().filter_map(|(subject, is_logged)| is_logged.then_some(subject)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The numbers of begun and ended problems that are logged when each survey finds this many offline queues.
+    fn logged<const N: usize>(surveys: [usize; N]) -> [(usize, usize); N] {
+        let mut known = Known::default();
+        surveys.map(|count| {
+            let found = (0..count).map(|n| crate::problem::Kind::Offline.of_queue(&n.to_string(), ""));
+            let (lasting, ended) = known.update(found.collect());
+            (lasting.len(), ended.len())
+        })
+    }
+
+    #[test]
+    fn only_a_lasting_problem_is_logged_and_only_once() {
+        assert_eq!(logged([1, 0, 1, 1, 1, 0, 0]), [(0, 0), (0, 0), (0, 0), (1, 0), (0, 0), (0, 1), (0, 0)]);
+    }
+
+    #[test]
+    fn a_flood_is_logged_in_parts() {
+        assert_eq!(logged([150; 4]), [(0, 0), (100, 0), (50, 0), (0, 0)]);
+    }
+}

@@ -1,0 +1,21 @@
+//! What is a problem, how severe it is, and how it is worded.
+//!
+//! A problem is a `TProblem`: a [`Kind`], a subject and the parts of a sentence. Each broker finds those of its own partitions
+//! (`api/status/problems/`), and the broker that was asked for a status merges them. The command line, the console, the metrics and
+//! the log only present them.
+//!
+//! To add a kind, give it a row in `kind.rs` and in `docs/status.md`, return it where the condition is known, and provoke it in
+//! `tests/e2e/problems.rs`.
+
+mod kind;
+pub mod list;
+pub mod older;
+pub mod released;
+pub mod rules;
+pub mod sentence;
+pub mod status;
+pub mod subscriber;
+#[cfg(test)]
+mod tests;
+
+pub use self::kind::{Kind, Severity};
