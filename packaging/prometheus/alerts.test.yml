@@ -25,7 +25,14 @@ tests:
         values: 0x24 1x5 2+1x30
       - series: hqueue_subscription_state{instance="b",queue="q",subscriber="s",state="blocked"}
         values: _x30 1x30
-      - series: hqueue_lag_seconds{instance="b",queue="q",subscriber="s"}
+      - series: hqueue_problem{instance="b",kind="task_failing",severity="warning",queue="q",subscriber="s",topic="mail"}
+        values: _x25 1x35
+      - series: hqueue_problem{instance="b",kind="no_subscriber",severity="warning",queue="jobs"}
+        values: _x25 1x35
+      # A job that is deferred for an hour.
+      - series: hqueue_lag_seconds{instance="b",queue="q",subscriber="healthy"}
+        values: 0+60x60
+      - series: hqueue_ready_age_seconds{instance="b",queue="q",subscriber="s"}
         values: 60x30 1000x30
       - series: hqueue_expired_unread_messages_total{instance="b",queue="q",subscriber="s"}
         values: 5x35 6x25
@@ -73,6 +80,8 @@ tests:
           - {labels: '{alertname="HQueuePutsRejected"}', value: 1}
           - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}
           - {labels: '{alertname="HQueueSubscriberLagging"}', value: 1}
+          - {labels: '{alertname="HQueueTaskFailing"}', value: 1}
+          - {labels: '{alertname="HQueueJobsNotRunning"}', value: 1}
           - {labels: '{alertname="HQueueMessagesExpiredUnread"}', value: 1}
           - {labels: '{alertname="HQueueMessagesDeadLettered"}', value: 1}
           - {labels: '{alertname="HQueueDeadLettersExpiring"}', value: 1}
@@ -86,3 +95,40 @@ tests:
           - {labels: '{alertname="HQueueCertificateExpiring"}', value: 1}
           - {labels: '{alertname="HQueueSecurityReloadFailed"}', value: 1}
           - {labels: '{alertname="HQueueAuthenticationFailing"}', value: 1}
+  # One customer of five is down from the start, and a second one after 30 minutes.
+  - interval: 1m
+    input_series:
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="a"}
+        values: 1x60
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="b"}
+        values: 1x60
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="c"}
+        values: 1x60
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="d"}
+        values: 1x60
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="e"}
+        values: 1x60
+      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="a",state="failing"}
+        values: 1x60
+      - series: hqueue_held_back{instance="b",queue="q",subscriber="a",cause="retrying"}
+        values: 1x60
+      - series: hqueue_ready_age_seconds{instance="b",queue="q",subscriber="a"}
+        values: 0+60x60
+      - series: hqueue_expired_unread_messages_total{instance="b",queue="q",subscriber="a"}
+        values: 0+1x60
+      - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="a"}
+        values: 0+1x60
+      - series: hqueue_dead_letter_expiry_timestamp_seconds{instance="b",queue="q",subscriber="a"}
+        values: 3600x60
+      - series: hqueue_problem{instance="b",queue="q",subscriber="a",kind="failing",severity="critical"}
+        values: 1x60
+      - series: hqueue_problem{instance="b",queue="q",subscriber="b",kind="retrying",severity="warning"}
+        values: _x30 1x30
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HQueueEndpointsFailing"}', value: 1}

@@ -1,5 +1,6 @@
 # Alert rules for brokers that are scraped as the job "hqueue".
 # Keep the threshold of HQueueSubscriberLagging well below the shortest queue TTL.
+# Subscribers with --notify are usually customers' endpoints. Their failures count only towards HQueueEndpointsFailing.
 groups:
   - name: hqueue
     rules:
@@ -50,14 +51,18 @@ groups:
         annotations:
           summary: Queue {{ $labels.queue }} keeps rejecting puts
       - alert: HQueueSubscriptionStuck
-        expr: hqueue_subscription_state{state=~"failing|blocked|broken"} == 1
+        expr: >-
+          hqueue_subscription_state{state="broken"} == 1
+          or (hqueue_subscription_state{state=~"failing|blocked"} == 1 unless on (queue, subscriber) hqueue_subscriber_notifies)
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
       # The causes that are left out have rules of their own.
       - alert: HQueueMessagesHeldBack
-        expr: hqueue_held_back{cause!~"offline|puts_rejected|delayed|failing|blocked|broken|keys_waiting"} == 1
+        expr: >-
+          hqueue_held_back{cause!~"offline|puts_rejected|delayed|failing|blocked|broken|keys_waiting"} == 1
+          unless on (queue, subscriber) hqueue_subscriber_notifies
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -65,30 +70,54 @@ groups:
             Broker {{ $labels.instance }} holds back messages ({{ $labels.cause }}){{ with $labels.queue }} of queue {{ . }}{{ end }}
             {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
-        expr: hqueue_lag_seconds > 900
+        expr: hqueue_ready_age_seconds > 900 unless on (queue, subscriber) hqueue_subscriber_notifies
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is over 15 minutes behind
+      - alert: HQueueTaskFailing
+        expr: max by (queue, subscriber, topic) (hqueue_problem{kind="task_failing"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Task {{ $labels.topic }} of queue {{ $labels.queue }} keeps failing
+      - alert: HQueueJobsNotRunning
+        expr: max by (kind, queue, subscriber, topic) (hqueue_problem{kind=~"no_subscriber|task_unknown|workers_full"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: No worker takes the jobs of queue {{ $labels.queue }}{{ with $labels.topic }} for task {{ . }}{{ end }} ({{ $labels.kind }})
+      # Some customers are always down. If a fifth of them are, the cause is probably on your side.
+      - alert: HQueueEndpointsFailing
+        expr: >-
+          count(max by (queue, subscriber) (hqueue_subscriber_notifies)
+            and on (queue, subscriber) (hqueue_problem{severity!="notice", kind!="dead_letters"} or hqueue_ready_age_seconds > 900))
+          > count(max by (queue, subscriber) (hqueue_subscriber_notifies)) / 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} subscribers with --notify have problems"
       # increase() misses what a counter already holds when its series appears or its broker has restarted.
       - alert: HQueueMessagesExpiredUnread
         expr: >-
-          increase(hqueue_expired_unread_messages_total[10m]) > 0
+          (increase(hqueue_expired_unread_messages_total[10m]) > 0
           or (hqueue_expired_unread_messages_total > 0 unless hqueue_expired_unread_messages_total offset 10m)
-          or (hqueue_expired_unread_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600)
+          or (hqueue_expired_unread_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600))
+          unless on (queue, subscriber) hqueue_subscriber_notifies
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
       - alert: HQueueMessagesDeadLettered
         expr: >-
-          increase(hqueue_dead_lettered_messages_total[10m]) > 0
+          (increase(hqueue_dead_lettered_messages_total[10m]) > 0
           or (hqueue_dead_lettered_messages_total > 0 unless hqueue_dead_lettered_messages_total offset 10m)
-          or (hqueue_dead_lettered_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600)
+          or (hqueue_dead_lettered_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600))
+          unless on (queue, subscriber) hqueue_subscriber_notifies
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters
       - alert: HQueueDeadLettersExpiring
-        expr: hqueue_dead_letter_expiry_timestamp_seconds - time() < 3600
+        expr: hqueue_dead_letter_expiry_timestamp_seconds - time() < 3600 unless on (queue, subscriber) hqueue_subscriber_notifies
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour

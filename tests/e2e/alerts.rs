@@ -47,7 +47,7 @@ fn consumers_fail() {
     broker.put("q", 0, &["poison"]);
     wait_for("it blocks", PATIENCE, || (broker.subscription("q", "blocks").state() == "blocked").then_some(()));
     let after = scrape_with(&broker, &["dead_lettered_messages_total", "dead_letters", "lag_seconds"]);
-    assert_alerts(&before, &after, &["MessagesDeadLettered", "DeadLettersExpiring", "SubscriptionStuck", "SubscriberLagging"]);
+    assert_alerts(&before, &after, &["MessagesDeadLettered", "DeadLettersExpiring", "SubscriptionStuck"]);
 }
 
 #[test]

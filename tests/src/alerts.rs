@@ -16,7 +16,7 @@ const MINUTES: u32 = 60;
 /// Counters that keep rising at the observed rate per minute, because clients keep trying.
 const RECURRING: [&str; 2] = ["hqueue_puts_refused_total", "hqueue_unauthenticated_requests_total"];
 /// Gauges that grow with time while nothing moves.
-const AGES: [&str; 3] = ["hqueue_lag_seconds", "hqueue_delayed_overdue_seconds", "hqueue_outbox_oldest_seconds"];
+const AGES: [&str; 3] = ["hqueue_ready_age_seconds", "hqueue_delayed_overdue_seconds", "hqueue_outbox_oldest_seconds"];
 
 /// The samples of a series, one a minute.
 fn series(key: &str, before: &Metrics, after: &Metrics) -> Value {
