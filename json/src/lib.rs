@@ -18,6 +18,7 @@ mod queue;
 mod ranges;
 mod subscriber;
 mod text;
+mod workload;
 
 pub use self::attempt::*;
 pub use self::cluster::*;

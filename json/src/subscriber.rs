@@ -13,6 +13,7 @@ use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
 use crate::problem::StatusProblem;
 use crate::text::{escaped, list, name};
+use crate::workload::Workload;
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -79,6 +80,9 @@ pub struct Subscription {
     /// The worst first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<StatusProblem>,
+    /// Absent while there is no lag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workload: Option<Workload>,
 }
 
 impl From<TSubscriptionStatus> for Subscription {
@@ -95,6 +99,7 @@ impl From<TSubscriptionStatus> for Subscription {
             lag_messages: status.lag_messages.unwrap_or_default(),
             lag_exact: status.lag_exact.filter(|exact| !exact),
             lag_seconds: status.lag_seconds.map_or(0.0, f64::from),
+            workload: status.workload.filter(|_| status.lag_messages > Some(0)).map(Workload::from),
             in_flight: status.in_flight.unwrap_or_default(),
             attempts: status.attempts.unwrap_or_default(),
             delivered: status.delivered.unwrap_or_default(),

@@ -17,7 +17,8 @@ pub(crate) fn has_fields(object: &Value, wanted: &[&str]) {
     assert_eq!(fields(object), wanted.iter().copied().collect(), "{object}");
 }
 
-const SUBSCRIPTION: [&str; 16] = [
+const SUBSCRIPTION: [&str; 17] = [
+    "workload",
     "connections",
     "name",
     "state",

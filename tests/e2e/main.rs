@@ -107,3 +107,4 @@ mod webhook_responses;
 mod whose_fault;
 mod wider_filter;
 mod without_order;
+mod workload;

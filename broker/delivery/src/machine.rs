@@ -368,6 +368,14 @@ impl Delivery {
         Ok(())
     }
 
+    /// Checks a complete count of the due lanes against the rows of the table.
+    #[cfg(test)]
+    pub(crate) fn check_due(&self, rows: &std::collections::BTreeMap<bytes::Bytes, bytes::Bytes>, now: Instant) {
+        if let Some(record) = &self.record {
+            record.due().check(record.token(), rows, &self.lanes, now);
+        }
+    }
+
     // What several events and demands need.
 
     #[inline]

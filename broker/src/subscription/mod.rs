@@ -74,5 +74,5 @@ pub use transport::{
 };
 pub use worker::{
     Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unfinished,
-    Unreplayable, Unskippable, lag, list_jobs,
+    Unreplayable, Unskippable, Workload, count_due, lag, list_jobs,
 };

@@ -142,8 +142,12 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         ">EXPIRED",
         ">DEAD-LETTERED",
         ">CONNECTIONS",
+        ">READY",
+        ">RUNNING",
+        ">WAITING",
+        ">READY FOR",
     ]);
-    for SubscriptionReport { status: s, connections, filter, total_expired, .. } in subscriptions {
+    for SubscriptionReport { status: s, connections, filter, total_expired, workload, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
         let topics = if topics.is_empty() && filter.topic_prefixes.is_empty() { "all".to_owned() } else { topics.join(",") };
         // A filter can make an inexact lag too high, and an offline partition too low.
@@ -161,6 +165,10 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
             total_expired.to_string(),
             s.dead_lettered.to_string(),
             connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
+            workload.map_or_else(|| "-".to_owned(), |workload| workload.ready.to_string()),
+            workload.map_or_else(|| "-".to_owned(), |workload| workload.running.to_string()),
+            workload.map_or_else(|| "-".to_owned(), |workload| workload.waiting.to_string()),
+            workload.map_or_else(|| "-".to_owned(), |workload| format!("{:.1} s", workload.ready_seconds)),
         ]);
     }
     table.write(out)?;

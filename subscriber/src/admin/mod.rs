@@ -9,6 +9,7 @@ mod report;
 mod spec;
 mod status;
 mod waiting;
+mod workload;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,6 +32,7 @@ pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionRepo
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
 pub use self::waiting::{EndedWaits, SkippedMessages};
+pub use self::workload::Workload;
 use crate::error::{Error, ErrorCode};
 use crate::subscriber::position_text;
 

@@ -12,6 +12,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::status::{ClusterStatus, PartitionStatus, QueueStatus, SubscriptionStatus, id};
 use super::text;
+use super::workload::Workload;
 use crate::error::Error;
 
 /// The status of all brokers and queues, with diagnostics.
@@ -82,6 +83,8 @@ pub struct SubscriptionReport {
     pub total_skipped: i64,
     /// See [`Admin::pause_topics`](super::Admin::pause_topics).
     pub paused_topics: Vec<Bytes>,
+    /// `None` if the broker is older than 0.1.4.
+    pub workload: Option<Workload>,
 }
 
 /// A partition in which a message waits to be resumed or skipped.
@@ -181,6 +184,7 @@ impl SubscriptionReport {
                 .collect::<Result<_, _>>()?,
             keys: status.keys.take().into_iter().flatten().map(KeyReport::read).collect(),
             connections: status.connections,
+            workload: status.workload.take().map(Workload::read),
             total_expired: status.total_expired.or(status.expired_messages).unwrap_or_default(),
             total_skipped: status.total_skipped.unwrap_or_default(),
             paused_topics: status.paused_topics.take().unwrap_or_default().into_iter().map(Bytes::from).collect(),

@@ -82,6 +82,12 @@ impl Backlog {
         self.head().first
     }
 
+    /// The first message from `limit` on, or an id before it if it is in the gap.
+    pub fn first_from(&self, limit: Ordinal) -> Option<Ordinal> {
+        let loaded = self.front.iter().find(|run| run.end() > limit).map(|run| run.first.max(limit));
+        loaded.or_else(|| self.gap().map(|gap| gap.gap_start.first))
+    }
+
     pub fn paged_to(&self) -> Ordinal {
         self.paged.as_ref().map_or(0, |paged| paged.to)
     }

@@ -47,6 +47,7 @@ fn offshoot(source: &Lane, kind: Kind, run: Run) -> Lane {
     lane.topic = source.topic.clone();
     // Messages that a worker gives back still belong to their backlog, and must not overtake other keys.
     lane.rank = source.rank;
+    lane.wait_end = source.wait_end;
     lane.backlog.push(run);
     lane.is_changed = true;
     // Otherwise the record does not cover these messages yet.

@@ -8,6 +8,7 @@ use super::backlog::Backlog;
 use super::class::{Class, RANK_GAP, Rules};
 use super::setback::{History, Setback, Trouble, Wake};
 use super::sorting::Subject;
+use super::wait_end::WaitEnd;
 use crate::ids::{Mark, Ordinal};
 use crate::tasks::{Topic, TopicId};
 
@@ -62,6 +63,8 @@ pub struct Lane {
     pub setback: Option<Box<Setback>>,
     /// When its last message counts as sent, for `--rate-per-key`.
     pub sent: Option<Instant>,
+    /// It outlasts the message that has waited, because those after it were not due any earlier.
+    pub wait_end: WaitEnd,
     /// The id after its last message in a call. If that message has been set aside, this still keeps the lane out of other calls.
     pub flight: Option<Ordinal>,
     /// Its key has both an ordinary and a redriven lane, and the other one goes first.
@@ -106,6 +109,7 @@ impl Lane {
             rank: 0,
             setback: None,
             sent: None,
+            wait_end: WaitEnd::NONE,
             flight: None,
             is_lent: false,
             needed_to: 0,
@@ -288,9 +292,24 @@ impl Lane {
         let is_just_loaded = self.class == Class::PARKED && self.topic.is_some() && class.is_ready();
         let is_same = class == self.class || (class.is_ranked() && self.class.is_ranked());
         self.is_changed |= !(is_same || self.is_parked || is_just_loaded);
+        if due.is_some() || !self.class.is_ready() {
+            self.note_wait(class, due, rules);
+        }
         self.class = class;
         self.order = due.map_or(self.place(), |due| rules.timeline.time_of(due));
         self.is_changed |= due.is_some() && self.stored.is_some_and(|stored| stored.order != self.order);
+    }
+
+    /// Follows a move into the class `next`, in which it waits until `due`.
+    fn note_wait(&mut self, next: Class, due: Option<Instant>, rules: &Rules) {
+        let at = |instant| WaitEnd::at(rules.timeline.time_of(instant));
+        if let Some(due) = due {
+            self.wait_end = at(due);
+        } else if self.class.is_timed() {
+            self.wait_end = self.wait_end.min(at(rules.now));
+        } else if self.class == Class::BLOCKED && next != Class::BLOCKED {
+            self.wait_end = at(rules.now);
+        }
     }
 
     /// Its class, and the time that it waits for.

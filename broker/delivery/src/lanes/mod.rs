@@ -34,6 +34,7 @@ mod set;
 mod setback;
 mod sorting;
 mod topics;
+mod wait_end;
 
 pub use backlog::{Backlog, RUN_BYTES};
 pub use bodies::Bodies;
@@ -50,3 +51,4 @@ pub use set::Lanes;
 pub use setback::{Cause, History, Setback, Trouble, Wait, Wake};
 pub use sorting::{Parallelism, Sorting, key_of};
 pub use topics::TopicPool;
+pub use wait_end::{NANOS_PER_MS, WaitEnd};

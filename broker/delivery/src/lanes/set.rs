@@ -16,6 +16,7 @@ use super::lane::{Kind, Lane};
 use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
+use super::wait_end::WaitEnd;
 use crate::ids::{Mark, Ordinal};
 use crate::tasks::{Roster, TaskList, TopicId, Unserved};
 
@@ -35,6 +36,8 @@ pub struct Lanes {
     expired: u64,
     /// The overflow lane, and the times of its first and its latest append.
     overflow: Option<(LaneId, Range<Instant>)>,
+    /// That of the partition's earlier lanes, which have held back the unread messages too.
+    partition_wait_end: WaitEnd,
     /// Rises with every change.
     revision: u64,
 }
@@ -49,6 +52,7 @@ impl Lanes {
             touched: start,
             expired: 0,
             overflow: None,
+            partition_wait_end: WaitEnd::NONE,
             revision: 0,
         }
     }
@@ -94,6 +98,10 @@ impl Lanes {
     /// Returns how many messages have expired since the last call.
     pub const fn take_expired(&mut self) -> u64 {
         std::mem::replace(&mut self.expired, 0)
+    }
+
+    pub const fn partition_wait_end(&self) -> WaitEnd {
+        self.partition_wait_end
     }
 
     pub const fn revision(&self) -> u64 {
@@ -405,6 +413,9 @@ impl Lanes {
             self.touched = self.touched.max(head.from(head.first + 1).start);
         }
         self.revision += 1;
+        if lane.wait_end > self.partition_wait_end && lane.kind == Kind::Partition && lane.backlog.is_empty() {
+            self.partition_wait_end = lane.wait_end;
+        }
         if lane.is_vacant() {
             self.index.replace(id, &old, &Entry::default(), self.rules.limit);
             self.map.remove(&id);

@@ -12,13 +12,15 @@
 //! ```
 //!
 //! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores the role and the topic, and can still regroup the lane.
+//!
+//! The upper bits of the flags say when the lane's last wait ended. A lane without a setback gets an empty one for that. 0.1.3 ignores both.
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::call::Suspicion;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, Wake};
+use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, WaitEnd, Wake};
 use crate::tasks::Topic;
 
 const HAS_TROUBLE: u64 = 1;
@@ -30,6 +32,8 @@ const OUTLASTS_MESSAGE: u64 = 16;
 const LOSSES_1: u64 = 32;
 const LOSSES_2: u64 = 64;
 const HAS_OWN_BACKOFF: u64 = 128;
+/// Leaves room for eight more flags, and for any time in milliseconds.
+const WAIT_END_SHIFT: u32 = 16;
 
 #[derive(Default)]
 struct Writer(Vec<u8>);
@@ -65,8 +69,12 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
     writer.number(lane.backlog.paged_to());
     writer.run(Run::default(), head);
     writer.runs(head, runs);
-    writer.number(lane.setback.is_some().into());
-    if let Some(setback) = &lane.setback {
+    // The order of a timed class says the same.
+    let wait_end = if stored.class.is_timed() { WaitEnd::NONE } else { lane.wait_end };
+    let empty = (wait_end != WaitEnd::NONE).then(Setback::default);
+    let setback = lane.setback.as_deref().or(empty.as_ref());
+    writer.number(setback.is_some().into());
+    if let Some(setback) = setback {
         let trouble = setback.trouble.unwrap_or_default();
         let flags = [
             (HAS_TROUBLE, setback.trouble.is_some()),
@@ -78,7 +86,8 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
             (LOSSES_1, trouble.suspicion.losses & 1 != 0),
             (LOSSES_2, trouble.suspicion.losses & 2 != 0),
         ];
-        writer.number(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum());
+        let flags: u64 = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum();
+        writer.number(flags | (wait_end.0 << WAIT_END_SHIFT));
         writer.numbers([setback.deferred_to, setback.suspect_to, setback.dead_to].map(|to| to.saturating_sub(head.first)));
         writer.numbers([time(setback.wait.map(|wait| wait.until)), setback.wait.map_or(0, |wait| wait.wake.bits().into())]);
         writer.numbers([trouble.attempts.into(), trouble.suspicion.failures.into(), time(trouble.suspicion.since)]);
@@ -130,7 +139,12 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     let is_whole = if paged_to > head.first { inline < stored.count } else { inline == stored.count && inline > 0 };
     lane.backlog = Backlog::stored(head, paged_to, runs, stored.count);
     if reader.number()? != 0 {
-        lane.setback = Some(Box::new(reader.setback(head.first, timeline)?));
+        let flags = reader.number()?;
+        lane.wait_end = WaitEnd(flags >> WAIT_END_SHIFT);
+        lane.setback = Some(Box::new(reader.setback(flags, head.first, timeline)?));
+    }
+    if stored.class.is_timed() {
+        lane.wait_end = WaitEnd::at(stored.order);
     }
     if !reader.0.is_empty() {
         lane.kind = match (lane.kind, reader.number()?) {
@@ -234,8 +248,7 @@ impl<'a> Reader<'a> {
         Some(runs)
     }
 
-    fn setback(&mut self, first: Ordinal, timeline: Timeline) -> Option<Setback> {
-        let flags = self.number()?;
+    fn setback(&mut self, flags: u64, first: Ordinal, timeline: Timeline) -> Option<Setback> {
         let deferred_to = first.checked_add(self.number()?)?;
         let suspect_to = first.checked_add(self.number()?)?;
         let dead_to = first.checked_add(self.number()?)?;

@@ -94,6 +94,7 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
 fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
     let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
     let Some(lane @ &Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
+    record.due.add(id, lane);
     match lane.topic_id() {
         _ if stored.class != Class::PARKED => {}
         Some(topic) if !lane.is_parked => {

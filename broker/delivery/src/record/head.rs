@@ -6,9 +6,10 @@ use hqueue_metadata::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ordinal;
-use crate::lanes::{Cause, Classes, Naming, Rules, Sorting, Timeline};
+use crate::lanes::{Cause, Classes, NANOS_PER_MS, Naming, Rules, Sorting, Timeline};
 
-pub(super) const NANOS_PER_MS: u64 = 1_000_000;
+/// The head is written again if the wall clock has moved by this much against the record's, so that a restart does not shift due times.
+pub(super) const MAX_DRIFT_MS: u64 = 1000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Head {

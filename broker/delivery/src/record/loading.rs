@@ -20,6 +20,8 @@ use crate::tasks::{TopicId, Unserved};
 
 /// Only the keys of these rows are used, so they are read in larger pages than lanes are.
 const KEY_PAGE: usize = 2048;
+/// Counting these rows holds the state for about a millisecond.
+const COUNT_PAGE: usize = 2048;
 /// Lookups are for lanes that memory counts already, and share their requests to the table. More would only delay the first.
 const MAX_LOOKUPS: usize = 1024;
 /// More runs than this add nothing to a call, or to the reload before it.
@@ -49,6 +51,8 @@ enum Purpose {
     Pool(TopicId, Class),
     /// The lanes at one message.
     Inspect,
+    /// The lanes of a class up to this position, which are counted and not loaded.
+    Count(Class, Cursor),
 }
 
 /// How many lanes are read at once, and how few of a class may be left before that happens.
@@ -98,6 +102,13 @@ impl Query {
     /// A scan whose rows are not meant to be loaded.
     pub(super) const fn inspect(token: Token, keys: Range<Bytes>, limit: usize) -> Self {
         Self { token, keys, limit, purpose: Purpose::Inspect }
+    }
+
+    /// The next scan for the count of the absent lanes that are due at this time.
+    pub(crate) fn count(record: &Record, time: u64) -> Option<Self> {
+        let (class, from, to) = record.due.uncounted(&record.absent, time)?;
+        let keys = Index::Class(class).keys_between(record.token, from, to);
+        Some(Self { token: record.token, keys, limit: COUNT_PAGE, purpose: Purpose::Count(class, to) })
     }
 
     /// A scan from this lane to the end of its group.
@@ -240,13 +251,17 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             Purpose::Pieces(id) => return self.fill(id, rows),
             Purpose::Next(index) | Purpose::Group(index, ..) => index,
             Purpose::Pool(..) => Index::Class(Class::PARKED),
-            Purpose::Sweep(class, _) => Index::Class(class),
+            Purpose::Sweep(class, _) | Purpose::Count(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
             Purpose::Inspect => Index::Age,
         };
         let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
         let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
         let next = if rows.len() < query.limit { None } else { cursors.last().map(|(order, id)| (*order, id.saturating_add(1))) };
+        if let Purpose::Count(class, to) = query.purpose {
+            self.record.due.advance(class, next.unwrap_or(to));
+            return self.count(&cursors, rows);
+        }
         if query.purpose == Purpose::Keys {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
             if next.is_none() {
@@ -293,6 +308,16 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         Ok(())
     }
 
+    fn count(&mut self, cursors: &[Cursor], rows: &[Row]) -> Result<(), Damaged> {
+        for ((_, id), (_, value)) in cursors.iter().zip(rows) {
+            if self.lanes.get(*id).is_none_or(|lane| !lane.is_resolved) {
+                let (lane, _) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
+                self.record.due.add(*id, &lane);
+            }
+        }
+        Ok(())
+    }
+
     fn admit(&mut self, id: LaneId, value: &[u8]) -> Result<(), Damaged> {
         // What memory has is newer than any row.
         if self.lanes.get(id).is_some_and(|lane| lane.is_resolved) {
@@ -300,6 +325,7 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         }
         let (mut lane, epoch) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
         lane.stored.and_then(|stored| self.record.absent.remove(stored)).ok_or(Damaged("it has a lane that its head lacks"))?;
+        self.record.due.remove(id, &lane);
         for (cause, _) in Cause::ALL.into_iter().zip(self.record.causes).filter(|(_, last)| *last > epoch) {
             (self.catch_up)(&mut lane, cause);
             lane.is_changed = true;

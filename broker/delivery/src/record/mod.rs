@@ -13,6 +13,8 @@
 mod absent;
 mod census;
 mod codec;
+mod due_count;
+mod due_times;
 mod eviction;
 mod head;
 mod inspect;

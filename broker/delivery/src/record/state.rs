@@ -4,6 +4,7 @@ use hqueue_storage::delayed::Change;
 use tokio::time::Instant;
 
 use super::absent::Absent;
+use super::due_count::DueCount;
 use super::head::Head;
 use super::key_filter::KeyFilter;
 use super::keys::Token;
@@ -23,6 +24,7 @@ pub struct Record {
     /// How far it is complete, once the write in progress is confirmed.
     pub(super) end: Mark,
     pub(super) absent: Absent,
+    pub(super) due: DueCount,
     pub(super) keys: KeyFilter,
     pub(super) causes: [u64; Cause::ALL.len()],
     pub(super) writes: u64,
@@ -44,6 +46,7 @@ impl Record {
             token,
             end,
             absent: Absent::default(),
+            due: DueCount::default(),
             keys: KeyFilter::empty(),
             causes: Default::default(),
             writes: 0,
@@ -59,6 +62,7 @@ impl Record {
     pub fn open(token: Token, head: &Head) -> Option<Self> {
         Some(Self {
             absent: Absent::all_of(head)?,
+            due: DueCount::new(head.time, head.wall_ms),
             keys: KeyFilter::default(),
             causes: head.causes,
             is_finding_former: head.is_finding_former,
@@ -78,6 +82,10 @@ impl Record {
 
     pub const fn absent(&self) -> &Absent {
         &self.absent
+    }
+
+    pub const fn due(&self) -> &DueCount {
+        &self.due
     }
 
     pub const fn keys(&self) -> &KeyFilter {
@@ -123,7 +131,7 @@ impl Record {
     }
 
     pub fn bytes(&self) -> usize {
-        self.keys.bytes()
+        self.keys.bytes() + self.due.bytes()
     }
 
     /// Whether the record may have this lane, given that it is not in memory.

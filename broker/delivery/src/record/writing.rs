@@ -3,18 +3,16 @@
 use hqueue_metadata::Ordering;
 use hqueue_storage::delayed::Change;
 
-use super::head::{Head, NANOS_PER_MS, Replay, name_of};
+use super::head::{Head, MAX_DRIFT_MS, Replay, name_of};
 use super::keys::head_key;
 use super::snapshot::snapshot;
 use super::state::{Record, RecordWrite, passed, unfinished};
 use crate::ids::{Mark, Ordinal};
-use crate::lanes::{LANE_BYTES, Lanes, Rules, Sorting};
+use crate::lanes::{LANE_BYTES, Lanes, NANOS_PER_MS, Rules, Sorting};
 
 /// The record normally ends at the last message that something has happened to. A restart would take too long to read more than this
 /// many later ones again, so then it covers them too.
 const MAX_UNRECORDED: u64 = 20_000;
-/// The head is written again if the wall clock has moved by this much against the record's, so that a restart does not shift due times.
-const MAX_DRIFT_MS: u64 = 1000;
 
 /// Why the record is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +117,7 @@ pub fn begin_write(
     let is_parallel = ordering == Ordering::Key && (has_parallel || sorting != Sorting::default());
     record.writes += 1;
     record.written_at = (timeline.time_of(now), context.wall_ms);
+    record.due.follow_clock(timeline.time_of(now), context.wall_ms);
     record.is_head_outdated = false;
     let head = Head {
         format: if context.replay.is_some() { Head::REPLAY_FORMAT } else { Head::FORMAT },

@@ -11,13 +11,14 @@ use tokio::time::Instant;
 use super::keys::{self, KeyStanding};
 use super::obstacle::{MessageState, Obstacle};
 use super::waiting::{self, Obstacles};
+use super::workload::Workload;
 use crate::choose::Room;
 use crate::chunk::Position;
 use crate::fail::RetryState;
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Cause, Class, Classes, Group, Kind, Lane, Lanes, Pacer, key_of};
 use crate::read::{Fate, Floor, overflow};
-use crate::record::{self, Census, KeyPage, Record};
+use crate::record::{self, Census, KeyPage, Query, Record};
 use crate::redrive::{Redrives, Unaccepted};
 use crate::tasks::{TopicId, Unserved};
 
@@ -114,6 +115,16 @@ impl<'a> Details<'a> {
     /// Begins a list of the unfinished messages that have been read.
     pub fn census(&self) -> Census {
         Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id)
+    }
+
+    /// Absent lanes count as waiting until [`workload_scan`](Self::workload_scan) has covered them.
+    pub fn workload(&self, now: Instant, wall_ms: i64) -> Workload {
+        Workload::of(self.room, now, wall_ms)
+    }
+
+    /// The next scan that the workload needs. The record must not be written or loaded until its rows have been passed on.
+    pub fn workload_scan(&self, now: Instant) -> Option<Query> {
+        Query::count(self.room.record?, self.room.lanes.rules().timeline.time_of(now))
     }
 
     /// The position of a replay that has not reached the cursor yet. Every later message is unfinished.

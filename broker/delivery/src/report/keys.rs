@@ -118,6 +118,8 @@ fn hold_of(lane: &Lane, interval: Option<Duration>, retry: &RetryState, now: Ins
     let paced = lane.sent.zip(interval).and_then(|(sent, interval)| (sent + interval).checked_duration_since(now));
     match Obstacle::without_text(lane, retry, now).filter(|obstacle| obstacle.state != MessageState::DeadLettering) {
         Some(Obstacle { state: MessageState::Blocked, .. }) => (Some(Held::Failing), None),
+        // The deferral is over, so it only lacks a consumer.
+        Some(Obstacle { is_postponed: true, wait: None, .. }) if lane.flight.is_none() => (paced.map(|_| Held::Rate), paced),
         Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
         Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
         None => (paced.map(|_| Held::Rate), paced),

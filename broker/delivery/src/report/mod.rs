@@ -5,9 +5,11 @@ mod keys;
 mod obstacle;
 mod progress;
 mod waiting;
+mod workload;
 
 pub use details::{Details, KeyBacklog, MessageReport};
 pub use keys::{Held, KeyStanding};
 pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
 pub use waiting::{Blockage, Obstacles};
+pub use workload::Workload;

@@ -94,10 +94,7 @@ pub fn oldest_not_running(lanes: &Lanes, record: Option<&Record>) -> Option<Ordi
         let sent_to = if lane.trouble().is_none_or(|trouble| trouble.attempts == 0) { lane.flight } else { None };
         let next = match sent_to {
             None => Some(lane.first()),
-            Some(sent_to) => {
-                let loaded = lane.backlog.front().iter().find(|run| run.end() > sent_to).map(|run| run.first.max(sent_to));
-                loaded.or_else(|| lane.backlog.gap().map(|gap| gap.gap_start.first))
-            }
+            Some(sent_to) => lane.backlog.first_from(sent_to),
         };
         oldest = oldest.into_iter().chain(next).min();
         if sent_to.is_none() {

@@ -38,7 +38,7 @@ impl Disk {
         }
     }
 
-    fn wall_ms(&self, now: Instant) -> i64 {
+    pub(super) fn wall_ms(&self, now: Instant) -> i64 {
         (now - self.began).as_millis().try_into().unwrap()
     }
 

@@ -11,6 +11,7 @@ mod record;
 mod redrives;
 mod tasks;
 mod workers;
+mod workload;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

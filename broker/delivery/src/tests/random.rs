@@ -44,6 +44,7 @@ fn disturb(model: &mut Model, times: u32) {
         }
         model.run(fastrand::u32(..[100, 3000][fastrand::usize(..2)]));
         model.check_census();
+        model.workload();
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
-use super::keys;
+use super::{keys, workload};
 use crate::problem::{list, older, released};
 
 /// The worst first: what is shown when brokers see a subscription differently.
@@ -74,6 +74,7 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
 }
 
 fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
+    let workload = workload::merge(&a, &b);
     let newer = if b.last_error_time > a.last_error_time { &b } else { &a };
     let (last_error, last_error_time) = (newer.last_error.clone(), newer.last_error_time.clone());
     let rank = |state: &Option<String>| STATES.iter().position(|s| Some(*s) == state.as_deref()).unwrap_or(STATES.len());
@@ -118,7 +119,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         addresses: a.addresses.or(b.addresses),
         partitions: a.partitions.or(b.partitions),
         paused_topics: a.paused_topics.or(b.paused_topics),
-        workload: None,
+        workload: Some(workload),
         tasks: None,
         workers: None,
     }

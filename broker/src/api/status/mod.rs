@@ -10,3 +10,4 @@ pub mod problems;
 pub mod report;
 pub mod subscription_status;
 pub mod summary;
+mod workload;

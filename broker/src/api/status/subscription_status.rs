@@ -6,14 +6,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionStatus};
+use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionStatus, TWorkload};
 use hqueue_storage::store::StoreError;
+use tokio::time::Instant;
 
 use super::keys;
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
-use crate::subscription::{Status, Subscription, SubscriptionWorker, lag};
+use crate::subscription::{Status, Subscription, SubscriptionWorker, Workload, count_due, lag};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -22,6 +23,8 @@ pub const MAX_INSPECTED: u64 = 100_000;
 /// A report on more subscribers divides the inspections of this many among them, so that it takes about a tenth of a second.
 const FULLY_INSPECTED: u64 = 10;
 const CONCURRENT_PARTITIONS: usize = 32;
+/// Enough to count what becomes due in a record between two scrapes, and a small part of the time that a scrape has.
+const COUNT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// The default stands for an unknown lag.
 #[derive(Default)]
@@ -30,11 +33,27 @@ pub struct Lag {
     exact: bool,
     /// When the oldest unfinished message arrived, leaving out the jobs that are in their first attempt.
     oldest: Option<Moment>,
+    workload: Workload,
 }
 
 impl Lag {
     pub fn seconds(&self) -> f64 {
         self.oldest.map_or(0.0, seconds_since)
+    }
+
+    /// How long the oldest ready message has been due.
+    pub fn ready_seconds(&self) -> f64 {
+        self.workload.due.map_or(0.0, seconds_since)
+    }
+
+    fn workload(&self) -> TWorkload {
+        let Workload { ready, running, .. } = self.workload;
+        TWorkload {
+            ready: Some(to_i64(ready)),
+            running: Some(to_i64(running)),
+            waiting: Some(to_i64(self.messages - ready - running)),
+            ready_seconds: Some(self.ready_seconds().into()),
+        }
     }
 }
 
@@ -111,7 +130,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         addresses: Some(record.addresses),
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
-        workload: None,
+        workload: Some(lag.workload()),
         tasks: None,
         workers: None,
     }
@@ -133,30 +152,44 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
     tokio::task::coop::consume_budget().await;
     let max_inspected = MAX_INSPECTED * FULLY_INSPECTED / FULLY_INSPECTED.max(subscribers as u64);
     subscription.catch_up();
-    let mut total = Lag { messages: 0, exact: queue.has_all_workers(subscription), oldest: None };
+    let mut total = Lag { exact: queue.has_all_workers(subscription), ..Lag::default() };
+    let count_until = Instant::now() + COUNT_PATIENCE;
     // With a filter the partitions share one budget, and so are read in turn.
     let is_filtered = !subscription.filter().is_all();
     // Conditions also spend it on messages that they exclude, so each partition gets a fixed share.
     let shares = if subscription.filter().conditions().is_empty() { 1 } else { subscription.workers().len().max(1) as u64 };
     for workers in subscription.workers().chunks(if is_filtered { 1 } else { CONCURRENT_PARTITIONS }) {
         let budget = max_inspected.saturating_sub(if is_filtered { total.messages } else { 0 }).min(max_inspected / shares);
-        for lag in try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget))).await? {
+        for lag in try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget, count_until))).await? {
             total.messages += lag.messages;
             total.exact &= lag.exact;
             total.oldest = total.oldest.into_iter().chain(lag.oldest).min();
+            total.workload.include(lag.workload);
         }
     }
     Ok(total)
 }
 
-async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_inspected: u64) -> Result<Lag, Refusal> {
+async fn partition_lag(
+    queue: &Queue,
+    worker: &Arc<SubscriptionWorker>,
+    max_inspected: u64,
+    count_until: Instant,
+) -> Result<Lag, Refusal> {
     let checkpoint = worker.checkpoint();
     if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
-        return Ok(Lag { messages: 0, exact: true, oldest: None });
+        return Ok(Lag { exact: true, ..Lag::default() });
     }
+    count_due(worker, count_until).await;
     if worker.awaits_survey() {
         let known = lag::known_backlog(worker);
-        return Ok(Lag { messages: known.count.messages, exact: false, oldest: known.oldest.map(|id| Moment(id.timestamp)) });
+        let workload = Workload::of(worker, known.count.messages, known.oldest, 0).await;
+        return Ok(Lag {
+            messages: known.count.messages,
+            exact: false,
+            oldest: known.oldest.map(|id| Moment(id.timestamp)),
+            workload,
+        });
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
     lag::drop_missing(worker, backlog.oldest).await;
@@ -171,6 +204,7 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
     let messages = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
     Ok(Lag {
         messages,
+        workload: Workload::of(worker, messages, backlog.oldest, max_inspected).await,
         exact: backlog.count.exact || backlog.count.messages == 0,
         oldest: lag::oldest_waiting(worker, backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
     })

@@ -13,6 +13,7 @@ mod security;
 mod series;
 mod subscriptions;
 mod sync_time;
+mod workload;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -9,6 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::deadline::Deadline;
 use super::problems::ProblemMetrics;
 use super::series::{Count, Level, Seconds, SubscriptionLabels};
+use super::workload::WorkloadMetrics;
 use crate::api::subscription_status;
 use crate::catalog::Queue;
 use crate::subscription::Subscription;
@@ -32,6 +33,7 @@ pub(super) struct SubscriptionMetrics {
     lag: Level<SubscriptionLabels>,
     lag_seconds: Seconds<SubscriptionLabels>,
     in_flight: Level<SubscriptionLabels>,
+    workload: WorkloadMetrics,
     delivered: Count<SubscriptionLabels>,
     reread: Count<SubscriptionLabels>,
     expired: Count<SubscriptionLabels>,
@@ -50,6 +52,7 @@ impl SubscriptionMetrics {
         registry.register("lag_messages", "Matching messages not yet consumed", metrics.lag.clone());
         registry.register_with_unit("lag", "Age of the oldest unconsumed message", Unit::Seconds, metrics.lag_seconds.clone());
         registry.register("in_flight_messages", "Messages in calls in flight", metrics.in_flight.clone());
+        metrics.workload.register(registry);
         registry.register("delivered_messages", "Messages that the subscriber consumed", metrics.delivered.clone());
         registry.register("reread_messages", "Messages that were read from the log again", metrics.reread.clone());
         registry.register("expired_unread_messages", "Messages that expired before they were consumed", metrics.expired.clone());
@@ -73,6 +76,7 @@ impl SubscriptionMetrics {
             // One unreadable queue must not fail the whole scrape.
             if let Some(Ok(status)) = deadline.run_in_turn(&counters.last_scrape, subscription_status(queue, &subscription)).await
             {
+                self.workload.record(&labels, &status);
                 self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
                 self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
                 self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());

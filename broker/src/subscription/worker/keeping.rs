@@ -7,6 +7,8 @@ use tokio::time::Instant;
 pub(super) struct Keeping {
     pub(super) is_running: bool,
     pub(super) is_sleeping: bool,
+    /// Another task is counting the messages that are due.
+    pub(super) is_counting: bool,
     /// When the changes so far are written.
     pub(super) write_at: Option<Instant>,
     pub(super) scan_failure: Option<Box<RecordFault>>,
@@ -32,7 +34,7 @@ pub(super) struct RecordFault {
 
 impl Keeping {
     pub(super) const fn is_idle(&self) -> bool {
-        !self.is_running
+        !self.is_running && !self.is_counting
     }
 
     /// Why the record cannot be read or written.

@@ -41,6 +41,7 @@ mod subscription_worker;
 mod timers;
 mod truncation;
 mod unfinished;
+mod workload;
 
 pub use commands::{Commands, KeyUnskippable, NO_ANSWER, REDELIVERY_PATIENCE, SkippedKey, Unskippable};
 pub use context::{Retention, WorkerContext};
@@ -52,3 +53,4 @@ pub use skipped::count_excluded;
 pub use state::Summary;
 pub use subscription_worker::{SubscriptionWorker, Unreplayable};
 pub use unfinished::Unfinished;
+pub use workload::{Workload, count_due};

@@ -1,0 +1,83 @@
+//! Divides the unfinished messages that have been read into ready, running and waiting ones.
+
+use hqueue_metadata::Ordering;
+use tokio::time::Instant;
+
+use crate::choose::Room;
+use crate::lanes::{Kind, Lane, Lanes, NANOS_PER_MS};
+use crate::tasks::TopicId;
+
+/// The messages that are neither ready nor running are waiting. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Workload {
+    pub ready: u64,
+    pub running: u64,
+    /// When the oldest ready message became due.
+    pub due_ms: Option<i64>,
+    /// No unread message can be sent before one that is waiting.
+    pub holds_unread: bool,
+    /// When that last ended.
+    pub unread_freed_ms: Option<i64>,
+}
+
+impl Workload {
+    pub(super) fn of(room: Room<'_>, now: Instant, wall_ms: i64) -> Self {
+        let lanes = room.lanes;
+        let time = lanes.rules().timeline.time_of(now);
+        let origin_ms = wall_ms.saturating_sub_unsigned(time / NANOS_PER_MS);
+        let mut workload = Self::default();
+        for (_, lane) in lanes.iter() {
+            let sent_to = lane.flight.unwrap_or(0);
+            let sent = lane.backlog.front().iter().take_while(|run| run.first < sent_to);
+            let running: u64 = sent.map(|run| u64::from(run.count_below(sent_to))).sum();
+            workload.running += running;
+            if lane.backlog.count() > running && !waits(lanes, lane, time) {
+                let due_ms = lane.backlog.first_from(sent_to).map(|next| lane.wait_end.due_ms(next, origin_ms));
+                workload.add_ready(lane.backlog.count() - running, due_ms);
+            }
+        }
+        for (topic, times) in room.record.into_iter().flat_map(|record| record.due().topics()) {
+            if !is_paused(lanes, *topic) {
+                workload.add_ready(times.messages(), times.earliest_ms());
+            }
+        }
+        let barrier = barrier(room);
+        workload.holds_unread = barrier.is_some_and(|lane| waits(lanes, lane, time));
+        workload.unread_freed_ms = barrier.map(|lane| lane.wait_end).unwrap_or_default().wall_ms(origin_ms);
+        if lanes.rules().ordering == Ordering::Partition {
+            let freed_ms = lanes.partition_wait_end().wall_ms(origin_ms);
+            workload.unread_freed_ms = workload.unread_freed_ms.max(freed_ms);
+            workload.due_ms = workload.due_ms.and(workload.due_ms.max(freed_ms));
+        }
+        workload
+    }
+
+    pub fn add_ready(&mut self, messages: u64, due_ms: Option<i64>) {
+        self.ready += messages;
+        self.due_ms = self.due_ms.into_iter().chain(due_ms).min();
+    }
+}
+
+/// The lane that has to move on before more messages are read.
+fn barrier(room: Room<'_>) -> Option<&Lane> {
+    let lanes = room.lanes;
+    if room.span_left() == 0 {
+        lanes.oldest()
+    } else {
+        lanes.get(lanes.rules().lane_of(None)?).filter(|lane| !lane.backlog.is_empty())
+    }
+}
+
+/// Whether the lane's messages that are not in a call wait for more than a consumer or their turn.
+fn waits(lanes: &Lanes, lane: &Lane, time: u64) -> bool {
+    // Without a consumer, no timer moves a lane out of its timed class.
+    let is_due = lane.class.is_ready() || (lane.class.is_timed() && lane.order <= time);
+    // An ordered key is charged only when its call ends.
+    let is_paced = lane.kind == Kind::Key && lane.flight.is_some() && lanes.rules().interval.is_some();
+    !is_due || is_paced || is_paused(lanes, lane.topic_id())
+}
+
+fn is_paused(lanes: &Lanes, topic: Option<TopicId>) -> bool {
+    topic.is_some_and(|topic| lanes.roster().paused.contains(&topic))
+}
