@@ -15,6 +15,7 @@ mod options;
 mod patch;
 mod queue;
 mod subscriber;
+mod task;
 mod text;
 
 pub use self::attempt::*;

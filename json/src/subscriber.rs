@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::obstacles::{BlockedPartition, KeyStatus};
 use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
+use crate::task::{TaskStatus, WorkerStatus};
 use crate::text::{escaped, list, name};
 
 #[derive(Debug, Serialize)]
@@ -75,6 +76,11 @@ pub struct Subscription {
     keys: Vec<KeyStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The worst first. Only a subscriber that runs tasks has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tasks: Vec<TaskStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    workers: Vec<WorkerStatus>,
 }
 
 impl From<TSubscriptionStatus> for Subscription {
@@ -107,6 +113,8 @@ impl From<TSubscriptionStatus> for Subscription {
             blocked_partitions: list(status.blocked_partitions),
             keys: list(status.keys),
             warnings: status.warnings.unwrap_or_default(),
+            tasks: list(status.tasks),
+            workers: list(status.workers),
         }
     }
 }

@@ -195,7 +195,7 @@ pub use self::admin::{
     Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedExplanation,
     DelayedPut, EndedWaits, Explanation, KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges,
     QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, RedriveReport, Redriven, SkippedKey, SkippedMessages,
-    SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
+    SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, TaskReport, WhenFull, WorkerReport,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

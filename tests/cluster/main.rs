@@ -34,6 +34,7 @@ mod rolling_restart;
 mod security;
 mod steering;
 mod subscribers_across_brokers;
+mod task_figures;
 mod waiting_commands;
 mod webhooks;
 mod zookeeper_away;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_tests::security::Security;
+use hqueue_tests::stream::Stream;
 use hqueue_tests::{Answer, Broker, Cluster, Consumer, PATIENCE, wait};
 
 use crate::document::Document;
@@ -51,6 +52,8 @@ fn exported(broker: &Broker) -> Families {
     broker.wait_for_no_lag("q", "s");
     broker.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
     broker.run(&["add_subscriber", "q", "absent", "--from", "earliest"]).text();
+    let _worker = Stream::worker(broker, "tasks", 1, &["mail"]);
+    wait("the task has a series", PATIENCE, || broker.metrics().samples.keys().any(|key| key.contains("topic=")));
     let metrics = broker.metrics();
     let mut families = Families::new();
     for (name, kind) in &metrics.types {

@@ -87,6 +87,7 @@ mod slow_and_dead_subscribers;
 mod stalled_log;
 mod status;
 mod status_trouble;
+mod task_figures;
 mod tls;
 mod topics;
 mod traces;

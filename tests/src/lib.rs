@@ -49,6 +49,7 @@ pub mod small_disk;
 pub mod stream;
 pub mod streaming;
 mod subscription;
+pub mod task_figures;
 pub mod text;
 mod threads;
 mod wait;

@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use hqueue_protocol::generated::{
-    HQueueServiceSyncClient, TAttached, TBrokerFrame, TConsumerFrame, THQueueServiceSyncClient, TPush, TPushResult, TRegistration,
+    HQueueServiceSyncClient, TAttached, TBrokerFrame, TConsumerFrame, THQueueServiceSyncClient, TPush, TPushResult,
+    TRegistration, TTask,
 };
 use thrift::protocol::{TBinaryInputProtocol, TBinaryOutputProtocol, TSerializable};
 use thrift::transport::{TFramedReadTransport, TFramedWriteTransport};
@@ -19,6 +20,18 @@ pub struct Stream(pub TcpStream);
 impl Stream {
     pub fn attach(broker: &Broker, consumer: &str) -> (Self, TAttached) {
         Self::try_attach(broker, consumer, registration("s", "")).unwrap()
+    }
+
+    /// Attaches the worker `host-1`. Without tasks, it takes every topic.
+    pub fn worker(broker: &Broker, subscriber: &str, slots: u32, tasks: &[&str]) -> Self {
+        let tasks = tasks.iter().map(|name| TTask::new(name.as_bytes().to_vec(), None, None, None, None, None, None));
+        let request = TRegistration {
+            worker_i_d: Some("w".to_owned()),
+            connections: Some(slots.to_string()),
+            tasks: Some(tasks.collect()),
+            ..registration(subscriber, "")
+        };
+        Self::try_attach(broker, "host-1", request).unwrap().0
     }
 
     pub fn try_attach(broker: &Broker, consumer: &str, request: TRegistration) -> thrift::Result<(Self, TAttached)> {

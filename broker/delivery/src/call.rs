@@ -7,6 +7,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
+use crate::topic_runs::TopicRuns;
+
 pub type CallId = u64;
 
 /// What the end of a call means for its messages.
@@ -95,6 +97,8 @@ impl Capacity {
 pub struct Request {
     pub call: CallId,
     pub slices: Vec<StoredSlice>,
+    /// Empty unless the messages were chosen by the tasks of a worker.
+    pub topics: TopicRuns,
     /// Earlier attempts of the first message.
     pub attempts: u32,
     pub suspicion: Suspicion,

@@ -86,6 +86,7 @@ mod report;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod topic_runs;
 
 pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
 pub use choose::adoption::Unadopted;
@@ -100,4 +101,5 @@ pub use record::{
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
 pub use report::{Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report};
-pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, TopicId, Unserved, Wanted};
+pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
+pub use topic_runs::TopicRuns;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use hqueue_delivery::TopicId;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
@@ -12,7 +13,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
 
 use super::letter_format::{self, Key};
+use super::letter_topics::LetterTopics;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
+use crate::subscription::LetterCounts;
 
 const READ_BYTES: usize = 4 << 20;
 /// The offered letters of a few redrives that are between two calls.
@@ -65,7 +68,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Letters {
     by_origin: HashMap<Origin, MessageId>,
-    by_id: BTreeMap<MessageId, Origin>,
+    by_id: BTreeMap<MessageId, (Origin, TopicId)>,
+    topics: LetterTopics,
     expired: u64,
 }
 
@@ -86,7 +90,7 @@ impl LetterIndex {
             return Ok(());
         }
         let (start, may_be_partial) = visible_start(store).await?;
-        let mut found: BTreeMap<Vec<u8>, Vec<(MessageId, Origin)>> = BTreeMap::new();
+        let mut found: BTreeMap<Vec<u8>, (Vec<_>, LetterTopics)> = BTreeMap::new();
         let mut removed = Vec::new();
         let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
         loop {
@@ -99,15 +103,19 @@ impl LetterIndex {
                 if let Some(letter) = letter_format::removed_by(&message) {
                     removed.push(letter);
                 } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
-                    found.entry(message.topic.to_vec()).or_default().push((message.id, origin));
+                    let (letters, topics) = found.entry(message.topic.to_vec()).or_default();
+                    let topic = topics.add(message.header(letter_format::TOPIC).unwrap_or_default());
+                    letters.push((message.id, (origin, topic)));
                 }
             }
         }
         let removed = BTreeSet::from_iter(removed);
-        let subscribers = found.into_iter().map(|(subscriber, mut letters)| {
-            letters.retain(|(id, _)| !removed.contains(id));
-            let by_origin = letters.iter().map(|&(id, origin)| (origin, id)).collect();
-            (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), expired: 0 })
+        let subscribers = found.into_iter().map(|(subscriber, (mut letters, mut topics))| {
+            for (_, (_, topic)) in letters.extract_if(.., |(id, _)| removed.contains(id)) {
+                topics.remove(topic);
+            }
+            let by_origin = letters.iter().map(|&(id, (origin, _))| (origin, id)).collect();
+            (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), topics, expired: 0 })
         });
         *self.state.lock() =
             State { subscribers: subscribers.collect(), removed, drained_at: None, start: Some(start), may_be_partial };
@@ -175,7 +183,7 @@ impl LetterIndex {
         let letters =
             state.subscribers.get(subscriber.as_bytes()).into_iter().flat_map(|letters| letters.by_id.range(ids.start..));
         let page = letters.take_while(|(at, _)| **at < ids.end).take(count);
-        page.map(|(at, &(partition, id))| (*at, Key { subscriber: subscriber.into(), partition, id })).collect()
+        page.map(|(at, &((partition, id), _))| (*at, Key { subscriber: subscriber.into(), partition, id })).collect()
     }
 
     pub fn oldest(&self, subscriber: &str) -> Option<MessageId> {
@@ -192,11 +200,15 @@ impl LetterIndex {
         self.state.lock().subscribers.iter().filter_map(summary).collect()
     }
 
-    pub fn add(&self, key: Key, id: MessageId) {
+    pub fn count_by_topic(&self, subscriber: &str) -> LetterCounts {
+        self.state.lock().subscribers.get(subscriber.as_bytes()).map(|letters| letters.topics.counts()).unwrap_or_default()
+    }
+
+    pub fn add(&self, key: Key, id: MessageId, topic: &[u8]) {
         let mut state = self.state.lock();
         let letters = state.subscribers.entry(key.subscriber).or_default();
         letters.by_origin.insert((key.partition, key.id), id);
-        letters.by_id.insert(id, (key.partition, key.id));
+        letters.by_id.entry(id).or_insert_with(|| ((key.partition, key.id), letters.topics.add(topic)));
     }
 
     /// Records that the tombstones of these letters have been written.
@@ -206,7 +218,9 @@ impl LetterIndex {
             if let Some(letters) = state.subscribers.get_mut(&key.subscriber)
                 && let Some(id) = letters.by_origin.remove(&(key.partition, key.id))
             {
-                letters.by_id.remove(&id);
+                if let Some((_, topic)) = letters.by_id.remove(&id) {
+                    letters.topics.remove(topic);
+                }
                 state.removed.insert(id);
             }
         }
@@ -226,7 +240,8 @@ impl LetterIndex {
         state.removed = state.removed.split_off(&first);
         for letters in state.subscribers.values_mut() {
             while let Some(oldest) = letters.by_id.first_entry().filter(|oldest| *oldest.key() < first) {
-                let (id, origin) = oldest.remove_entry();
+                let (id, (origin, topic)) = oldest.remove_entry();
+                letters.topics.remove(topic);
                 // A retried write can leave a second, later letter for the same message.
                 if letters.by_origin.get(&origin) == Some(&id) {
                     letters.by_origin.remove(&origin);
@@ -311,7 +326,7 @@ mod tests {
         let (store, index) = (memory.open_queue(spec, Arc::new(Nobody)).await.unwrap(), LetterIndex::default());
         index.reload(&store).await.unwrap();
         assert!(!index.has_only(&[]));
-        index.add(key(1), put(&store).await);
+        index.add(key(1), put(&store).await, b"t");
         clock.set_wall(START_MS);
         index.forget_expired(&store).await.unwrap();
         let start = index.state.lock().start;
@@ -326,17 +341,18 @@ mod tests {
         let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
         let index = LetterIndex::default();
         index.forget_expired(&store).await.unwrap();
-        index.add(key(1), put(&store).await);
-        index.add(key(2), put(&store).await);
+        index.add(key(1), put(&store).await, b"t");
+        index.add(key(2), put(&store).await, b"t");
         index.remove(&[key(2)]);
         index.forget_expired(&store).await.unwrap();
         assert_eq!((index.id_of(&key(1)).is_some(), index.state.lock().removed.len()), (true, 1), "all of it is there still");
         clock.advance(1000);
         index.forget_expired(&store).await.unwrap();
         assert!(index.state.lock().removed.is_empty());
+        assert!(index.count_by_topic("s").is_empty());
         let only_the_unhandled_one = LetterSummary { subscriber: "s".to_owned(), stored: 0, oldest: None, expired: 1 };
         assert_eq!(index.summaries(), [only_the_unhandled_one]);
-        index.add(key(1), put(&store).await);
+        index.add(key(1), put(&store).await, b"t");
         index.forget_expired(&store).await.unwrap();
         assert!(index.id_of(&key(1)).is_some(), "a new one is not forgotten");
     }

@@ -5,6 +5,7 @@ pub mod expired;
 mod inbox;
 pub mod letter_format;
 mod letter_index;
+mod letter_topics;
 mod losses;
 mod put_counters;
 mod queue;

@@ -28,7 +28,7 @@ use crate::peer::ask;
 use crate::peer::calls::{AddDeadLetters, FindFormerLetters, FormerLetter, RemoveAccepted};
 use crate::peer::{Access, Origin, Peer, Router};
 use crate::refusal::Refusal;
-use crate::subscription::{DeadLetter, DeadLetterBox};
+use crate::subscription::{DeadLetter, DeadLetterBox, LetterCounts};
 use crate::time::Moment;
 use crate::wire::wire_id;
 
@@ -146,6 +146,11 @@ impl DeadLetters {
 }
 
 impl DeadLetterBox for DeadLetters {
+    fn count_by_topic(&self, queue: &str, subscriber: &str) -> LetterCounts {
+        let owned = self.registry.get(dead_letter_queue(queue).as_bytes()).filter(|letters| letters.owns(0));
+        owned.and_then(|queue| Some(queue.letters.as_ref()?.count_by_topic(subscriber))).unwrap_or_default()
+    }
+
     fn takes(&self, queue: &str) -> bool {
         !is_dead_letter_queue(queue)
     }

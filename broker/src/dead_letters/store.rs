@@ -27,9 +27,11 @@ pub async fn add_local(queue: &Queue, letters: Vec<TMessage>) -> Result<(), Refu
     let (new_keys, letters): (Vec<&Key>, Vec<TMessage>) =
         keys.iter().zip(letters).filter(|(key, _)| index.id_of(key).is_none() && seen.insert(*key)).unzip();
     if !letters.is_empty() {
+        let topic_of = |letter: &TMessage| letter.headers.as_ref()?.get(letter_format::TOPIC).cloned();
+        let topics: Vec<_> = letters.iter().map(topic_of).collect();
         let ids = append(queue, letters).await?;
-        for (key, id) in new_keys.into_iter().zip(ids) {
-            index.add(key.clone(), id);
+        for ((key, id), topic) in new_keys.into_iter().zip(ids).zip(topics) {
+            index.add(key.clone(), id, &topic.unwrap_or_default());
         }
     }
     Ok(())

@@ -56,6 +56,7 @@ pub(super) fn dispatch(api: Arc<Api>, context: RequestContext, method: &[u8], ca
         calls::ReadJobs => jobs.list_local,
         calls::ReadLag => figures.lag_local,
         calls::ReadSighting => censuses.sighting_local,
+        calls::ReadTaskHistory => figures.task_history_local,
         calls::ReadUsage => figures.usage_local,
         calls::RemoveAccepted => messages.remove_accepted,
         calls::ResumeOwnedKey => resumes.resume_key_local,

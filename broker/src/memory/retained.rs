@@ -11,8 +11,8 @@ use crate::refusal::Refusal;
 const TOPIC_OVERHEAD: usize = 48;
 /// A consumer's task, endpoint and stream.
 const CONSUMER_BYTES: usize = 24 << 10;
-/// A task's hash and policy, with the spare capacity of their tree.
-const TASK_BYTES: usize = 128;
+/// A task's hash and policy, with the spare capacity of their tree, and the allocations for its name.
+const TASK_BYTES: usize = 192;
 /// A consumer has two znodes in each partition, and the reconciler watches both.
 const PARTITION_BYTES: usize = 4 << 10;
 /// The paths of those znodes contain the names of the queue and the subscriber.
@@ -62,9 +62,9 @@ impl Retained {
         })
     }
 
-    /// Admits a worker's list of this many tasks.
-    pub fn task_list(&self, tenant: Tenant, tasks: usize) -> Result<Reservation, Refusal> {
-        self.consumers.try_fit(tenant, tasks * TASK_BYTES).map_err(|shortage| {
+    /// Admits a worker's list of this many tasks, whose names have `name_bytes` together.
+    pub fn task_list(&self, tenant: Tenant, tasks: usize, name_bytes: usize) -> Result<Reservation, Refusal> {
+        self.consumers.try_fit(tenant, tasks * TASK_BYTES + name_bytes).map_err(|shortage| {
             let problem = format!("the memory for registered consumers has no room for {tasks} more tasks: raise --memory-limit");
             Limit::Registrations.short(shortage, tenant.peer, problem)
         })

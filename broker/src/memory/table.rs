@@ -197,6 +197,8 @@ table! {
     HttpBuffers: fixed(4);
     /// Failed attempts. The subscriber with the most loses its oldest.
     FailedAttempts: fixed(1).at_most(8 * MIB);
+    /// Figures by task. Further tasks are added up in one row.
+    TaskFigures: elastic(0, 8).at_most(10_000 * cost::TASK_ROW).pool("task_figures");
     /// The console's charts. Fewer series are kept.
     History: fixed(1);
     /// The cache of the log's index. The disk is read.
@@ -225,6 +227,8 @@ pub mod cost {
     pub const HTTP_REQUEST: usize = 32 << 10;
     /// The largest batch that passes those that wait for memory.
     pub const SMALL_PUSH: usize = 64 << 10;
+    /// The figures of a task, with its name and its last error.
+    pub const TASK_ROW: usize = 1 << 10;
     /// A few copies of one page of dead letters.
     pub const REDRIVE: usize = 8 << 20;
 }

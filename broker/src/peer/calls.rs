@@ -58,6 +58,7 @@ questions! {
     ReadJobs = "readJobs" -> Jobs;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
     ReadSighting = "readSighting" -> Sighting;
+    ReadTaskHistory = "readTaskHistory" -> Vec<TaskSamples>;
     ReadUsage = "readUsage" -> Usage;
     RemoveAccepted = "removeAccepted" -> ();
     /// The answer is the number of partitions in which the key was waiting.
@@ -211,6 +212,20 @@ pub struct Sample {
     /// The end of the interval. All brokers use the same multiples of its length.
     pub time_ms: i64,
     pub point: Point,
+}
+
+/// The last hour of those tasks of a subscriber that were not idle.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadTaskHistory {
+    pub queue: String,
+    pub subscriber: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TaskSamples {
+    /// `None` for the sum of the tasks without a row.
+    pub topic: Option<Vec<u8>>,
+    pub samples: Vec<Sample>,
 }
 
 /// Messages per second, failed calls per second, and unconsumed messages.

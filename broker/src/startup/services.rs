@@ -79,6 +79,7 @@ impl Services {
             letters: dead_letters,
             owners: OtherOwners::in_cluster(&registry, &router),
             budget: Arc::clone(&memory.deliveries),
+            task_rows: memory.budget(Use::TaskFigures),
             calls: Arc::clone(&calls),
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),

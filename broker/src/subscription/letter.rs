@@ -1,9 +1,11 @@
 //! The interface through which workers store and remove dead letters.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::{Topic, TopicId};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
@@ -47,6 +49,21 @@ pub trait DeadLetterBox: Debug + Send + Sync + 'static {
         partition: i16,
         ids: &'a [MessageId],
     ) -> BoxFuture<'a, Result<(), String>>;
+
+    /// A subscriber's stored letters. Empty unless this broker owns the dead-letter queue.
+    fn count_by_topic(&self, _queue: &str, _subscriber: &str) -> LetterCounts {
+        LetterCounts::new()
+    }
+}
+
+pub type LetterCounts = BTreeMap<TopicId, LetterCount>;
+
+/// The stored letters of one topic.
+#[derive(Clone, Debug, Default)]
+pub struct LetterCount {
+    /// `None` if there were too many topics to keep its name.
+    pub topic: Option<Arc<Topic>>,
+    pub letters: u64,
 }
 
 /// A shared box.

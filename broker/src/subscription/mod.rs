@@ -57,7 +57,7 @@ pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS};
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use letter::{DeadLetter, DeadLetterBox};
+pub use letter::{DeadLetter, DeadLetterBox, LetterCount, LetterCounts};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
@@ -66,6 +66,7 @@ pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, Job, Jobs, LogEntry, Mover,
     Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
+pub use report::{MAX_TASK_ROWS, TaskRow};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::Subscription;

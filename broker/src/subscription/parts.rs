@@ -16,7 +16,7 @@ use super::report::{CallLog, Reporter, Watchlists};
 use super::transport::{AttachedConsumers, Transports};
 use super::worker::{LetterGate, Retention, WorkerContext};
 use crate::cluster::Ownership;
-use crate::memory::Footprint;
+use crate::memory::{Budget, Footprint};
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::tasks::TaskScope;
 
@@ -28,6 +28,7 @@ pub struct BrokerParts {
     pub letters: SharedDeadLetterBox,
     pub budget: Arc<DeliveryBudget>,
     pub footprint: Arc<Footprint>,
+    pub task_rows: Budget,
     pub calls: Arc<CallLog>,
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,

@@ -15,16 +15,20 @@ use super::checkpoint::Checkpointed;
 use super::endpoint::{Endpoint, EndpointGroup, EndpointSet};
 use super::gate::Gate;
 use super::health::Evidence;
+use super::letter::LetterCounts;
 use super::parts::{BrokerParts, QueueParts, assemble};
 use super::report::{Calls, Reporter, What};
 use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
 use super::worker::{SubscriptionWorker, WorkerContext, count_excluded};
+use crate::memory::Budget;
 use crate::partition::TopicFilter;
 
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);
+/// The subscriber that the task workers of every SDK and release use.
+const TASK_SUBSCRIBER: &str = "tasks";
 
 #[derive(Debug)]
 pub struct Subscription {
@@ -38,6 +42,7 @@ pub struct Subscription {
     /// Until when a record may still be on its way. `None` once it has been found missing after that.
     record_expected_until: Mutex<Option<Instant>>,
     conditions: Conditions,
+    task_rows: Budget,
     /// Locked while a worker starts, so that it misses none.
     resumes: Mutex<Resumes>,
 }
@@ -48,6 +53,9 @@ impl Subscription {
         let gate =
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
         let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls, (queue.uid, name.into())));
+        if name == TASK_SUBSCRIBER && record.addresses.is_empty() {
+            reporter.tasks.enable(&broker.task_rows);
+        }
         let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
         context.update_roster();
         Self {
@@ -59,6 +67,7 @@ impl Subscription {
             is_record_stored: false.into(),
             record_expected_until: Mutex::new(Some(Instant::now() + RECORD_DELAY)),
             conditions: Conditions::default(),
+            task_rows: broker.task_rows.clone(),
             resumes: Mutex::default(),
         }
     }
@@ -279,6 +288,8 @@ impl Subscription {
     // Endpoints.
 
     pub fn set_endpoints(&self, specs: Vec<(EndpointSpec, Takes)>) {
+        // Before the first push, whose jobs would otherwise be counted with the rest.
+        self.declare_tasks_of(specs.iter().map(|(spec, _)| spec));
         if self.endpoints.set(specs) {
             self.update_roster();
             let has_workers = self.has_workers();
@@ -287,6 +298,39 @@ impl Subscription {
                 worker.handle(Event::EndpointsChanged);
             }
         }
+    }
+
+    /// The endpoints that are workers.
+    pub fn attached_workers(&self) -> Vec<Arc<Endpoint>> {
+        let mut endpoints = self.group().endpoints();
+        endpoints.retain(|endpoint| endpoint.worker.is_some());
+        endpoints
+    }
+
+    /// Gives the tasks of its workers their rows, as far as there is room.
+    pub fn declare_tasks(&self) {
+        self.declare_tasks_of(self.group().endpoints().iter().map(|endpoint| &endpoint.spec));
+    }
+
+    fn declare_tasks_of<'a>(&self, specs: impl Iterator<Item = &'a EndpointSpec>) {
+        let Reporter { queue, name, tasks, .. } = self.reporter();
+        let attached = &self.context.dispatcher.context.attached;
+        let links: Vec<_> = specs.filter_map(|spec| attached.get(spec.registration, queue, name)).collect();
+        let mut declared = BTreeMap::new();
+        declared.extend(links.iter().flat_map(|link| link.task_names()).map(|topic| (topic.id, topic)));
+        if !declared.is_empty() {
+            tasks.enable(&self.task_rows);
+        }
+        tasks.declare(&declared);
+    }
+
+    /// Its stored dead letters by task, if this broker owns them and the subscriber may be one for tasks.
+    pub fn letters_by_task(&self) -> LetterCounts {
+        let Reporter { queue, name, tasks, .. } = self.reporter();
+        // Workers do not attach to a broker without partitions, which therefore cannot tell.
+        let has_partitions = !self.workers.read().is_empty();
+        let may_have_tasks = tasks.is_enabled() || (!has_partitions && self.record.lock().addresses.is_empty());
+        if may_have_tasks { self.context.letters.count_by_topic(queue, name) } else { LetterCounts::new() }
     }
 
     fn update_roster(&self) {
@@ -304,6 +348,9 @@ impl Subscription {
 
     /// Takes over the jobs that a consumer has named on its stream, as far as their partitions are here.
     pub async fn adopt_jobs(&self, spec: EndpointSpec, link: &Arc<Link>) {
+        if link.tasks().is_some() {
+            self.reporter().tasks.enable(&self.task_rows);
+        }
         for job in link.named() {
             if let Some(worker) = self.worker(job.partition)
                 && !self.gate().is_leaving(job.partition)

@@ -5,6 +5,7 @@ mod message;
 mod ranges;
 mod status;
 mod table;
+mod tasks;
 mod trouble;
 mod verification;
 

@@ -201,6 +201,7 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
     for report in subscriptions.iter().filter(|report| report.total_skipped > 0) {
         writeln!(out, "skipped for {} by commands or task policies: {}", report.status.name, report.total_skipped)?;
     }
+    super::tasks::write(out, subscriptions)?;
     write_keys(out, subscriptions)?;
     trouble::write(out, problems)
 }

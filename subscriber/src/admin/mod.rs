@@ -8,6 +8,7 @@ mod explanation;
 mod report;
 mod spec;
 mod status;
+mod task_report;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub use self::explanation::{CallDetails, DelayedExplanation, Explanation, Messag
 pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
+pub use self::task_report::{TaskReport, WorkerReport};
 pub use self::waiting::{EndedWaits, SkippedMessages};
 use crate::error::{Error, ErrorCode};
 use crate::subscriber::position_text;

@@ -11,6 +11,7 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::id::MessageId;
 
 use super::status::{ClusterStatus, PartitionStatus, QueueStatus, SubscriptionStatus, id};
+use super::task_report::{TaskReport, WorkerReport};
 use super::text;
 use crate::error::Error;
 
@@ -74,6 +75,9 @@ pub struct SubscriptionReport {
     pub blocked_partitions: Vec<BlockedPartition>,
     /// With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first.
     pub keys: Vec<KeyReport>,
+    /// The worst first. Empty unless the subscription runs tasks.
+    pub tasks: Vec<TaskReport>,
+    pub workers: Vec<WorkerReport>,
     /// Connections in use, over all endpoints. `None` if the broker does not report them.
     pub connections: Option<i32>,
     /// Unfinished messages that the TTL or the size limit has removed. From 0.1.4 on, brokers keep this count across restarts.
@@ -174,6 +178,8 @@ impl SubscriptionReport {
                 .map(BlockedPartition::read)
                 .collect::<Result<_, _>>()?,
             keys: status.keys.take().into_iter().flatten().map(KeyReport::read).collect(),
+            tasks: status.tasks.take().into_iter().flatten().map(TaskReport::read).collect(),
+            workers: status.workers.take().into_iter().flatten().map(WorkerReport::read).collect(),
             connections: status.connections,
             total_expired: status.total_expired.or(status.expired_messages).unwrap_or_default(),
             total_skipped: status.total_skipped.unwrap_or_default(),

@@ -113,6 +113,7 @@ pub fn gather(
     request.slices.reserve_exact(members.len());
     let mut bytes = capacity.bytes;
     let mut next_offset = 0;
+    let mut taken = 0;
     let screen = Screen::new(lanes, limits.recipient);
     while messages > 0
         && detachable > 0
@@ -122,7 +123,13 @@ pub fn gather(
         let Some(mut run) = member.next_run() else { continue };
         run.count = run.count.min(messages);
         if let Some(screen) = screen {
-            run.count = match screen.examine(run, bodies) {
+            request.topics.truncate(taken);
+            let note = |topic| {
+                if limits.recipient.tasks.is_some() {
+                    request.topics.push(topic);
+                }
+            };
+            run.count = match screen.examine_each(run, bodies, note) {
                 Some((Finding::Send(policy), count)) if policy == task => count,
                 _ if run.first == leader.lane.first() => 1,
                 _ => continue,
@@ -141,6 +148,7 @@ pub fn gather(
         }
         next_offset = run.start.offset + u64::from(slice.count);
         messages -= slice.count;
+        taken += slice.count;
         detachable -= usize::from(member.lane.kind == Kind::Parallel);
         bytes = bytes.saturating_sub(slice.bytes.len());
         member.left -= slice.count;
@@ -149,6 +157,7 @@ pub fn gather(
         request.slices.push(slice);
         next.current = member.next_run().map(|run| Reverse((run.first, at)));
     }
+    request.topics.truncate(taken);
     call.lanes = members.iter().filter(|member| member.taken_to > 0).map(|member| (member.id, member.taken_to)).collect();
     (!request.slices.is_empty()).then_some((request, call))
 }

@@ -44,15 +44,24 @@ impl<'a> Screen<'a> {
 
     /// The finding for a run's first message, and how many in a row have it. It is `None` if that body is not in memory.
     pub fn examine(self, run: Run, bodies: &Bodies) -> Option<(Finding, u32)> {
+        self.examine_each(run, bodies, |_| ())
+    }
+
+    /// Also passes on the topic of each message that it looks at, which may be one more than it counts.
+    pub fn examine_each(self, run: Run, bodies: &Bodies, mut note: impl FnMut(TopicId)) -> Option<(Finding, u32)> {
         let slice = bodies.get(run.first)?;
         let messages = slice.messages().flatten().skip_while(|message| ordinal(message.id) < run.first);
         let mut previous = None;
         let mut findings = messages.take(run.count as usize).map(|message| {
-            let by_topic = match previous {
-                Some((topic, finding)) if topic == message.topic => finding,
-                _ => self.by_topic(TopicId::of(message.topic)),
+            let (id, by_topic) = match previous {
+                Some((topic, id, finding)) if topic == message.topic => (id, finding),
+                _ => {
+                    let id = TopicId::of(message.topic);
+                    (id, self.by_topic(id))
+                }
             };
-            previous = Some((message.topic, by_topic));
+            previous = Some((message.topic, id, by_topic));
+            note(id);
             if let Finding::Send(policy) = by_topic { self.by_age(&message, policy) } else { by_topic }
         });
         let first = findings.next()?;

@@ -153,6 +153,7 @@ fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubsc
             status.warnings.iter_mut().flatten().for_each(hide_warned_key);
             let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
             causes.chain(&mut status.last_error).for_each(hide_excerpt);
+            status.tasks.iter_mut().flatten().filter_map(|task| task.last_error.as_mut()).for_each(hide_excerpt);
         }
     }
 }

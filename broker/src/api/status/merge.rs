@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
-use super::keys;
+use super::{keys, tasks, workers};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
@@ -60,12 +60,14 @@ pub fn is_online(partition: &TPartitionStatus) -> bool {
 }
 
 fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
-    // A broker that has no partition of it knows only that it exists.
+    // A broker that has no partition of it knows only that it exists, its dead letters, and the jobs that it once sent.
     let knows =
         |s: &TSubscriptionStatus| s.checkpoints.as_ref().is_some_and(|c| !c.is_empty()) || s.state.as_deref() == Some("broken");
     match (knows(&a), knows(&b)) {
-        (_, false) => a,
-        (false, true) => b,
+        (true, false) if a.tasks.is_none() => a,
+        (false, true) if b.tasks.is_none() => b,
+        (_, false) => TSubscriptionStatus { tasks: tasks::merge(a.tasks, b.tasks), ..a },
+        (false, true) => TSubscriptionStatus { tasks: tasks::merge(a.tasks, b.tasks), ..b },
         (true, true) => combine(a, b),
     }
 }
@@ -114,8 +116,8 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         partitions: a.partitions.or(b.partitions),
         paused_topics: a.paused_topics.or(b.paused_topics),
         workload: None,
-        tasks: None,
-        workers: None,
+        tasks: tasks::merge(a.tasks, b.tasks),
+        workers: workers::merge(a.workers, b.workers),
     }
 }
 

@@ -10,4 +10,6 @@ pub mod merge;
 pub mod report;
 pub mod subscription_status;
 pub mod summary;
+mod tasks;
 pub mod warnings;
+mod workers;

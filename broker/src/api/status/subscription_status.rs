@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionStatus};
 use hqueue_storage::store::StoreError;
 
-use super::keys;
+use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
 use crate::subscription::{Status, Subscription, SubscriptionWorker, lag};
@@ -108,8 +108,8 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
         workload: None,
-        tasks: None,
-        workers: None,
+        tasks: tasks::of_subscription(subscription),
+        workers: workers::of_subscription(subscription),
     }
 }
 

@@ -13,6 +13,7 @@ mod security;
 mod series;
 mod subscriptions;
 mod sync_time;
+mod tasks;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,6 +35,7 @@ use self::security::security_metrics;
 use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
+use self::tasks::TaskMetrics;
 use crate::api::Context;
 use crate::api::holdups::of_broker_and_queues;
 use crate::memory::MemoryBudgets;
@@ -79,6 +81,7 @@ impl MetricsSource {
         let queues = QueueMetrics::register(&mut registry);
         let subscriptions = SubscriptionMetrics::register(&mut registry, holdups);
         let dead_letters = DeadLetterMetrics::register(&mut registry);
+        let tasks = TaskMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
         let deadline = Deadline::new(&*self.broker.store);
@@ -90,6 +93,9 @@ impl MetricsSource {
             left_out += listed.len().saturating_sub(subscription_room) as u64;
             listed.truncate(subscription_room);
             subscription_room -= listed.len();
+            for subscription in &listed {
+                tasks.record(subscription);
+            }
             to_read.push((queue, listed));
         }
         rotation::sort(&mut to_read, |subscription| &subscription.reporter().counters.last_scrape);

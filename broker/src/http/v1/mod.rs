@@ -40,6 +40,7 @@ mod pull;
 mod queues;
 mod subscribers;
 mod tar;
+mod task_history;
 mod trace_context;
 
 use std::sync::Arc;
@@ -69,6 +70,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         delayed::routes(),
         subscribers::routes(),
         paused_topics::routes(),
+        task_history::routes(),
         pull::routes(),
         dead_letters::routes(),
         attempts::routes(),

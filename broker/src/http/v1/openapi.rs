@@ -45,6 +45,7 @@ fn the_committed_document_describes_the_routes() {
         super::delayed::Document::openapi(),
         super::subscribers::Document::openapi(),
         super::paused_topics::Document::openapi(),
+        super::task_history::Document::openapi(),
         super::pull::Document::openapi(),
         super::dead_letters::Document::openapi(),
         super::attempts::Document::openapi(),

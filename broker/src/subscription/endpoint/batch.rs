@@ -9,7 +9,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Exchange;
-use crate::subscription::report::listed_topic;
+use crate::subscription::report::{CallTally, TaskFigures, listed_topic};
 use crate::subscription::transport::Bodies;
 
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub struct Batch {
     /// The policy of all its messages, if its worker has named its tasks.
     pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
+    pub tally: CallTally,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
     /// Once the bodies are freed: each message whose topic differs from that of the one before it.
@@ -34,7 +35,7 @@ pub struct Batch {
 
 impl Batch {
     pub fn new(request: Request, mut memory: TransitPermit) -> Self {
-        let Request { call, slices, attempts, suspicion, is_redelivery, .. } = request;
+        let Request { call, slices, topics, attempts, suspicion, is_redelivery, .. } = request;
         let messages = slices.iter().map(|slice| slice.count).sum();
         let bytes = slices.iter().map(|slice| slice.bytes.len()).sum();
         let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
@@ -50,6 +51,7 @@ impl Batch {
             is_redelivery,
             task: None,
             exchange: Exchange::default(),
+            tally: CallTally::new(topics),
             bodies,
             ids: Vec::new(),
             topics: Vec::new(),
@@ -70,6 +72,7 @@ impl Batch {
             is_redelivery,
             task: None,
             exchange: Exchange::default(),
+            tally: CallTally::default(),
             bodies: None,
             ids: ids.to_vec(),
             topics: Vec::new(),
@@ -79,6 +82,13 @@ impl Batch {
     /// Takes its policy from the tasks of the worker that gets it, or has named it.
     pub fn look_up_task(&mut self, tasks: &TaskList) {
         self.task = self.first_topic_id().and_then(|topic| tasks.get(&topic).copied());
+    }
+
+    /// Prepares for counting its jobs by task, while it still has the bodies.
+    pub fn read_topics(&mut self, figures: &TaskFigures) {
+        if let Some(bodies) = &self.bodies {
+            figures.read_topics(&mut self.tally, &bodies.slices);
+        }
     }
 
     /// Its task's number of attempts, toward which every error and timeout counts.

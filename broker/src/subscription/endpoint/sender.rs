@@ -46,6 +46,7 @@ impl MessageSender<'_> {
         if let Some(tasks) = endpoint.tasks() {
             batch.look_up_task(tasks);
         }
+        batch.read_topics(&reporter.tasks);
         let is_suspect = batch.suspicion.is_kept_apart() && endpoint.has_quarantine;
         let is_last_attempt = batch.is_last_attempt(&settings.options);
         let is_alone = is_last_attempt && batch.suspicion.has_crashed_apart();

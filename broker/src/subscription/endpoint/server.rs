@@ -159,6 +159,11 @@ impl Endpoint {
         self.connector.lock().connection_bytes()
     }
 
+    /// The number of jobs that a worker runs at a time, unless it leaves that to the broker.
+    pub fn slots(&self) -> Option<u32> {
+        self.scheduler().flow.fixed_limit()
+    }
+
     pub fn open_connections(&self) -> u32 {
         self.scheduler().connections.open()
     }

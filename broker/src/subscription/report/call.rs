@@ -153,7 +153,7 @@ impl CallResult {
     }
 }
 
-fn short(reason: &str) -> Box<str> {
+pub(super) fn short(reason: &str) -> Box<str> {
     let end = (0..=MAX_REASON.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at)).unwrap_or_default();
     reason.get(..end).unwrap_or_default().into()
 }

@@ -14,6 +14,8 @@ mod fair_log;
 mod jobs;
 mod reporter;
 mod standing;
+mod task_figures;
+mod task_table;
 mod trouble;
 mod watchlist;
 
@@ -25,5 +27,7 @@ pub use failures::HeldTrace;
 pub use jobs::{Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, Reporter};
 pub use standing::{InFlightCall, Standing};
+pub use task_figures::{CallTally, TaskFigures};
+pub use task_table::{MAX_TASK_ROWS, TaskRow};
 pub use trouble::Observed;
 pub use watchlist::{SubscriberKey, Watchlist, Watchlists};

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::call_log::Calls;
 use super::counters::Counters;
+use super::task_figures::TaskFigures;
 use super::trouble::Trouble;
 use crate::time::Moment;
 use crate::webhook::without_excerpt;
@@ -44,6 +45,7 @@ pub struct Reporter {
     pub queue: String,
     pub name: String,
     pub counters: Counters,
+    pub tasks: TaskFigures,
     pub calls: Calls,
     pub trouble: Trouble,
     last_error: Mutex<Option<LastError>>,
@@ -67,6 +69,7 @@ impl Reporter {
             queue,
             name,
             counters: Counters::default(),
+            tasks: TaskFigures::default(),
             calls,
             trouble: Trouble::default(),
             last_error: Mutex::default(),

@@ -153,6 +153,7 @@ impl Simulation {
             checkpoints: Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), true, scope.clone())),
             letters: Arc::new(incarnation.clone()),
             budget: Arc::clone(&self.budget),
+            task_rows: hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All),
             calls: Arc::default(),
             transports: match &self.jobs {
                 Some(jobs) => jobs.consumer_for(&incarnation),

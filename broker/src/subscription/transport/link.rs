@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use hqueue_delivery::TaskList;
+use hqueue_delivery::{TaskList, Topic};
 use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use hqueue_protocol::generated::TRunningJob;
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use super::frames::{Announcement, BrokerFrame, NamedJob, Push, PushResult, read_consumer_frame};
 use super::results::Results;
+use super::turnover::Turnover;
 use super::worker::Worker;
 use crate::memory::Reservation;
 use crate::refusal::Refusal;
@@ -81,6 +82,9 @@ struct State {
     last_heard: Option<Instant>,
     queued: VecDeque<(i64, Push)>,
     results: Results,
+    /// The id of the latest health check.
+    last_check: i64,
+    turnover: Turnover,
     moved: Vec<i64>,
     cancelled: Vec<i64>,
     owners: Option<Vec<String>>,
@@ -98,6 +102,7 @@ impl Link {
         let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
         link.state.lock().results = Results::charged_to(memory);
         link.state.lock().last_heard = Some(Instant::now());
+        link.state.lock().turnover.note();
         for job in running {
             link.apply(Announcement::Running(NamedJob::from_wire(job)));
         }
@@ -155,10 +160,28 @@ impl Link {
         self.worker.as_ref()?.tasks.as_ref()
     }
 
+    pub fn task_names(&self) -> &[Arc<Topic>] {
+        self.worker.as_ref().map_or(&[], |worker| &worker.task_names)
+    }
+
+    /// How many of a worker's slots are in use and, if all are, for how long it has finished nothing.
+    pub fn occupancy(&self, slots: u32) -> (u32, Option<Duration>) {
+        let state = self.state.lock();
+        let own = u32::try_from(state.results.awaited_beside(state.last_check)).unwrap_or(u32::MAX);
+        // A worker lowers its slots while it has no free one. That covers cancelled jobs that hang, and those of other streams.
+        let is_full = own >= slots || self.slots.load(Relaxed) < slots;
+        if is_full { (slots, Some(state.turnover.elapsed())) } else { (own, None) }
+    }
+
     pub fn push(self: &Arc<Self>, push: Push) -> PushHandle {
         let mut state = self.state.lock();
         state.last_id += 1;
         let id = state.last_id;
+        if push.bodies.is_none() {
+            state.last_check = id;
+        } else if self.worker.is_some() {
+            state.turnover.on_push();
+        }
         if state.end.is_none() {
             state.queued.push_back((id, push));
             state.results.expect(id);
@@ -261,10 +284,13 @@ impl Link {
         let is_worker = self.worker.is_some();
         match notice {
             Announcement::Result(mut result) => {
-                if !is_worker {
+                let mut state = self.state.lock();
+                if is_worker {
+                    state.turnover.on_result(&result);
+                } else {
                     result.kept = None;
                 }
-                self.state.lock().results.deliver(result);
+                state.results.deliver(result);
             }
             Announcement::Detach => {
                 self.state.lock().is_leaving = true;
@@ -272,11 +298,14 @@ impl Link {
             }
             Announcement::Running(job) if is_worker && job.is_valid() => {
                 self.state.lock().results.name(job);
+                self.state.lock().turnover.note();
                 self.has_news.notify_one();
             }
             Announcement::Running(_) => {}
             Announcement::Slots(slots) => {
-                self.slots.store(slots, Relaxed);
+                let mut state = self.state.lock();
+                let former = self.slots.swap(slots, Relaxed);
+                state.turnover.on_slots(former, slots);
                 self.has_news.notify_one();
             }
         }
@@ -412,6 +441,7 @@ impl PushHandle {
         }
         let mut state = self.link.state.lock();
         state.results.forget(self.id);
+        state.turnover.on_cancel();
         if self.id > state.last_framed {
             state.queued.retain(|(id, _)| *id != self.id);
         } else if state.end.is_none() && !self.is_cancelled {

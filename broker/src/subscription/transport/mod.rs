@@ -18,6 +18,7 @@ mod results;
 mod spec;
 mod stream;
 mod thrift;
+mod turnover;
 mod webhook;
 mod worker;
 

@@ -79,6 +79,11 @@ impl Results {
         self.awaited.len() > self.named.len()
     }
 
+    /// The results that someone is waiting for, apart from that of this push.
+    pub(super) fn awaited_beside(&self, id: i64) -> usize {
+        self.awaited.len().saturating_sub(self.named.len() + usize::from(self.awaited.contains_key(&id)))
+    }
+
     pub(super) fn forget(&mut self, id: i64) {
         self.awaited.remove(&id);
     }

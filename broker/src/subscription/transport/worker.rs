@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::TaskList;
+use hqueue_delivery::{TaskList, Topic};
 use hqueue_protocol::client::Deadline;
 use hqueue_protocol::duration;
 use parking_lot::Mutex;
@@ -25,6 +25,8 @@ pub struct Worker {
     pub process: String,
     /// `None` if it takes every topic.
     pub tasks: Option<Arc<TaskList>>,
+    /// Sorted.
+    pub task_names: Vec<Arc<Topic>>,
     timeout: Mutex<Duration>,
     is_silent: AtomicBool,
 }
@@ -39,7 +41,14 @@ impl Worker {
     }
 
     pub(super) const fn absent(id: u64) -> Self {
-        Self { id, process: String::new(), tasks: None, timeout: Mutex::new(Duration::MAX), is_silent: AtomicBool::new(false) }
+        Self {
+            id,
+            process: String::new(),
+            tasks: None,
+            task_names: Vec::new(),
+            timeout: Mutex::new(Duration::MAX),
+            is_silent: AtomicBool::new(false),
+        }
     }
 
     /// Sets the silence after which its stream ends.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Event, Rows, Unadopted};
+use hqueue_delivery::{Action, Demand, Event, Rows, TopicId, TopicRuns, Unadopted};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -15,10 +15,13 @@ use super::reader::BatchReader;
 use super::state::WorkerState;
 use crate::partition::{Found, look_up};
 use crate::subscription::endpoint::{Batch, await_workers};
+use crate::subscription::report::CallTally;
 use crate::time::Moment;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
 const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
+/// For the same reason, only this many messages of a call are read for their topics.
+const MAX_TOPIC_READS: usize = 32;
 
 /// No sender reads from the partition while this exists.
 struct Exclusive<'a, W: Host>(&'a Arc<W>);
@@ -49,24 +52,35 @@ pub(super) async fn adopt(
     endpoint: Arc<str>,
     began: Moment,
 ) -> Result<Batch, Unadopted> {
-    let topic = topic_of_first(&**worker, ids).await;
+    let topics = topics_of(&**worker, ids).await;
     let mut batch = match (start_call(worker, ids, attempt, Arc::clone(&endpoint), began).await, ids) {
         // A job that runs for long is alone in its call.
         (Err(Unadopted::Never), &[id]) => start_redriven_call(worker, id, endpoint, began).await?,
         (result, _) => result?,
     };
-    if let Some(topic) = topic {
-        batch.note_topic(batch.first, &topic);
+    let mut runs = TopicRuns::default();
+    for (id, topic) in ids.iter().zip(&topics) {
+        batch.note_topic(*id, topic);
+        runs.push(worker.context().reporter.tasks.admit(topic));
     }
+    // No task has the empty topic, so these are counted with the rest.
+    for _ in topics.len()..ids.len() {
+        runs.push(TopicId::of(b""));
+    }
+    batch.tally = CallTally::new(runs);
     Ok(batch)
 }
 
-/// The list of attempts needs it if the job fails.
-async fn topic_of_first(worker: &impl Host, ids: &[MessageId]) -> Option<Vec<u8>> {
-    let first = *ids.first()?;
+/// The topics of the first messages. The list of attempts needs one if the job fails, and the figures by task need all.
+async fn topics_of(worker: &impl Host, ids: &[MessageId]) -> Vec<Vec<u8>> {
+    let wanted = if worker.context().reporter.tasks.is_enabled() { MAX_TOPIC_READS } else { 1 };
     let _one_at_a_time = worker.context().adopting.lock().await;
-    let slice = fetch(worker, first).await.ok()?;
-    slice.messages().flatten().next().map(|message| message.topic.to_vec())
+    let mut topics = Vec::new();
+    for id in ids.iter().take(wanted) {
+        let Ok(slice) = fetch(worker, *id).await else { break };
+        topics.extend(slice.messages().flatten().next().map(|message| message.topic.to_vec()));
+    }
+    topics
 }
 
 async fn fetch(worker: &impl Host, id: MessageId) -> Result<StoredSlice, Unadopted> {

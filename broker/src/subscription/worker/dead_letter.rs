@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need};
+use hqueue_delivery::{Action, Demand, Event, Letter, MessageState, Need, TopicId};
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
@@ -39,8 +39,8 @@ const MAX_READS: usize = 64;
 #[derive(Default)]
 struct LetterBatch {
     letters: Vec<DeadLetter>,
-    /// For each letter that the batch covers, whether its message still exists.
-    exists: Vec<bool>,
+    /// For each letter that the batch covers, the topic of its message if that still exists.
+    topics: Vec<Option<TopicId>>,
     bytes: usize,
 }
 
@@ -94,23 +94,29 @@ async fn store(worker: &Arc<impl Host>) -> Result<(), String> {
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
     let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
-    let exists = write(worker, &letters, turn).await?;
-    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(exists)));
+    let topics = write(worker, &letters, turn).await?;
+    worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(topics)));
     worker.waits().has_results.notify_waiters();
     Ok(())
 }
 
-/// Finishes, counts and logs the letters of a batch. Each comes with whether it was stored, or had expired.
-fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, batch: impl Iterator<Item = (&'a Letter, bool)>) {
+/// Finishes, counts and logs the letters of a batch. Each comes with its topic, unless it had expired.
+fn finish<'a>(
+    context: &WorkerContext,
+    partition: i16,
+    state: &mut WorkerState,
+    batch: impl Iterator<Item = (&'a Letter, Option<TopicId>)>,
+) {
     let mut stored = Vec::new();
-    for (letter, is_stored) in batch {
+    for (letter, topic) in batch {
         let id = letter.id;
         state.letters.traces.remove(&id);
         // After a seek, or once another worker has taken over, it is no longer ours to finish.
         if state.is_closed || state.delivery.details().state_of(id) != Some(MessageState::DeadLettering) {
             continue;
         }
-        if is_stored {
+        if let Some(topic) = topic {
+            context.reporter.tasks.count_dead(topic);
             if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
                 // The requester may have timed out.
                 let _ = skip.1.send(Ok(()));
@@ -136,8 +142,8 @@ fn finish<'a>(context: &WorkerContext, partition: i16, state: &mut WorkerState, 
     }
 }
 
-/// Stores the first of these letters, and returns for each of them whether its message still existed.
-async fn write(worker: &Arc<impl Host>, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<bool>, String> {
+/// Stores the first of these letters, and returns for each of them the topic of its message if that still existed.
+async fn write(worker: &Arc<impl Host>, letters: &[Letter], turn: LetterPass<'_>) -> Result<Vec<Option<TopicId>>, String> {
     let context = worker.context();
     let pool = &context.budget.letters;
     let tenant = Tenant::anonymous(None, context.reporter.queue.as_bytes());
@@ -146,7 +152,7 @@ async fn write(worker: &Arc<impl Host>, letters: &[Letter], turn: LetterPass<'_>
         let memory = context.budget.reserve(if letters.len() > 1 { BATCH_BYTES + READ_BYTES } else { 0 }).await;
         let batch = read(worker, letters).await.map_err(|error| error.to_string())?;
         if batch.letters.is_empty() {
-            return Ok(batch.exists);
+            return Ok(batch.topics);
         }
         let needed = batch.bytes + WRITE_BYTES;
         grant = grant.or_else(|| pool.try_reserve(tenant, needed));
@@ -166,7 +172,7 @@ async fn write(worker: &Arc<impl Host>, letters: &[Letter], turn: LetterPass<'_>
         Err(_) => keep.await?,
     }
     drop(grant);
-    Ok(batch.exists)
+    Ok(batch.topics)
 }
 
 /// Reads the messages of as many letters as fit in a batch. The letters are sorted by id.
@@ -195,7 +201,7 @@ async fn read(worker: &Arc<impl Host>, letters: &[Letter]) -> Result<LetterBatch
             }
         }
         let Some(mut message) = next.take_if(|message| message.first == letter.id) else {
-            batch.exists.push(false);
+            batch.topics.push(None);
             continue;
         };
         let trace = trace_of(worker, letter);
@@ -207,7 +213,8 @@ async fn read(worker: &Arc<impl Host>, letters: &[Letter]) -> Result<LetterBatch
             break;
         }
         batch.bytes += bytes;
-        batch.exists.push(true);
+        let topic = message.messages().flatten().next().map(|message| message.topic);
+        batch.topics.push(Some(context.reporter.tasks.admit(topic.unwrap_or_default())));
         batch.letters.push(DeadLetter {
             queue: context.reporter.queue.clone(),
             subscriber: context.reporter.name.clone(),

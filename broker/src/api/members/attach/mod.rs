@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::Topic;
 use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, TopicsRecord};
 use hqueue_protocol::generated::{TAttached, TRegistration};
 use hqueue_protocol::rpc;
@@ -74,7 +75,8 @@ impl Attachments {
         let link = link_for(&mut args.registration, &args.consumer_id, session.peer().ip(), named_jobs)?;
         let is_worker = link.worker().map(|_| true);
         let tasks = link.tasks().map(|tasks| tasks.len());
-        let task_memory = tasks.map(|tasks| self.enrollment.retained.task_list(tenant, tasks)).transpose()?;
+        let name_bytes = link.task_names().iter().map(|topic| topic.name.len()).sum();
+        let task_memory = tasks.map(|tasks| self.enrollment.retained.task_list(tenant, tasks, name_bytes)).transpose()?;
         let request = TRegistration {
             address: Some(session.peer().to_string()),
             transport: None,
@@ -151,6 +153,8 @@ fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory
     let mut worker = Worker::new(id, consumer_id, host);
     // For the same reason, an empty list counts only for a consumer that says it runs tasks.
     let tasks = tasks.filter(|tasks| !tasks.is_empty() || request.runs_tasks == Some(true));
-    worker.tasks = tasks.map(task_list::parse).transpose()?.map(Arc::new);
+    worker.tasks = tasks.as_deref().map(task_list::parse).transpose()?.map(Arc::new);
+    worker.task_names = tasks.iter().flatten().filter_map(|task| task.topic.as_deref()).map(Topic::new).collect();
+    worker.task_names.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Link::for_worker(worker, running, memory))
 }

@@ -14,7 +14,7 @@ const MAX_TASKS: usize = 10_000;
 /// A year, like the longest deferral.
 const MAX_MS: i64 = 365 * 86_400_000;
 
-pub(super) fn parse(tasks: Vec<TTask>) -> Result<TaskList, Refusal> {
+pub(super) fn parse(tasks: &[TTask]) -> Result<TaskList, Refusal> {
     if tasks.len() > MAX_TASKS {
         return Err(Refusal::invalid(format!("the worker has {} tasks; the limit is {MAX_TASKS}", tasks.len())));
     }
@@ -25,7 +25,7 @@ pub(super) fn parse(tasks: Vec<TTask>) -> Result<TaskList, Refusal> {
             return Err(Refusal::invalid(format!("a task's name has {} bytes; expected 1 to {MAX_TOPIC_BYTES}", topic.len())));
         }
         let invalid = |problem: String| Refusal::invalid(format!("task {}: {problem}", escaped(topic)));
-        if list.insert(TopicId::of(topic), policy_of(&task).map_err(invalid)?).is_some() {
+        if list.insert(TopicId::of(topic), policy_of(task).map_err(invalid)?).is_some() {
             return Err(invalid("it is listed twice".to_owned()));
         }
     }
@@ -74,8 +74,8 @@ mod tests {
             (vec![task(); MAX_TASKS + 1], "the limit"),
         ];
         for (tasks, reason) in cases {
-            assert!(parse(tasks).unwrap_err().to_string().contains(reason), "{reason}");
+            assert!(parse(&tasks).unwrap_err().to_string().contains(reason), "{reason}");
         }
-        assert!(parse(vec![TTask { retry_min_ms: Some(MAX_MS), ..task() }]).is_ok());
+        assert!(parse(&[TTask { retry_min_ms: Some(MAX_MS), ..task() }]).is_ok());
     }
 }

@@ -16,7 +16,7 @@ const FRAMES: usize = 360;
 const SPAN_MS: i64 = 3_600_000;
 const MAX_SERIES: usize = 2000;
 
-/// Identifies a queue or one of its subscribers within this process.
+/// Identifies a queue, a subscriber or a task within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Series(u64);
 
@@ -24,6 +24,13 @@ impl Series {
     pub(super) fn of(queue: Uuid, subscriber: Option<&str>) -> Self {
         let mut hasher = DefaultHasher::new();
         (queue, subscriber).hash(&mut hasher);
+        Self(hasher.finish())
+    }
+
+    /// One of this subscriber's tasks.
+    pub(super) fn task(self, topic: Option<&[u8]>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (self, topic).hash(&mut hasher);
         Self(hasher.finish())
     }
 }
@@ -55,21 +62,25 @@ pub(super) struct History {
 impl History {
     pub(super) fn new(max_bytes: usize) -> Self {
         let max_series = max_bytes / FRAMES / size_of::<(Series, Point)>();
-        Self { frames: VecDeque::new(), max_series: max_series.min(MAX_SERIES) }
+        Self { frames: VecDeque::new(), max_series }
     }
 
-    pub(super) fn record(&mut self, total: Sample, mut points: Vec<(Series, Point)>) {
+    /// Leaves room for the points that another history has `taken` of the same memory. Returns how many it has kept.
+    pub(super) fn record(&mut self, total: Sample, mut points: Vec<(Series, Point)>, taken: usize) -> usize {
+        let room = self.max_series.saturating_sub(taken).min(MAX_SERIES);
         points.retain(|(_, point)| *point != Point::default());
-        let is_complete = points.len() <= self.max_series;
+        let is_complete = points.len() <= room;
         if !is_complete {
             let weight = |point: &Point| f64::from(point.published + point.delivered + point.failed) + point.lag as f64;
             points.sort_by(|(_, a), (_, b)| weight(b).total_cmp(&weight(a)));
-            points.truncate(self.max_series);
+            points.truncate(room);
         }
         points.sort_by_key(|(series, _)| *series);
         // The clock may have been set back.
         self.frames.retain(|frame| (total.time_ms - SPAN_MS + 1..total.time_ms).contains(&frame.total.time_ms));
+        let kept = points.len();
         self.frames.push_back(Frame { total, points: points.into(), is_complete });
+        kept
     }
 
     /// Oldest first. `None` selects the total.
@@ -113,7 +124,7 @@ mod tests {
         let (limit, mut history) = (512 << 10, History::new(512 << 10));
         for interval in 1..=400 {
             let busy = if interval == 400 { 2 } else { 200 };
-            history.record(sample(interval, 7), (0..busy).map(|n| (Series(n), sample(0, n).point)).collect());
+            history.record(sample(interval, 7), (0..busy).map(|n| (Series(n), sample(0, n).point)).collect(), 0);
         }
         let bytes: usize = history.frames.iter().map(|frame| size_of_val(&*frame.points)).sum();
         assert!(history.frames.len() == FRAMES && bytes <= limit, "{bytes}");
@@ -126,7 +137,9 @@ mod tests {
     #[test]
     fn times_still_rise_after_the_clock_is_set_back() {
         let mut history = History::new(512 << 10);
-        [1, 2, 3, 2].into_iter().zip(1..).for_each(|(interval, lag)| history.record(sample(interval, lag), Vec::new()));
+        for (interval, lag) in [1, 2, 3, 2].into_iter().zip(1..) {
+            history.record(sample(interval, lag), Vec::new(), 0);
+        }
         assert_eq!(history.read(None, Moment(0)), [sample(1, 1), sample(2, 4)]);
     }
 

@@ -4,6 +4,7 @@
 
 mod history;
 mod sampler;
+mod task_history;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,13 +32,16 @@ pub struct Figures {
     broker: Arc<Context>,
     memory_limit: usize,
     history: Mutex<History>,
+    /// It takes up to half of the memory of `history`.
+    task_history: Mutex<History>,
 }
 
 impl Figures {
     pub fn new(broker: Arc<Context>, plan: &MemoryPlan) -> Self {
         let memory_limit = plan.limit;
         let history = Mutex::new(History::new(plan.max(Use::History)));
-        Self { memory_limit, history, broker }
+        let task_history = Mutex::new(History::new(plan.max(Use::History) / 2));
+        Self { memory_limit, history, task_history, broker }
     }
 
     pub async fn history(&self, context: RequestContext, question: ReadHistory) -> Gathered<Vec<Sample>> {

@@ -44,11 +44,36 @@ impl Figures {
             tokio::time::sleep(Duration::from_millis((time_ms - now).unsigned_abs())).await;
             let seconds = std::mem::replace(&mut sampled, Instant::now()).elapsed().as_secs_f32().max(1.0);
             let mut counters = Counters { before, now: HashMap::new(), seconds };
+            let tasks = self.sample_tasks(&mut counters).await;
+            let taken = self.task_history.lock().record(Sample { time_ms, point: Point::default() }, tasks, 0);
             if let Some((point, points)) = self.sample(&mut counters).await {
-                self.history.lock().record(Sample { time_ms, point }, points);
+                self.history.lock().record(Sample { time_ms, point }, points, taken);
             }
             before = counters.now;
         }
+    }
+
+    async fn sample_tasks(&self, counters: &mut Counters) -> Vec<(Series, Point)> {
+        let mut points = Vec::new();
+        for queue in self.broker.registry.queues() {
+            for subscription in queue.subscriptions() {
+                let reporter = subscription.reporter();
+                if !reporter.tasks.is_enabled() {
+                    continue;
+                }
+                // A task for which there was no room may get its row now.
+                subscription.declare_tasks();
+                let subscriber = Series::of(queue.uid, Some(&reporter.name));
+                for row in reporter.tasks.rows() {
+                    let series = subscriber.task(row.name());
+                    let delivered = counters.rate((series, Counted::Messages), row.counts.finished);
+                    let failed = counters.rate((series, Counted::Failures), row.counts.failed);
+                    points.push((series, Point { delivered, failed, ..Point::default() }));
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        points
     }
 
     /// The total, and every queue and subscriber. `None` if the store did not answer.

@@ -1,0 +1,69 @@
+//! Metrics of the subscribers that run tasks. The memory for figures by task bounds the number of series.
+
+use hqueue_protocol::text::escaped;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::registry::Registry;
+
+use super::series::{Count, Level, SubscriptionLabels};
+use crate::subscription::Subscription;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct TaskLabels {
+    queue: String,
+    subscriber: String,
+    topic: String,
+}
+
+#[derive(Default)]
+pub(super) struct TaskMetrics {
+    finished: Count<TaskLabels>,
+    failed: Count<TaskLabels>,
+    dead: Count<TaskLabels>,
+    run_time: Count<TaskLabels>,
+    slots: Level<SubscriptionLabels>,
+    used_slots: Level<SubscriptionLabels>,
+}
+
+impl TaskMetrics {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register("task_finished_jobs", "Jobs that succeeded", metrics.finished.clone());
+        registry.register("task_failed_attempts", "Attempts that failed or timed out", metrics.failed.clone());
+        registry.register("task_dead_jobs", "Jobs that became dead letters", metrics.dead.clone());
+        registry.register("task_run_microseconds", "The time that all attempts ran", metrics.run_time.clone());
+        registry.register("worker_slots", "The slots of the attached workers", metrics.slots.clone());
+        registry.register("worker_used_slots", "The slots that this broker knows to be in use", metrics.used_slots.clone());
+        metrics
+    }
+
+    pub(super) fn record(&self, subscription: &Subscription) {
+        let reporter = subscription.reporter();
+        if !reporter.tasks.is_enabled() {
+            return;
+        }
+        for row in reporter.tasks.rows() {
+            let topic = label_value(row.name().unwrap_or_default());
+            let labels = TaskLabels { queue: reporter.queue.clone(), subscriber: reporter.name.clone(), topic };
+            self.finished.get_or_create(&labels).inc_by(row.counts.finished);
+            self.failed.get_or_create(&labels).inc_by(row.counts.failed);
+            self.dead.get_or_create(&labels).inc_by(row.counts.dead);
+            self.run_time.get_or_create(&labels).inc_by(row.counts.run_micros);
+        }
+        let mut all = 0;
+        let mut used = 0;
+        for endpoint in subscription.attached_workers() {
+            if let Some((link, slots)) = endpoint.worker.as_ref().zip(endpoint.slots()) {
+                all += i64::from(slots);
+                used += i64::from(link.occupancy(slots).0);
+            }
+        }
+        let labels = SubscriptionLabels::new(&reporter.queue, &reporter.name);
+        self.slots.get_or_create(&labels).set(all);
+        self.used_slots.get_or_create(&labels).set(used);
+    }
+}
+
+/// The topic as JSON shows it, which has no line break. The encoder writes label values as they are, so they are quoted here.
+fn label_value(topic: &[u8]) -> String {
+    escaped(topic).replace('\\', "\\\\").replace('"', "\\\"")
+}

@@ -1,0 +1,130 @@
+//! Counts jobs by task, with one lock for each result. Until it is enabled, it takes no memory and counts nothing.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use hqueue_delivery::{Topic, TopicId, TopicRuns};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
+
+use super::call::short;
+use super::task_table::{TaskError, TaskRow, TaskTable};
+use crate::memory::{Budget, Tenant};
+use crate::subscription::outcome::Outcome;
+use crate::time::Moment;
+
+/// The topics of a call, and how much of it has been counted.
+#[derive(Debug, Default)]
+pub struct CallTally {
+    topics: TopicRuns,
+    finished: u32,
+    micros: u64,
+}
+
+impl CallTally {
+    pub const fn new(topics: TopicRuns) -> Self {
+        Self { topics, finished: 0, micros: 0 }
+    }
+
+    fn uncounted_micros(&self, age: Duration) -> u64 {
+        u64::try_from(age.as_micros()).unwrap_or(u64::MAX).saturating_sub(self.micros)
+    }
+
+    /// The task of the next `count` messages, if they have the same.
+    fn sole_task(&self, count: u32) -> Option<TopicId> {
+        let (topic, run) = self.topics.within(self.finished..self.finished + count).next()?;
+        (run == count).then_some(topic)
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct TaskFigures(OnceLock<Box<Mutex<TaskTable>>>);
+
+impl TaskFigures {
+    pub fn enable(&self, budget: &Budget) {
+        self.0.get_or_init(|| Box::new(Mutex::new(TaskTable::new(budget.count(Tenant::BROKER, 0), Instant::now()))));
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    fn table(&self) -> Option<MutexGuard<'_, TaskTable>> {
+        let mut table = self.0.get()?.lock();
+        table.advance(Instant::now());
+        Some(table)
+    }
+
+    pub fn rows(&self) -> Vec<TaskRow> {
+        self.table().map(|table| table.rows()).unwrap_or_default()
+    }
+
+    pub fn declare(&self, tasks: &BTreeMap<TopicId, &Arc<Topic>>) {
+        if let Some(mut table) = self.table() {
+            table.declare(tasks);
+        }
+    }
+
+    /// Prepares for counting a topic that may not be declared.
+    pub fn admit(&self, topic: &[u8]) -> TopicId {
+        self.table().map_or_else(|| TopicId::of(topic), |mut table| table.admit(topic))
+    }
+
+    /// Reads the topics of a call that does not know them: a redrive, or one to a consumer without a list of tasks.
+    pub fn read_topics(&self, tally: &mut CallTally, slices: &[StoredSlice]) {
+        if tally.topics.messages() > 0 {
+            return;
+        }
+        let Some(mut table) = self.table() else { return };
+        let mut previous = None;
+        for message in slices.iter().flat_map(StoredSlice::messages).flatten() {
+            let id = match previous {
+                Some((topic, id)) if topic == message.topic => id,
+                _ => table.admit(message.topic),
+            };
+            previous = Some((message.topic, id));
+            tally.topics.push(id);
+        }
+    }
+
+    /// Counts the next jobs of a call of this age. They share its time equally, also with the job after them if that has started.
+    pub fn count_finished(&self, tally: &mut CallTally, jobs: u32, has_next_started: bool, age: Duration) {
+        let Some(mut table) = self.table() else { return };
+        let each = tally.uncounted_micros(age) / (u64::from(jobs) + u64::from(has_next_started)).max(1);
+        for (topic, count) in tally.topics.within(tally.finished..tally.finished + jobs) {
+            let counts = &mut table.row(topic).counts;
+            counts.finished += u64::from(count);
+            counts.run_micros += each * u64::from(count);
+        }
+        tally.finished += jobs;
+        tally.micros += each * u64::from(jobs);
+    }
+
+    /// Counts the end of a call that leaves these many jobs unfinished, of which `first` is the partition and id of the first.
+    pub fn count_unfinished(&self, tally: &CallTally, jobs: u32, first: (i16, MessageId), outcome: &Outcome, age: Duration) {
+        if matches!(outcome, Outcome::Consumed(_) | Outcome::GivenBack | Outcome::Unsent(_)) {
+            return;
+        }
+        // Without an answer, any of the jobs may be to blame. Their retries are smaller calls, which show the task.
+        let is_unanswered = matches!(outcome, Outcome::Overrun(_) | Outcome::Lost(_) | Outcome::Doubtful { .. });
+        let Some(topic) = tally.sole_task(if is_unanswered { jobs } else { 1 }) else { return };
+        let Some(mut table) = self.table() else { return };
+        let row = table.row(topic);
+        row.counts.run_micros += tally.uncounted_micros(age);
+        if is_unanswered || matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)) {
+            let (partition, id) = first;
+            let text = short(outcome.error().unwrap_or_default());
+            row.counts.failed += 1;
+            row.last_error = Some(Arc::new(TaskError { text, at: Moment::now(), partition, id }));
+        }
+    }
+
+    pub fn count_dead(&self, topic: TopicId) {
+        if let Some(mut table) = self.table() {
+            table.row(topic).counts.dead += 1;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The bounded table of one subscriber's tasks.
+//!
+//! A task that a worker declares has a row from then on. Another topic gets one when it is first sent or dead-lettered, but only while
+//! half of the room is free. A row that is neither declared nor used is removed after an hour.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_delivery::{Topic, TopicId};
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use crate::memory::{Reservation, cost};
+use crate::time::Moment;
+
+/// Large applications have several hundred tasks.
+pub const MAX_TASK_ROWS: usize = 1000;
+const MINUTE: Duration = Duration::from_secs(60);
+/// Includes the current minute. Long enough to see a few retries, and short enough for a repair to show soon.
+const RECENT_MINUTES: usize = 5;
+/// Longer than a deployment, and as long as the console's charts.
+const IDLE_MINUTES: u32 = 60;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskCounts {
+    pub finished: u64,
+    pub failed: u64,
+    pub dead: u64,
+    pub run_micros: u64,
+}
+
+#[derive(Debug)]
+pub struct TaskError {
+    pub text: Box<str>,
+    pub at: Moment,
+    pub partition: i16,
+    pub id: MessageId,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct TaskRow {
+    /// `None` for the sum of the topics without a row.
+    pub topic: Option<Arc<Topic>>,
+    pub counts: TaskCounts,
+    pub last_error: Option<Arc<TaskError>>,
+    /// The counts at the start of each recent minute, the latest first.
+    earlier: [TaskCounts; RECENT_MINUTES],
+    is_declared: bool,
+    idle_minutes: u32,
+}
+
+impl TaskRow {
+    pub fn name(&self) -> Option<&[u8]> {
+        self.topic.as_ref().map(|topic| &*topic.name)
+    }
+
+    /// The attempts that have recently finished, and those that have failed.
+    pub const fn recent(&self) -> (u64, u64) {
+        let [.., oldest] = &self.earlier;
+        (self.counts.finished - oldest.finished, self.counts.failed - oldest.failed)
+    }
+
+    fn end_minute(&mut self) {
+        let is_idle = !self.is_declared && self.earlier.first() == Some(&self.counts);
+        self.idle_minutes = if is_idle { self.idle_minutes.saturating_add(1) } else { 0 };
+        self.earlier.rotate_right(1);
+        let [latest, ..] = &mut self.earlier;
+        *latest = self.counts;
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct TaskTable {
+    rows: BTreeMap<TopicId, TaskRow>,
+    rest: TaskRow,
+    minute_ends: Instant,
+    memory: Reservation,
+}
+
+impl TaskTable {
+    pub(super) fn new(memory: Reservation, now: Instant) -> Self {
+        Self { rows: BTreeMap::new(), rest: TaskRow::default(), minute_ends: now + MINUTE, memory }
+    }
+
+    pub(super) fn advance(&mut self, now: Instant) {
+        while now >= self.minute_ends {
+            self.minute_ends += MINUTE;
+            for row in self.rows.values_mut().chain([&mut self.rest]) {
+                row.end_minute();
+            }
+            self.rows.retain(|_, row| row.idle_minutes < IDLE_MINUTES);
+            self.memory.shrink_to(self.rows.len() * cost::TASK_ROW);
+        }
+    }
+
+    /// Sets the tasks of all workers. If there is no room, they take the rows of other topics, the longest idle first.
+    pub(super) fn declare(&mut self, tasks: &BTreeMap<TopicId, &Arc<Topic>>) {
+        let mut spare = Vec::new();
+        for (id, row) in &mut self.rows {
+            row.is_declared = tasks.contains_key(id);
+            if row.is_declared {
+                row.idle_minutes = 0;
+            } else {
+                spare.push((row.idle_minutes, Reverse(row.counts.finished), *id));
+            }
+        }
+        spare.sort_unstable();
+        for (id, topic) in tasks {
+            if self.rows.contains_key(id) {
+                continue;
+            }
+            if !self.reserve_row() {
+                let Some((.., displaced)) = spare.pop() else { return };
+                self.rows.remove(&displaced);
+            }
+            self.rows.insert(*id, TaskRow { topic: Some(Arc::clone(topic)), is_declared: true, ..TaskRow::default() });
+        }
+    }
+
+    /// Gives a topic a row, if there is room for one that is not declared.
+    pub(super) fn admit(&mut self, topic: &[u8]) -> TopicId {
+        let id = TopicId::of(topic);
+        if let Some(row) = self.rows.get_mut(&id) {
+            row.idle_minutes = 0;
+        } else if !topic.is_empty() && self.is_half_free() && self.reserve_row() {
+            self.rows.insert(id, TaskRow { topic: Some(Topic::new(topic)), ..TaskRow::default() });
+        }
+        id
+    }
+
+    fn is_half_free(&self) -> bool {
+        let budget = self.memory.budget();
+        self.rows.len() < MAX_TASK_ROWS / 2 && budget.used() < budget.max() / 2
+    }
+
+    fn reserve_row(&mut self) -> bool {
+        self.rows.len() < MAX_TASK_ROWS && self.memory.try_set((self.rows.len() + 1) * cost::TASK_ROW)
+    }
+
+    pub(super) fn row(&mut self, topic: TopicId) -> &mut TaskRow {
+        self.rows.get_mut(&topic).unwrap_or(&mut self.rest)
+    }
+
+    pub(super) fn rows(&self) -> Vec<TaskRow> {
+        let rest = Some(&self.rest).filter(|rest| rest.counts != TaskCounts::default());
+        self.rows.values().chain(rest).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::{Budget, Share, Tenant};
+
+    fn declare(table: &mut TaskTable, names: &[&str]) {
+        let topics: Vec<_> = names.iter().map(|name| Topic::new(name.as_bytes())).collect();
+        table.declare(&topics.iter().map(|topic| (topic.id, topic)).collect());
+    }
+
+    #[test]
+    fn failures_stop_being_recent_and_a_row_outlasts_a_deployment() {
+        let budget = Budget::new(4 * cost::TASK_ROW, Share::All);
+        let start = Instant::now();
+        let mut table = TaskTable::new(budget.count(Tenant::BROKER, 0), start);
+        declare(&mut table, &["a"]);
+        table.row(TopicId::of(b"a")).counts.failed += 1;
+        for (minutes, failed) in [(4, 1), (5, 0), (100, 0)] {
+            table.advance(start + MINUTE * minutes);
+            assert_eq!(table.rows()[0].recent(), (0, failed));
+        }
+        declare(&mut table, &[]);
+        table.advance(start + MINUTE * 159);
+        assert_eq!(table.rows()[0].counts.failed, 1);
+        table.advance(start + MINUTE * 160);
+        assert_eq!((table.rows().len(), budget.used()), (0, 0));
+    }
+
+    #[test]
+    fn other_topics_take_half_of_the_memory_and_give_way_to_tasks() {
+        let budget = Budget::new(4 * cost::TASK_ROW, Share::All);
+        let mut table = TaskTable::new(budget.count(Tenant::BROKER, 0), Instant::now());
+        for junk in 0..10 {
+            let id = table.admit(&[junk]);
+            table.row(id).counts.dead += 1;
+        }
+        assert_eq!((table.rows.len(), table.rest.counts.dead), (2, 8));
+        declare(&mut table, &["a", "b", "c", "d", "e"]);
+        assert!(table.rows.len() == 4 && table.rows.values().all(|row| row.is_declared));
+    }
+}

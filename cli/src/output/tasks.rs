@@ -1,0 +1,65 @@
+//! The tables of tasks and workers in `status QUEUE`.
+
+use std::io::{self, Write};
+
+use hqueue::{SubscriptionReport, WorkerReport};
+use hqueue_protocol::text::sanitized;
+
+use super::table::Table;
+use super::{escaped, topic_list};
+
+/// These keep the tables on one screen. The JSON is complete.
+const MAX_TASKS: usize = 30;
+const MAX_NAMES: usize = 3;
+const MAX_ERROR_BYTES: usize = 100;
+
+pub(super) fn write(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io::Result<()> {
+    for report in subscriptions.iter().filter(|report| !report.tasks.is_empty()) {
+        write_tasks(out, report)?;
+        if !report.workers.is_empty() {
+            write_workers(out, report)?;
+        }
+    }
+    Ok(())
+}
+
+fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
+    let mut table =
+        Table::new(&["TASK", ">FINISHED", ">FAILED", ">FAILED IN 5 MIN", ">DEAD", ">DEAD LETTERS", ">RUN TIME", "LAST ERROR"]);
+    for task in report.tasks.iter().take(MAX_TASKS) {
+        table.row(vec![
+            task.topic.as_ref().map_or_else(|| "(others)".to_owned(), |topic| escaped(topic).into_owned()),
+            task.finished.to_string(),
+            task.failed.to_string(),
+            task.recent_failed.to_string(),
+            task.dead.to_string(),
+            task.dead_letters.to_string(),
+            format!("{:.1} s", task.run_time.as_secs_f64()),
+            sanitized(task.last_error.as_deref().unwrap_or("-"), MAX_ERROR_BYTES),
+        ]);
+    }
+    writeln!(out, "\ntasks of subscriber {}", report.status.name)?;
+    table.write(out)?;
+    if report.tasks.len() > MAX_TASKS {
+        writeln!(out, "and {} more, which --format json lists", report.tasks.len() - MAX_TASKS)?;
+    }
+    Ok(())
+}
+
+fn write_workers(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
+    let mut table = Table::new(&["WORKER", ">SLOTS", ">RUNNING", ">FULL FOR", "TASKS"]);
+    for worker in &report.workers {
+        let full_for = worker.full_for.map_or_else(|| "-".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()));
+        table.row(vec![worker.name.clone(), worker.slots.to_string(), worker.running.to_string(), full_for, tasks_of(worker)]);
+    }
+    writeln!(out)?;
+    table.write(out)
+}
+
+fn tasks_of(worker: &WorkerReport) -> String {
+    let Some(tasks) = &worker.tasks else { return "all".to_owned() };
+    match tasks.split_at_checked(MAX_NAMES) {
+        Some((first, more)) if !more.is_empty() => format!("{} and {} more", topic_list(first), more.len()),
+        _ => topic_list(tasks),
+    }
+}
