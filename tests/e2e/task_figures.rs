@@ -39,7 +39,7 @@ fn mixed_batches_are_counted_by_task_and_letters_survive_a_restart() {
     assert!(table.contains("LAST ERROR bad 0 3 3 3 3") && table.contains("host-1 2 0 - a, b, bad and 1 more"), "{table}");
 
     std::thread::scope(|scope| {
-        scope.spawn(|| broker.run(&["dlq", "redrive", "q", "tasks", &last]).text().len());
+        scope.spawn(|| broker.run(&["dlq", "redrive", "q", "tasks", &last, "--yes"]).text().len());
         let push = worker.pushes().remove(0);
         worker.answer(&push);
     });

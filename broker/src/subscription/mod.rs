@@ -57,7 +57,7 @@ pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS};
 pub use endpoint::{Owners, Reservations};
 pub use health::Evidence;
 pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
-pub use letter::{DeadLetter, DeadLetterBox, LetterCount, LetterCounts};
+pub use letter::{DeadLetter, DeadLetterBox, LetterCounts};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
 pub use records::{Janitor, RecordTable};
