@@ -17,6 +17,7 @@ mod problem;
 mod queue;
 mod ranges;
 mod subscriber;
+mod task;
 mod text;
 mod workload;
 

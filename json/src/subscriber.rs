@@ -12,6 +12,7 @@ use crate::obstacles::{BlockedPartition, KeyStatus};
 use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
 use crate::problem::StatusProblem;
+use crate::task::{TaskStatus, WorkerStatus};
 use crate::text::{escaped, list, name};
 use crate::workload::Workload;
 
@@ -83,6 +84,11 @@ pub struct Subscription {
     /// Absent while there is no lag.
     #[serde(skip_serializing_if = "Option::is_none")]
     workload: Option<Workload>,
+    /// The worst first. Only a subscriber that runs tasks has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tasks: Vec<TaskStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    workers: Vec<WorkerStatus>,
 }
 
 impl From<TSubscriptionStatus> for Subscription {
@@ -117,6 +123,8 @@ impl From<TSubscriptionStatus> for Subscription {
             keys: list(status.keys),
             warnings: status.warnings.unwrap_or_default(),
             problems: list(status.problems),
+            tasks: list(status.tasks),
+            workers: list(status.workers),
         }
     }
 }

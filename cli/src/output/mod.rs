@@ -5,6 +5,7 @@ mod message;
 mod problems;
 mod status;
 mod table;
+mod tasks;
 mod verification;
 
 pub(crate) use hqueue_json::{escaped, partition_ranges as partitions};

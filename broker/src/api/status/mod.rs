@@ -10,4 +10,6 @@ pub mod problems;
 pub mod report;
 pub mod subscription_status;
 pub mod summary;
+mod tasks;
+mod workers;
 mod workload;

@@ -10,7 +10,7 @@ use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionSt
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
-use super::keys;
+use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
@@ -131,8 +131,8 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         partitions: Some(record.partitions),
         paused_topics: Some(record.options.paused_topics().map(<[u8]>::to_vec).collect()),
         workload: Some(lag.workload()),
-        tasks: None,
-        workers: None,
+        tasks: tasks::of_subscription(subscription),
+        workers: workers::of_subscription(subscription),
     }
 }
 

@@ -13,6 +13,7 @@ mod security;
 mod series;
 mod subscriptions;
 mod sync_time;
+mod tasks;
 mod workload;
 
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use self::security::security_metrics;
 use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
+use self::tasks::TaskMetrics;
 use crate::api::Context;
 use crate::api::problems::{known, queue as queue_problems};
 use crate::memory::MemoryBudgets;
@@ -81,6 +83,7 @@ impl MetricsSource {
         let queues = QueueMetrics::register(&mut registry);
         let subscriptions = SubscriptionMetrics::register(&mut registry, problems.clone());
         let dead_letters = DeadLetterMetrics::register(&mut registry);
+        let tasks = TaskMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
         let deadline = Deadline::new(&*self.broker.store);
@@ -92,6 +95,9 @@ impl MetricsSource {
             left_out += listed.len().saturating_sub(subscription_room) as u64;
             listed.truncate(subscription_room);
             subscription_room -= listed.len();
+            for subscription in &listed {
+                tasks.record(subscription);
+            }
             to_read.push((queue, listed));
         }
         rotation::sort(&mut to_read, |subscription| &subscription.reporter().counters.last_scrape);
