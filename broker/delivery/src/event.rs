@@ -154,10 +154,16 @@ pub enum Event<'a> {
     Resume(i64),
     /// The same for these lanes of a key, which have to be in memory.
     ResumeKey(KeyPage<'a>),
+    /// The same for one message.
+    ResumeMessage(MessageId),
     /// The first message of a lane becomes a dead letter, unless a call in flight consumes it.
     Skip(MessageId),
     /// The same for all messages in these lanes of a key.
     SkipKey(KeyPage<'a>),
+    /// The same for the messages of this key that are being redriven, whose redrive then fails.
+    SkipRedriven(&'a [u8]),
+    /// The same for any one message, as far as its [whereabouts](crate::Whereabouts) allow. The caller cancels its call.
+    Interrupt(&'a StoredMessage<'a>),
     /// While this is on, even quiet lanes are evicted to make room for further messages.
     ReadToEnd(bool),
 }

@@ -99,5 +99,8 @@ pub use record::{
     Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token, finished_ids, head_key, rows_of, subscriber_of, token_of,
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
-pub use report::{Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report};
+pub use report::{
+    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
+    Whereabouts,
+};
 pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, TopicId, Unserved, Wanted};

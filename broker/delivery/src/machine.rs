@@ -13,14 +13,14 @@ use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::chunk::Position;
 use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
-use crate::fail::{self, Poison, Replies, RetryState, poison};
+use crate::fail::{self, Poison, Replies, RetryState, poison, single};
 use crate::ids::{id_of, ordinal};
 use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
 use crate::redrive::Redrives;
-use crate::report::{Details, Report};
+use crate::report::{Details, Report, Running, Target};
 use crate::tasks::{Recipient, Wanted};
 
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
@@ -218,11 +218,21 @@ impl Delivery {
                     self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
                 }
             }
+            Event::ResumeMessage(id) => single::resume(&mut self.lanes, ordinal(id)),
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
             Event::SkipKey(page) => {
                 let (ids, _) = page.lanes(&self.lanes, self.record.as_deref(), self.cursor.mark().after);
                 poison::skip_key(&mut self.lanes, &ids, self.cursor.mark());
             }
+            Event::SkipRedriven(key) => {
+                if let Some(redrives) = &mut self.redrives {
+                    redrives.skip_key(key);
+                }
+            }
+            Event::Interrupt(message) => match &mut self.redrives {
+                Some(redrives) if redrives.has(ordinal(message.id)) => redrives.interrupt(&mut self.calls, ordinal(message.id)),
+                _ => single::interrupt(&mut self.lanes, &mut self.calls, message),
+            },
             Event::ReadToEnd(is_on) => self.cursor.read_to_end(is_on),
         }
         if losses.damage.is_some() {
@@ -346,6 +356,11 @@ impl Delivery {
     #[inline]
     pub fn details(&self) -> Details<'_> {
         Details::new(self.room(), &self.floor, &self.retry, self.pacer.as_deref(), self.redrives.as_deref())
+    }
+
+    /// The messages of a target that are in calls.
+    pub fn running(&self, target: Target<'_>) -> Vec<Running> {
+        self.details().running(&self.calls, target)
     }
 
     /// Checks that the indexes and sums match the lanes, and that the checkpoint precedes all of them.

@@ -3,6 +3,7 @@
 pub mod poison;
 mod replies;
 mod retry;
+pub mod single;
 mod wake;
 
 pub use poison::{Letter, Poison};

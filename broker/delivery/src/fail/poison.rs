@@ -9,7 +9,7 @@ use crate::ids::{Mark, Ordinal, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 use crate::tasks::TaskPolicy;
 
-const SKIPPED: &str = "skipped by an operator";
+pub(super) const SKIPPED: &str = "skipped by an operator";
 
 /// A dead letter that has to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use super::poison::Poison;
 use super::retry::RetryState;
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
-use crate::lanes::{Bodies, Calls, GroupEvent, History, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
+use crate::lanes::{Bodies, Calls, GroupEvent, History, Kind, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
 use crate::tasks::TaskPolicy;
 
 /// A handler that always asks for no wait must not cause a busy loop.
@@ -115,6 +115,9 @@ impl Replies<'_> {
             *end = limit.min(*end);
             first < end
         });
+        // An interrupted message may have left an ordered lane, which has to wait for as long as its handler runs.
+        let is_aside = |lane: &Lane| lane.kind == Kind::Loose && lane.first() < lane.dead_to().min(limit);
+        let keeps_aside = call.lanes.iter().filter_map(|(id, _)| self.lanes.get(*id)).any(is_aside);
         call.lanes.retain_mut(|(id, to)| {
             if *to <= limit {
                 return true;
@@ -124,7 +127,8 @@ impl Replies<'_> {
             }
             let kept = self.lanes.adjust(*id, |lane| {
                 let last = lane.backlog.front().iter().take_while(|run| run.first < limit).last();
-                lane.flight = last.map(|run| run.end().min(limit));
+                let is_held = keeps_aside && !lane.kind.is_loose();
+                lane.flight = if is_held { Some(limit) } else { last.map(|run| run.end().min(limit)) };
                 lane.flight
             });
             let Some(end) = kept.flatten() else { return false };

@@ -32,6 +32,8 @@ pub struct Paged {
     tail: Vec<Run>,
     /// The end and the number of runs of each piece outside the gap. It is deleted once its messages are finished.
     pieces: Vec<(Ordinal, usize)>,
+    /// A message was removed from a piece, so the next write replaces all of them.
+    is_outdated: bool,
 }
 
 impl Paged {
@@ -48,7 +50,7 @@ impl Backlog {
             return Self { front: runs.into(), paged: None, count, end };
         }
         let gap_start = Run { count: 0, ..first };
-        let paged = Paged { to: paged_to, gap_start, gap_end: paged_to, tail: runs, pieces: Vec::new() };
+        let paged = Paged { to: paged_to, gap_start, gap_end: paged_to, tail: runs, ..Paged::default() };
         Self { front: VecDeque::new(), paged: Some(Box::new(paged)), count, end }
     }
 
@@ -184,6 +186,28 @@ impl Backlog {
         self.end = last.map_or(0, Run::end).max(self.paged_to());
     }
 
+    /// Removes one message, and returns it as a run. If it is in a piece, there must be no gap.
+    pub fn remove(&mut self, id: Ordinal) -> Option<Run> {
+        let (index, run) = self.loaded().enumerate().find(|(_, run)| (run.first..run.end()).contains(&id))?;
+        let others = [run.below(id), run.from(id + 1)].into_iter().filter(|run| run.count > 0);
+        if let Some(index) = index.checked_sub(self.front.len()) {
+            self.paged.as_mut()?.tail.splice(index..=index, others);
+        } else {
+            self.front.remove(index);
+            for run in others.rev() {
+                self.front.insert(index, run);
+            }
+        }
+        if let Some(paged) = self.paged.as_mut().filter(|paged| id < paged.to) {
+            paged.to = 0;
+            paged.is_outdated = true;
+        }
+        self.count -= 1;
+        let last = self.loaded().next_back();
+        self.end = last.map_or(0, Run::end).max(self.paged_to());
+        Some(run.from(id).below(id + 1))
+    }
+
     /// Notes that the record has a new piece.
     pub fn add_piece(&mut self, end: Ordinal, runs: usize) {
         let paged = self.paged.get_or_insert_default();
@@ -191,11 +215,16 @@ impl Backlog {
         paged.pieces.push((end, runs));
     }
 
-    /// Returns the pieces that have no unfinished message left, and forgets them.
+    /// Whether a piece outside the gap ends here.
+    pub fn has_piece(&self, end: Ordinal) -> bool {
+        self.paged.as_ref().is_some_and(|paged| paged.pieces.iter().any(|(other, _)| *other == end))
+    }
+
+    /// Returns the pieces that are outdated or have no unfinished message left, and forgets them.
     pub fn take_finished_pieces(&mut self) -> Vec<(Ordinal, usize)> {
         let first = if self.is_empty() { Ordinal::MAX } else { self.first() };
         let Some(paged) = &mut self.paged else { return Vec::new() };
-        let finished = paged.pieces.extract_if(.., |(end, _)| *end <= first).collect();
+        let finished = paged.pieces.extract_if(.., |(end, _)| paged.is_outdated || *end <= first).collect();
         self.paged.take_if(|paged| paged.to <= first);
         finished
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::backlog::Backlog;
-use super::class::{Class, RANK_GAP, Rules};
-use super::setback::{History, Setback, Trouble, Wake};
+use super::class::{Class, Classes, RANK_GAP, Rules};
+use super::setback::{Cause, History, Setback, Trouble, Wake};
 use super::sorting::Subject;
 use crate::ids::{Mark, Ordinal};
 use crate::tasks::{Topic, TopicId};
@@ -187,6 +187,16 @@ impl Lane {
 
     pub fn trouble(&self) -> Option<Trouble> {
         self.setback.as_ref()?.trouble
+    }
+
+    /// Its messages below this id become dead letters, unless a call in flight consumes them.
+    pub fn dead_to(&self) -> Ordinal {
+        self.setback.as_ref().map_or(0, |setback| setback.dead_to)
+    }
+
+    /// Whether it has a wait that a `resume` would end.
+    pub fn is_waiting(&self) -> bool {
+        Classes::woken_by(Cause::Resume).has(self.class) && self.setback.is_some()
     }
 
     pub fn is_first_in_call(&self) -> bool {

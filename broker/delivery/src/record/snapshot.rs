@@ -146,10 +146,12 @@ struct Writer {
 impl Writer {
     /// Stores a lane's messages below `limit`.
     fn store(&mut self, id: LaneId, lane: &mut Lane, limit: Ordinal) {
-        for (end, runs) in lane.backlog.take_finished_pieces() {
+        let finished = lane.backlog.take_finished_pieces();
+        let runs = self.page_out(id, lane, limit);
+        // A new piece may have the key of an outdated one.
+        for (end, runs) in finished.into_iter().filter(|(end, _)| !lane.backlog.has_piece(*end)) {
             self.changes.push(Change::delete(piece_key(self.token, id, end), runs * ENCODED_RUN_BYTES));
         }
-        let runs = self.page_out(id, lane, limit);
         let count = lane.backlog.count_below(limit);
         // Only the covered part of a loose lane counts for its place.
         let place = if lane.kind.is_loose() { lane.place().min(limit - 1) } else { lane.place() };

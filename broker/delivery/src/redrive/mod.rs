@@ -9,6 +9,7 @@
 //! - The messages of a parallel key are all detached, and the calls of both sets count toward its limit.
 //! - No message is too old to run. One whose topic is paused or has no worker fails at once.
 
+mod interrupt;
 mod results;
 mod sharing;
 

@@ -52,11 +52,11 @@ pub struct KeyBacklog<'a> {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Details<'a> {
-    room: Room<'a>,
+    pub(super) room: Room<'a>,
     floor: &'a Floor,
     retry: &'a RetryState,
     pacer: Option<&'a Pacer>,
-    redrives: Option<&'a Redrives>,
+    pub(super) redrives: Option<&'a Redrives>,
 }
 
 impl<'a> Details<'a> {
@@ -140,7 +140,7 @@ impl<'a> Details<'a> {
     pub fn waits(&self) -> u64 {
         let Room { lanes, record, .. } = self.room;
         let absent = |class| record.map_or(0, |record| record.absent().count(class));
-        lanes.iter().filter(|(_, lane)| is_waiting(lane)).count() as u64
+        lanes.iter().filter(|(_, lane)| lane.is_waiting()).count() as u64
             + Classes::woken_by(Cause::Resume).iter().map(absent).sum::<u64>()
     }
 
@@ -206,7 +206,7 @@ impl<'a> Details<'a> {
         let mut backlog = KeyBacklog { unsorted_from: unsorted.map(|lane| id_of(lane.first())), next, ..KeyBacklog::default() };
         for lane in ids.into_iter().filter_map(|id| lanes.get(id)) {
             backlog.messages += lane.backlog.count();
-            backlog.waits += u64::from(is_waiting(lane));
+            backlog.waits += u64::from(lane.is_waiting());
         }
         backlog
     }
@@ -310,10 +310,6 @@ fn awaited_job(lanes: &Lanes, group: Group) -> Option<MessageId> {
     }
     let (_, lane) = lanes.by_place(0).find(|(id, lane)| Group::of(*id) == group && lane.is_first_in_call())?;
     Some(id_of(lane.first()))
-}
-
-fn is_waiting(lane: &Lane) -> bool {
-    Classes::woken_by(Cause::Resume).has(lane.class) && lane.setback.is_some()
 }
 
 fn place_in_lane(lanes: &Lanes, lane: &Lane, id: MessageId) -> Option<(MessageId, u64)> {

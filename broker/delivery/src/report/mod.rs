@@ -4,10 +4,12 @@ mod details;
 mod keys;
 mod obstacle;
 mod progress;
+mod target;
 mod waiting;
 
 pub use details::{Details, KeyBacklog, MessageReport};
 pub use keys::{Held, KeyStanding};
 pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
+pub use target::{Running, Target, Whereabouts};
 pub use waiting::{Blockage, Obstacles};

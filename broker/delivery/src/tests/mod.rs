@@ -1,6 +1,7 @@
 mod checked;
 mod disk;
 mod fairness;
+mod interrupts;
 mod leaving;
 mod log;
 mod model;

@@ -50,6 +50,8 @@ pub(super) struct Model {
     redeliveries: BTreeSet<CallId>,
     /// Earlier messages may become dead letters.
     given_up_below: usize,
+    /// So may these.
+    pub(super) interrupted: BTreeSet<usize>,
     pub(super) letters: BTreeSet<usize>,
     pub(super) reads: usize,
     pub(super) most_memory: usize,
@@ -105,6 +107,7 @@ impl Model {
             calls: Vec::new(),
             redeliveries: BTreeSet::new(),
             given_up_below: 0,
+            interrupted: BTreeSet::new(),
             letters: BTreeSet::new(),
             reads: 0,
             most_memory: 0,
@@ -270,7 +273,7 @@ impl Model {
         for letter in self.delivery.letters(100, self.now) {
             let number = number(letter.id);
             let message = &mut self.log[number];
-            assert!(number < self.given_up_below, "{number} is given up early");
+            assert!(number < self.given_up_below || self.interrupted.contains(&number), "{number} is given up early");
             // A change that waits for calls does not hold up letters, so one may be stored just before it is replayed.
             if self.delivery.details().replays_after().is_none_or(|after| letter.id <= after) {
                 assert!(message.consumed.is_empty() || message.may_repeat, "{number} was finished");
@@ -601,7 +604,8 @@ impl Model {
             }
             let from = earlier_in_call.insert(message.key, number).map_or(0, |earlier| earlier + 1);
             // Regrouping sets aside the messages that only wait for their letters.
-            let is_aside = |other| other < self.given_up_below && self.delivery.needs(Need::Letters);
+            let is_aside =
+                |other| self.interrupted.contains(&other) || (other < self.given_up_below && self.delivery.needs(Need::Letters));
             let overtaken = self
                 .unfinished
                 .range((message.key, from)..(message.key, number))

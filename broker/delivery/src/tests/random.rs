@@ -173,3 +173,25 @@ fn nothing_is_forgotten_or_held_up_among_workers_with_different_tasks() {
         recover(&mut model);
     }
 }
+
+#[test]
+fn interrupts_take_no_other_message() {
+    for seed in seeds(6) {
+        let mut model = model(seed);
+        model.named_every = fastrand::usize(2..30);
+        model.set_parallelism(Parallelism::new(fastrand::u32(1..3), true));
+        for _ in 0..20 {
+            model.put((0..100).map(|_| fastrand::u32(..4)));
+            model.run(fastrand::u32(1..10));
+            for reach in [100, 100, 100, model.log.len() - model.live] {
+                model.interrupt(model.log.len() - fastrand::usize(1..=reach));
+            }
+            if fastrand::bool() {
+                model.give_back();
+            }
+            disturb(&mut model, 1);
+        }
+        recover(&mut model);
+        assert!(!model.letters.is_disjoint(&model.interrupted));
+    }
+}

@@ -1,0 +1,33 @@
+//! An interrupted message fails its redrive, and so stays a dead letter.
+
+use super::Redrives;
+use crate::fail::{poison, single};
+use crate::ids::{Mark, Ordinal};
+use crate::lanes::{Calls, Group, Lanes};
+use crate::record::KeyPage;
+
+impl Redrives {
+    pub const fn lanes(&self) -> &Lanes {
+        &self.lanes
+    }
+
+    pub fn has(&self, message: Ordinal) -> bool {
+        self.offers.contains_key(&message)
+    }
+
+    pub fn interrupt(&mut self, calls: &mut Calls, message: Ordinal) {
+        let Some(offer) = self.offers.get_mut(&message) else { return };
+        let Some(lane) = single::condemn_alone(&mut self.lanes, calls, true, offer.lane, message) else { return };
+        if Group::of(lane) != Group::of(offer.lane)
+            && let Some(offers) = self.shared_groups.get_mut(&Group::of(offer.lane))
+        {
+            *offers -= 1;
+        }
+        offer.lane = lane;
+    }
+
+    pub fn skip_key(&mut self, key: &[u8]) {
+        let (ids, _) = KeyPage::first(key).lanes(&self.lanes, None, Ordinal::MAX);
+        poison::skip_key(&mut self.lanes, &ids, Mark::default());
+    }
+}

@@ -1,0 +1,118 @@
+//! What a command needs to know to interrupt or resume a job.
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
+
+use super::details::Details;
+use crate::call::CallId;
+use crate::fail::single::{self, Reach};
+use crate::ids::{Ordinal, ordinal};
+use crate::lanes::{Calls, Group, Lane, LaneId, Lanes, OpenCall};
+use crate::record::KeyPage;
+
+/// The messages that a command applies to.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Target<'a> {
+    Message(MessageId),
+    Key(&'a [u8]),
+}
+
+/// What [`Event::Interrupt`](crate::Event::Interrupt) would find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Whereabouts {
+    Finished,
+    /// The event condemns it.
+    InLane,
+    /// The event asks for a scan of [`Rows::Needed`](crate::Rows::Needed), after which it has to be repeated.
+    InRecord,
+    /// It has yet to be read, or sorted into its lane.
+    Unsorted,
+    /// It is in the middle of a stored backlog that is too long to write again.
+    TooDeep,
+}
+
+/// A message of a [`Target`] that is in a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Running {
+    pub call: CallId,
+    /// How many unfinished messages precede it in the call.
+    pub position: u64,
+    pub is_condemned: bool,
+    /// The record has its present state, or need not have it because the message is redriven.
+    pub is_stored: bool,
+}
+
+impl Target<'_> {
+    fn includes(self, lanes: &Lanes, lane: LaneId, message: Ordinal) -> bool {
+        match self {
+            Self::Message(id) => ordinal(id) == message,
+            Self::Key(key) => {
+                let main = lanes.rules().lane_of_key(key);
+                lane == main || Group::of_parallel(main) == Some(Group::of(lane))
+            }
+        }
+    }
+}
+
+impl Details<'_> {
+    /// The lanes of the message have to be [loaded](crate::Rows::Of).
+    pub fn whereabouts(&self, message: &StoredMessage<'_>) -> Whereabouts {
+        let lanes = self.room.lanes;
+        let id = ordinal(message.id);
+        if self.redrives.is_some_and(|redrives| redrives.has(id)) {
+            return Whereabouts::InLane;
+        }
+        match single::holder(lanes, message).map(|(_, lane)| single::reach(lane, id)) {
+            Some(Reach::Ready) => Whereabouts::InLane,
+            Some(Reach::Load(_)) => Whereabouts::InRecord,
+            Some(Reach::TooDeep) => Whereabouts::TooDeep,
+            None if self.message(message.id, Some(message), true, lanes.rules().now).is_finished => Whereabouts::Finished,
+            None => Whereabouts::Unsorted,
+        }
+    }
+
+    /// Whether [`Event::ResumeMessage`](crate::Event::ResumeMessage) would end a wait.
+    pub fn is_waiting(&self, id: MessageId) -> bool {
+        self.room.lanes.at(ordinal(id)).is_some_and(|(_, lane)| lane.is_waiting() && lane.flight.is_none())
+    }
+
+    /// How many messages of a key are being redriven.
+    pub fn redriven_of_key(&self, key: &[u8]) -> u64 {
+        let Some(redrives) = self.redrives else { return 0 };
+        let (ids, _) = KeyPage::first(key).lanes(redrives.lanes(), None, Ordinal::MAX);
+        ids.into_iter().filter_map(|id| redrives.lanes().get(id)).map(|lane| lane.backlog.count()).sum()
+    }
+
+    pub(crate) fn running(&self, calls: &Calls, target: Target<'_>) -> Vec<Running> {
+        let mut running = Vec::new();
+        for call in calls.iter() {
+            let lanes = match self.redrives {
+                Some(redrives) if call.is_redelivery => redrives.lanes(),
+                _ => self.room.lanes,
+            };
+            for &(id, to) in &call.lanes {
+                let Some(lane) = lanes.get(id) else { continue };
+                let sent = lane.backlog.front().iter().flat_map(|run| run.first..run.end()).take_while(|message| *message < to);
+                running.extend(sent.filter(|message| target.includes(lanes, id, *message)).map(|message| Running {
+                    call: call.id,
+                    position: position(call, message),
+                    is_condemned: message < lane.dead_to(),
+                    is_stored: call.is_redelivery || self.is_stored(lane, message),
+                }));
+            }
+        }
+        running
+    }
+
+    fn is_stored(&self, lane: &Lane, message: Ordinal) -> bool {
+        let is_covered = self.room.record.is_some_and(|record| message <= record.end().after);
+        is_covered && lane.stored.is_some() && !lane.is_changed && !lane.is_in_write
+    }
+}
+
+fn position(call: &OpenCall, message: Ordinal) -> u64 {
+    call.parts.iter().map(|(first, end)| message.min(*end).saturating_sub(*first)).sum()
+}
