@@ -60,6 +60,9 @@ struct Job {
     reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// The first 256 bytes of its value, for display. It needs the `consume` grant, like the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arguments: Option<String>,
 }
 
 impl From<TJob> for Job {
@@ -76,6 +79,7 @@ impl From<TJob> for Job {
             due_at: job.due_ms.map(rfc3339),
             reason: job.reason,
             error: job.error,
+            arguments: job.arguments.as_deref().map(lossy),
         }
     }
 }

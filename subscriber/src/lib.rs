@@ -193,9 +193,9 @@ pub use hqueue_protocol::tls;
 
 pub use self::admin::{
     Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedExplanation,
-    DelayedPut, EndedWaits, Explanation, KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges,
-    QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, RedriveReport, Redriven, SkippedKey, SkippedMessages,
-    SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
+    DelayedPut, EndedWaits, Explanation, InterruptTarget, Interrupted, KeyReport, MessageStanding, PartitionReport,
+    PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, RedriveReport, Redriven,
+    SkippedKey, SkippedMessages, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

@@ -36,7 +36,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator consumer mailer billing owner root",
-        "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs explainDelayed",
+        "queueStatus listSubscribers explainMessage previewSeek listAttempts listJobs listTopicJobs explainDelayed",
     ),
     ("monitor operator consumer mailer billing owner root", "subscriberStatus"),
     ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
@@ -60,7 +60,7 @@ const RULES: &[(&str, &str)] = &[
     ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
     ("owner root", "locateDeadLetters resendMessage skipKey unpauseSubscriber endWaits resumeKey changeSubscriber"),
     ("consumer mailer owner root", "moveSubscriber"),
-    ("owner root", "pauseTopics unpauseTopics"),
+    ("owner root", "pauseTopics unpauseTopics interruptMessage interruptKey resumeMessage"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned offerLetters"),
 ];
 

@@ -4,7 +4,9 @@ use hqueue_protocol::generated::{TConsumerFrame, TPush, TPushFailure, TPushResul
 use hqueue_tests::attempts::attempts;
 use hqueue_tests::gateway::registration;
 use hqueue_tests::http::{Http, text};
+use hqueue_tests::security::Security;
 use hqueue_tests::stream::Stream;
+use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, PATIENCE, wait};
 use serde_json::{Value, json};
 
@@ -73,6 +75,9 @@ fn running_and_waiting_jobs_are_listed() {
         (&first["waiting"][0]["topic"], &first["more_waiting"], &first["more_running"]),
         (&json!("sms"), &json!(true), &json!(false))
     );
+    let mail = Http::new(&broker).get("queues/q/subscribers/s/jobs?topic=mail&limit=1");
+    assert_eq!((&mail["waiting"][0]["key"], &mail["waiting"][0]["arguments"]), (&json!("a"), &json!("{}")));
+    assert_eq!((&mail["running"], &mail["more_waiting"]), (&json!([]), &json!(false)));
     let table = broker.run(&["jobs", "q", "s"]).text().to_owned();
     let states: Vec<&str> = table.lines().skip(1).filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(states, ["running", "deferred", "retrying"], "{table}");
@@ -126,6 +131,11 @@ fn failures_have_their_topic_and_trace() {
     assert_eq!(explained["subscriptions"][0]["calls"][0]["trace"], TRACE);
     assert_eq!(http.get("queues/q/subscribers/s/attempts?topic=sms")["attempts"], json!([sms]));
 
+    let count = |query: &str| http.send("GET", &format!("queues/q/subscribers/s/dead-letter-count{query}"), "");
+    for (query, expected) in [("", 2), ("?topic=sms", 1), ("?key=mail&error=route&from=-1h", 1), ("?error=Traceback", 0)] {
+        assert_eq!(count(query).ok(), json!({"count": expected, "exact": true}), "{query}");
+    }
+    count("?topic=").problem(400, "empty");
     let letters = http.get("queues/q/subscribers/s/dead-letters?topic=sms")["dead_letters"].clone();
     assert_eq!(letters.as_array().unwrap().len(), 1, "{letters}");
     assert_eq!(broker.run(&["dlq", "list", "q", "s", "--topic", "mail", "--format", "json"]).json_lines().len(), 1);
@@ -134,4 +144,24 @@ fn failures_have_their_topic_and_trace() {
         json!({"dropped": 1})
     );
     assert_eq!(http.get("queues/q/subscribers/s/dead-letters")["dead_letters"], letters);
+    assert_eq!(count("").ok()["count"], 1);
+}
+
+#[test]
+fn arguments_are_cut_and_need_the_consume_grant() {
+    let security = Security::init();
+    security.add("viewer", &["monitor:q"]);
+    let broker = security.broker(&["--push-allow", "127.0.0.1"]);
+    let receiver = Receiver::start(|_, _| status("429\r\nwebhook-delivery: defer-message\r\nretry-after: 3600"));
+    let run = |principal: &str, line: &str| security.run(&broker, principal, &line.split(' ').collect::<Vec<_>>());
+    run("admin", "create q --partitions 1").text();
+    run("admin", &format!("add_subscriber q s --address {}", receiver.url())).text();
+    run("admin", &format!("put q --topic t {}", "x".repeat(1000))).text();
+    wait("the job waits", PATIENCE, || run("admin", "jobs q s").text().contains("deferred"));
+    assert!(run("admin", "jobs q s").text().contains("xxx..."));
+    for line in ["jobs q s --format json", "jobs q s --topic t --format json"] {
+        assert_eq!(run("admin", line).json()["waiting"][0]["arguments"], "x".repeat(256));
+        let hidden = run("viewer", line).json();
+        assert_eq!((text(&hidden["waiting"][0]["topic"]), hidden["waiting"][0].get("arguments")), ("t", None));
+    }
 }

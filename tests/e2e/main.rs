@@ -47,6 +47,7 @@ mod hostile_clients;
 mod http;
 mod idle;
 mod import;
+mod interrupt;
 mod isolation;
 mod jobs;
 mod key_ordering;

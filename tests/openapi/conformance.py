@@ -45,6 +45,8 @@ VALID_BODIES = {
     "unpause_topics": {"topics": ["paused"]},
     "resume_key": {"key": "k"},
     "skip_key": {"key": "k"},
+    "interrupt": {"partition": 0, "id": ""},
+    "resume_message": {"partition": 0, "id": ""},
     "commit": {"partition": 0, "next_id": "1:0"},
     "redrive": {"all": True},
     "drop_dead_letters": {"all": True},
@@ -96,6 +98,8 @@ def confine(case: schemathesis.Case, endpoint: str) -> None:
 def exercise(operation: schemathesis.APIOperation, fixtures: dict[str, object], endpoint: str) -> Counter[int]:
     statuses: Counter[int] = Counter()
     choices, valid = random.Random(SEED), VALID_BODIES.get(operation.definition.raw["operationId"])
+    if valid is not None and "id" in valid:
+        valid = valid | {"id": fixtures["id"]}
 
     @seed(SEED)
     @settings(max_examples=REQUESTS, database=None, deadline=None, phases=[Phase.generate], suppress_health_check=list(HealthCheck))

@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 
 use hqueue_protocol::key::partition_of_key;
+use serde_json::json;
 
+use crate::http::{Http, text};
 use crate::message::to_put;
 use crate::webhook::{Receiver, status};
 use crate::{Broker, Done, PATIENCE, gateway, wait};
@@ -58,6 +60,28 @@ impl Deferred {
         let command = warning.split('`').nth(1).and_then(|command| command.strip_prefix("hqueue ")).unwrap();
         run(broker, command).text();
         self.settle(broker, 34, 0);
+    }
+
+    /// In each partition, runs one job now, and interrupts one by its id and one by its key.
+    pub fn check_single_jobs(&self, broker: &Broker) {
+        let http = Http::new(broker);
+        let listed = run(broker, "jobs q s --topic t --format json").json();
+        run(broker, "pause q s").text();
+        for partition in 0..2 {
+            let mut jobs = listed["waiting"].as_array().unwrap().iter().filter(|job| job["partition"] == partition);
+            let mut next = |field: &str| text(&jobs.next().unwrap()[field]);
+            let id = next("id");
+            assert!(run(broker, &format!("resume q s --partition {partition} --id {id}")).err.contains("ended 1 wait"));
+            let again = http.post("queues/q/subscribers/s/resume-message", json!({"partition": partition, "id": id}));
+            assert_eq!(again, json!({"waits": 0}));
+            for target in [format!("--partition {partition} --id {}", next("id")), format!("--key {}", next("key"))] {
+                let result = run(broker, &format!("skip q s {target} --interrupt --yes --format json")).json();
+                assert_eq!(result, json!({"messages": 1, "running": 0, "remaining": 0}));
+            }
+        }
+        self.settle(broker, 17, 8);
+        run(broker, "unpause q s").text();
+        self.settle(broker, 19, 6);
     }
 
     pub fn check_replay(&self, broker: &Broker) {

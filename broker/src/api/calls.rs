@@ -44,6 +44,7 @@ macro_rules! client_calls {
             ExplainMessage(a: ExplainMessageArgs) -> messages.explain [routed, filtered] => Queue(Monitor, &a.queue_name);
             ExplainDelayed(a: ExplainDelayedArgs) -> delayed_explainer.explain [routed, filtered] => Queue(Monitor, &a.queue_name);
             ListJobs(a: ListJobsArgs) -> jobs.list [filtered] => Queue(Monitor, &a.queue_name);
+            ListTopicJobs(a: ListTopicJobsArgs) -> jobs.list_topic [filtered] => Queue(Monitor, &a.queue_name);
             ListAttempts(a: ListAttemptsArgs) -> attempts.list [filtered] => Queue(Monitor, &a.queue_name);
             PreviewSeek(a: PreviewSeekArgs) -> seeks.preview_seek => Queue(Monitor, &a.queue_name);
             IsBalancerOn(_: IsBalancerOnArgs) -> cluster.is_balancer_on => Cluster(Monitor);
@@ -124,9 +125,16 @@ macro_rules! client_calls {
                 audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
             SkipKey(a: SkipKeyArgs) -> key_skips.skip => Subscriber(Admin, &a.queue_name, &a.subscriber),
                 audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
+            InterruptMessage(a: InterruptMessageArgs) -> job_commands.interrupt [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("{}{}", details::message(a.partition, &a.id), dry_run(a.dry_run));
+            InterruptKey(a: InterruptKeyArgs) -> job_commands.interrupt_key => Subscriber(Admin, &a.queue_name, &a.subscriber),
+                audit format!("key {}{}", shown(&a.key), dry_run(a.dry_run));
+            ResumeMessage(a: ResumeMessageArgs) -> job_commands.resume [routed]
+                => Subscriber(Admin, &a.queue_name, &a.subscriber), audit details::message(a.partition, &a.id);
             ResendMessage(a: ResendMessageArgs) -> messages.resend [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber),
-                audit format!("partition {} id {}:{}", a.partition, a.id.timestamp.unwrap_or(0), a.id.sequence_i_d.unwrap_or(0));
+                audit details::message(a.partition, &a.id);
             LocateDeadLetters(a: LocateDeadLettersArgs) -> messages.locate_dead_letters [routed]
                 => Subscriber(Admin, &a.queue_name, &a.subscriber);
             DropDeadLetters(a: DropDeadLettersArgs) -> messages.drop_dead_letters [routed]

@@ -30,6 +30,7 @@ use self::admin::cluster::ClusterAdmin;
 use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
 use self::admin::explain_delayed::DelayedExplainer;
+use self::admin::job_commands::JobCommands;
 use self::admin::jobs::JobLists;
 use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
@@ -102,6 +103,7 @@ pub struct Api {
     resumes: Resumes,
     positions: Arc<Positions>,
     seeks: Seeks,
+    job_commands: JobCommands,
     key_skips: KeySkips,
     registrations: Arc<Registrations>,
     attachments: Attachments,
@@ -174,6 +176,7 @@ impl Api {
             censuses: Censuses::new(broker()),
             status: Status::new(broker()),
             seeks: Seeks::new(broker(), records()),
+            job_commands: JobCommands::new(broker(), records()),
             key_skips: KeySkips::new(broker(), records()),
             attachments: Attachments::new(attach, enrollment),
             positions,
@@ -265,6 +268,10 @@ impl Api {
 
     pub fn key_skips(&self) -> &KeySkips {
         &self.key_skips
+    }
+
+    pub fn job_commands(&self) -> &JobCommands {
+        &self.job_commands
     }
 
     pub fn registrations(&self) -> &Registrations {

@@ -95,6 +95,8 @@ impl Feature {
     pub const KEEP_WAITING: Self = Self::new("seek --keep-waiting", Release::V0_1_4);
     pub const PAUSED_TOPICS: Self = Self::new("pause --topic", Release::V0_1_4);
     pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
+    pub const RESUME_MESSAGE: Self = Self::new("resume --id", Release::V0_1_4);
+    pub const INTERRUPT: Self = Self::new("skip --interrupt", Release::V0_1_4);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }

@@ -16,7 +16,7 @@ use super::json_call::{JsonArgs, Question};
 use super::registration_args::RegistrationArgs;
 use crate::catalog::letter_format::Removal;
 use crate::delayed::NameAction;
-use crate::subscription::{Attempt, AttemptFilter, Evidence, Jobs};
+use crate::subscription::{Attempt, AttemptFilter, Evidence, Interrupted, Jobs};
 
 macro_rules! questions {
     ($($(#[$doc:meta])* $question:ident = $name:literal -> $answer:ty;)*) => { $(
@@ -66,6 +66,7 @@ questions! {
     SeekPart = "seekPart" -> (Vec<i16>, Skipped);
     /// The answer is the number of the key's messages, and how many of them are not stored as dead letters yet.
     SkipOwnedKey = "skipOwnedKey" -> (u64, u64);
+    InterruptOwnedKey = "interruptOwnedKey" -> Interrupted;
 }
 
 methods! {
@@ -228,6 +229,7 @@ pub struct ReadJobs {
     pub queue: String,
     pub subscriber: String,
     pub limit: usize,
+    pub topic: Option<Vec<u8>>,
 }
 
 /// The lag in each partition of one subscriber, or of all together.
@@ -315,6 +317,10 @@ pub struct SkipOwnedKey {
     pub is_dry_run: bool,
     pub partitions: Vec<i16>,
 }
+
+/// One broker's part of `interruptKey`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct InterruptOwnedKey(pub SkipOwnedKey);
 
 /// Asks how many waits a `resume` would end.
 #[derive(Clone, Debug, Serialize, Deserialize)]

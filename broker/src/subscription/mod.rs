@@ -74,6 +74,6 @@ pub use transport::{
 };
 pub use warnings::{hide_warned_key, warned_key};
 pub use worker::{
-    Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unfinished,
-    Unreplayable, Unskippable, lag, list_jobs,
+    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker,
+    Unfinished, Uninterrupted, Unreplayable, Unskippable, lag, list_jobs,
 };

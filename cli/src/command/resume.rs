@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use clap::Args;
+use hqueue::MessageId;
 
 use super::unpause::note_paused_topics;
 use crate::confirm::done;
@@ -25,6 +26,14 @@ pub(crate) struct Resume {
     /// The subscriber must have --ordering key. An empty key selects the messages that have none.
     #[arg(long, value_name = "KEY")]
     key: Option<OsString>,
+    /// The partition of the message that --id names.
+    #[arg(long, value_name = "N", value_parser = values::partition, requires = "id", conflicts_with = "key")]
+    partition: Option<i16>,
+    /// End only the wait of this message, and leave a pause in place.
+    ///
+    /// `jobs` lists the waiting messages. It does not overtake a message that it is ordered after.
+    #[arg(long, value_name = "ID", requires = "partition", conflicts_with = "key")]
+    id: Option<MessageId>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -35,6 +44,8 @@ impl Resume {
         let admin = self.connection.open().await?.admin();
         let ended = if let Some(key) = &self.key {
             admin.resume_key(queue, subscriber, key.as_encoded_bytes()).await?
+        } else if let Some((partition, id)) = self.partition.zip(self.id) {
+            admin.resume_message(queue, subscriber, partition, id).await?
         } else {
             let ended = admin.end_waits(queue, subscriber).await?;
             done(format_args!("resumed subscriber {subscriber} of queue {queue}"));
@@ -43,6 +54,7 @@ impl Resume {
         let bound = if ended.is_exact { "" } else { "at least " };
         match ended.waits {
             0 if self.key.is_some() => say("the key was not waiting"),
+            0 if self.id.is_some() => say("the message has no wait of its own: `explain` shows where it stands"),
             0 => {}
             1 => say(format_args!("ended {bound}1 wait")),
             waits => say(format_args!("ended {bound}{waits} waits")),

@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::io::Write;
 
-use clap::Args;
-use hqueue::{Admin, MessageId};
+use clap::{ArgGroup, Args};
+use hqueue::{Admin, InterruptTarget, Interrupted, MessageId};
 use serde_json::json;
 
 use crate::confirm::Confirm;
@@ -15,11 +15,12 @@ use crate::stderr::say;
 use crate::stdout::stdout;
 use crate::values;
 
-/// Dead-letter the message that blocks a partition, or the whole backlog of a key.
+/// Dead-letter the message that blocks a partition, a running job, or the whole backlog of a key.
 ///
 /// With --partition, it takes the oldest message that has failed, is waiting for a retry or is of an unknown task, and fails if there is
 /// none. No other message is skipped or replayed. `dlq redrive` delivers skipped messages again.
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("target").args(["id", "key"]).multiple(true)))]
 pub(crate) struct Skip {
     #[arg(value_parser = values::queue)]
     queue: String,
@@ -39,8 +40,13 @@ pub(crate) struct Skip {
     /// that have none.
     #[arg(long, value_name = "KEY", conflicts_with_all = ["partition", "id"])]
     key: Option<OsString>,
+    /// Also cancel the handlers that are running the messages of --id or --key.
+    ///
+    /// With this flag, --id may name any unfinished message. A job that finishes first does not become a dead letter.
+    #[arg(long, requires = "target")]
+    interrupt: bool,
     /// Print what would be skipped, and change nothing.
-    #[arg(long, conflicts_with = "id")]
+    #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     confirm: Confirm,
@@ -50,11 +56,48 @@ pub(crate) struct Skip {
 
 impl Skip {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        match &self.key {
-            Some(key) => self.skip_key(&admin, key.as_encoded_bytes()).await,
-            None => self.skip_message(&admin, self.partition.unwrap_or_default()).await,
+        if self.dry_run && self.id.is_some() && !self.interrupt {
+            return Err(Failure::Usage("--dry-run cannot be used with --id, except with --interrupt".to_owned()));
         }
+        let admin = self.connection.open().await?.admin();
+        let partition = self.partition.unwrap_or_default();
+        match (self.key.as_ref().map(|key| key.as_encoded_bytes()), self.id) {
+            (Some(key), _) if self.interrupt => {
+                self.interrupt(&admin, InterruptTarget::Key(key), |count| of_key(count, key)).await
+            }
+            (Some(key), _) => self.skip_key(&admin, key).await,
+            (None, Some(id)) if self.interrupt => {
+                self.interrupt(&admin, InterruptTarget::Message(partition, id), |_| format!("message {id}")).await
+            }
+            (None, _) => self.skip_message(&admin, partition).await,
+        }
+    }
+
+    /// `name` describes that many messages of the target.
+    async fn interrupt(&self, admin: &Admin, target: InterruptTarget<'_>, name: impl Fn(u64) -> String) -> Result<(), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let describe = |result: Interrupted| format!("{} ({} running)", name(result.messages), result.running);
+        let mut result = admin.plan_interrupt(queue, subscriber, target).await?;
+        if !self.dry_run && result.messages > 0 {
+            self.confirm
+                .ask(&format!("stops and dead-letters {} in queue {queue} for subscriber {subscriber}", describe(result)))?;
+            result = admin.interrupt(queue, subscriber, target).await?;
+        }
+        let Interrupted { messages, running, remaining, .. } = result;
+        if self.connection.is_json() {
+            print_json(&json!({"messages": messages, "running": running, "remaining": remaining}))?;
+        } else if messages == 0 && self.key.is_some() {
+            say("nothing to interrupt: the key has no unfinished messages");
+        } else if messages == 0 {
+            say(format_args!("nothing to interrupt: {} has finished, and `explain` shows how", name(1)));
+        } else if self.dry_run {
+            writeln!(stdout(), "would dead-letter {}", describe(result))?;
+        } else if remaining == 0 {
+            say(format_args!("dead-lettered {}", describe(result)));
+        } else {
+            say(format_args!("dead-lettering {}, with {remaining} still to be stored", describe(result)));
+        }
+        Ok(())
     }
 
     async fn skip_message(&self, admin: &Admin, partition: i16) -> Result<(), Failure> {

@@ -35,7 +35,7 @@ impl SkippedMessages {
 }
 
 impl EndedWaits {
-    fn read(ended: &TEndedWaits) -> Self {
+    pub(super) fn read(ended: &TEndedWaits) -> Self {
         Self { waits: ended.waits.unwrap_or_default(), is_exact: ended.exact.unwrap_or_default() }
     }
 }
@@ -136,7 +136,7 @@ impl Admin {
         skipped.map(SkippedMessages::read).ok_or_else(|| too_old("preview a change of a subscriber"))
     }
 
-    async fn call_if_supported<M: rpc::Method>(&self, args: &M::Args) -> Result<Option<M::Success>, Error> {
+    pub(super) async fn call_if_supported<M: rpc::Method>(&self, args: &M::Args) -> Result<Option<M::Success>, Error> {
         match self.client.call::<M>(args).await {
             Err(error) if error.is_unknown_method() => Ok(None),
             result => Ok(Some(result?)),
@@ -163,6 +163,6 @@ fn change_args(queue: &str, subscriber: &str, changes: &SubscriberChanges) -> rp
     }
 }
 
-fn too_old(action: &str) -> Error {
+pub(super) fn too_old(action: &str) -> Error {
     Error::Refused { code: ErrorCode::WrongState, message: format!("the broker cannot {action}; upgrade it") }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hqueue_metadata::{OPTIONS, SubscriptionConfig};
-use hqueue_protocol::generated::{TQueueChanges, TQueueSpec, TSubscriberChanges, TSubscriberSpec};
+use hqueue_protocol::generated::{TMessageID, TQueueChanges, TQueueSpec, TSubscriberChanges, TSubscriberSpec};
 use hqueue_protocol::text::is_keyword;
 
 use crate::webhook::HEADERS_OPTION;
@@ -119,6 +119,10 @@ const fn hidden(is_empty: bool) -> &'static str {
 
 fn join(parts: impl IntoIterator<Item = Option<String>>) -> String {
     parts.into_iter().flatten().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
+}
+
+pub(super) fn message(partition: i16, id: &TMessageID) -> String {
+    format!("partition {partition} id {}:{}", id.timestamp.unwrap_or(0), id.sequence_i_d.unwrap_or(0))
 }
 
 #[cfg(test)]

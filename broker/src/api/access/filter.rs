@@ -91,11 +91,22 @@ impl Filter<TAttempts> for rpc::ListAttemptsArgs {
 
 impl Filter<TJobs> for rpc::ListJobsArgs {
     fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
-        if !principal.may(Action::Consume, &self.queue_name, None) {
-            for job in jobs.running.iter_mut().chain(&mut jobs.waiting).flatten() {
-                job.error.iter_mut().for_each(hide_excerpt);
-                job.key = None;
-            }
+        hide_job_contents(principal, &self.queue_name, jobs);
+    }
+}
+
+impl Filter<TJobs> for rpc::ListTopicJobsArgs {
+    fn filter(&self, principal: &Principal, jobs: &mut TJobs) {
+        hide_job_contents(principal, &self.queue_name, jobs);
+    }
+}
+
+fn hide_job_contents(principal: &Principal, queue: &[u8], jobs: &mut TJobs) {
+    if !principal.may(Action::Consume, queue, None) {
+        for job in jobs.running.iter_mut().chain(&mut jobs.waiting).flatten() {
+            job.error.iter_mut().for_each(hide_excerpt);
+            job.key = None;
+            job.arguments = None;
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
+use futures_util::stream::{self, StreamExt};
 use hqueue_protocol::generated::{TJob, TJobs};
 use hqueue_protocol::key::{KEY_HEADER, is_invented};
 use hqueue_protocol::rpc;
@@ -20,7 +20,9 @@ use crate::subscription::{Job, Jobs, Stage, list_jobs};
 use crate::wire::{to_i32, to_i64, wire_id};
 
 const MAX_LIMIT: usize = 1000;
-/// Topics and keys are cut to this length, as the keys in `status` are.
+/// Only the log has the topic of a job, so a list for one topic reads the messages of up to this many.
+const MAX_SEARCHED: usize = 10_000;
+/// Topics, keys and arguments are cut to this length, as the keys in `status` are.
 const MAX_TEXT_BYTES: usize = 256;
 /// Each read of a message holds a block of the log, so both of these bound the memory.
 const CONCURRENT_LISTS: usize = 2;
@@ -39,17 +41,36 @@ impl JobLists {
     }
 
     pub async fn list(&self, context: RequestContext, args: rpc::ListJobsArgs) -> Result<TJobs, Refusal> {
+        self.list_everywhere(context, args, None).await
+    }
+
+    pub async fn list_topic(&self, context: RequestContext, args: rpc::ListTopicJobsArgs) -> Result<TJobs, Refusal> {
+        let rpc::ListTopicJobsArgs { queue_name, subscriber, topic, limit } = args;
+        self.list_everywhere(context, rpc::ListJobsArgs { queue_name, subscriber, limit }, Some(cut(&topic))).await
+    }
+
+    async fn list_everywhere(
+        &self,
+        context: RequestContext,
+        args: rpc::ListJobsArgs,
+        topic: Option<Vec<u8>>,
+    ) -> Result<TJobs, Refusal> {
         let Ok(limit @ 1..=MAX_LIMIT) = usize::try_from(args.limit) else {
             return Err(Refusal::invalid(format!("the limit must be 1 to {MAX_LIMIT}")));
         };
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let subscriber = String::from_utf8_lossy(&args.subscriber).into_owned();
         self.records.require(&queue, &subscriber).await?;
-        let question = ReadJobs { queue: queue.name.to_string(), subscriber, limit };
+        let question = ReadJobs { queue: queue.name.to_string(), subscriber, limit, topic: topic.clone() };
         let (local, (remote, mut warnings)) =
             tokio::join!(self.list_local(context, question.clone()), ask_all(&self.broker.router, question));
         let mut jobs = local?;
-        remote.into_iter().for_each(|other| jobs.merge(other, limit));
+        for mut other in remote {
+            // A broker before 0.1.4 ignores the topic.
+            other.running.retain(|job| is_listed(job, topic.as_deref()));
+            other.waiting.retain(|job| is_listed(job, topic.as_deref()));
+            jobs.merge(other, limit);
+        }
         warnings.extend((0..queue.partitions()).find_map(|partition| {
             match self.broker.router.route(&queue, partition, Access::Read) {
                 Route::Offline(reason) | Route::Pending(reason) => Some(format!("jobs may be missing: {reason}")),
@@ -66,27 +87,52 @@ impl JobLists {
         let Ok(subscription) = queue.subscription(&question.subscriber) else { return Ok(jobs) };
         let limit = question.limit.min(MAX_LIMIT);
         let _permit = self.lists.acquire().await;
+        let topic = question.topic.as_deref();
+        let searched = if topic.is_some() { MAX_SEARCHED } else { limit };
         for worker in subscription.workers() {
-            jobs.merge(list_jobs(&worker, limit).await, limit);
+            jobs.merge(list_jobs(&worker, searched).await, searched);
         }
+        jobs.has_more_running |= select(&queue, &mut jobs.running, topic, limit).await;
+        jobs.has_more_waiting |= select(&queue, &mut jobs.waiting, topic, limit).await;
         let waiting = jobs.waiting.iter().map(|job| (job.partition, job.id.into())).collect();
         let mut errors = subscription.reporter().calls.last_errors(&waiting);
         for job in jobs.waiting.iter_mut().filter(|job| job.error.is_none()) {
             job.error = errors.remove(&(job.partition, job.id.into()));
         }
-        let reads: Vec<_> = jobs.running.iter_mut().chain(&mut jobs.waiting).map(|job| describe(&queue, job)).collect();
-        futures_util::stream::iter(reads).for_each_concurrent(CONCURRENT_READS, |read| read).await;
         Ok(jobs)
     }
 }
 
-/// Adds the topic and the key, if the message can be read.
-async fn describe(queue: &Queue, job: &mut Job) {
-    let Ok(Found::Stored(slice)) = look_up(&*queue.store, job.partition, job.id.into()).await else { return };
-    let Some(Ok(message)) = slice.messages().next() else { return };
-    let cut = |text: &[u8]| text.get(..MAX_TEXT_BYTES).unwrap_or(text).to_vec();
+/// Describes and keeps the first `limit` jobs of the topic. Returns whether it has more.
+async fn select(queue: &Queue, jobs: &mut Vec<Job>, topic: Option<&[u8]>, limit: usize) -> bool {
+    let mut described = stream::iter(std::mem::take(jobs)).map(|job| describe(queue, job)).buffered(CONCURRENT_READS);
+    while let Some(job) = described.next().await {
+        if is_listed(&job, topic) {
+            if jobs.len() == limit {
+                return true;
+            }
+            jobs.push(job);
+        }
+    }
+    false
+}
+
+fn is_listed(job: &Job, topic: Option<&[u8]>) -> bool {
+    topic.is_none() || job.topic.as_deref() == topic
+}
+
+/// Adds the topic, the key and the arguments, if the message can be read.
+async fn describe(queue: &Queue, mut job: Job) -> Job {
+    let Ok(Found::Stored(slice)) = look_up(&*queue.store, job.partition, job.id.into()).await else { return job };
+    let Some(Ok(message)) = slice.messages().next() else { return job };
     job.topic = Some(cut(message.topic));
     job.key = message.header(KEY_HEADER).filter(|key| !is_invented(key)).map(cut);
+    job.arguments = Some(message.value).filter(|value| !value.is_empty()).map(cut);
+    job
+}
+
+fn cut(text: &[u8]) -> Vec<u8> {
+    text.get(..MAX_TEXT_BYTES).unwrap_or(text).to_vec()
 }
 
 fn to_wire(job: Job) -> TJob {
@@ -112,6 +158,6 @@ fn to_wire(job: Job) -> TJob {
         reason: reason.map(str::to_owned),
         error: job.error,
         messages: Some(to_i64(job.messages)),
-        arguments: None,
+        arguments: job.arguments,
     }
 }

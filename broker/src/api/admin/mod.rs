@@ -9,6 +9,7 @@ pub mod definitions;
 pub mod delayed;
 pub mod explain_delayed;
 mod former_counts;
+pub mod job_commands;
 pub mod jobs;
 pub mod leftovers;
 pub mod messages;

@@ -20,7 +20,7 @@ use crate::subscription::{Commands, KeyUnskippable, SkippedKey};
 use crate::wire::to_i64;
 
 /// More than a worker takes to read its partition and wait for the letters, and less than a client's timeout of 30 s.
-const PEER_TIMEOUT: Duration = Duration::from_secs(28);
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(28);
 
 #[derive(Debug)]
 pub struct KeySkips {
@@ -78,14 +78,7 @@ impl KeySkips {
             return Err(Refusal::offline(format!("{place} is not being delivered: see the status")));
         };
         let skipped = Commands(&worker).skip_key(&part.key, part.is_dry_run).await;
-        let SkippedKey { messages, remaining } = skipped.map_err(|why| match why {
-            KeyUnskippable::NotKeyed => not_keyed(&part.subscriber),
-            KeyUnskippable::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", queue.name)),
-            KeyUnskippable::SpanIsFull => {
-                wrong_state(format!("{place} cannot be read to its end: raise --max-span with set_subscriber"))
-            }
-            KeyUnskippable::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
-        })?;
+        let SkippedKey { messages, remaining } = skipped.map_err(|why| unskippable(why, queue, &part.subscriber, &place))?;
         if !part.is_dry_run && messages > 0 {
             self.broker.checkpoints.write_now(&worker).await;
         }
@@ -97,10 +90,21 @@ fn total(parts: Vec<Result<(u64, u64), Refusal>>) -> Result<(u64, u64), Refusal>
     parts.into_iter().try_fold((0, 0), |sum, part| part.map(|part| (sum.0 + part.0, sum.1 + part.1)))
 }
 
-fn not_keyed(subscriber: &str) -> Refusal {
+pub(super) fn unskippable(why: KeyUnskippable, queue: &Queue, subscriber: &str, place: &str) -> Refusal {
+    match why {
+        KeyUnskippable::NotKeyed => not_keyed(subscriber),
+        KeyUnskippable::NoDeadLetterQueue => wrong_state(format!("queue {} has no dead-letter queue", queue.name)),
+        KeyUnskippable::SpanIsFull => {
+            wrong_state(format!("{place} cannot be read to its end: raise --max-span with set_subscriber"))
+        }
+        KeyUnskippable::NotYet => Refusal::busy(format!("{place} is still being read: repeat the command")),
+    }
+}
+
+pub(super) fn not_keyed(subscriber: &str) -> Refusal {
     wrong_state(format!("subscriber {subscriber} does not have --ordering key: skip single messages with --partition"))
 }
 
-fn wrong_state(message: String) -> Refusal {
+pub(super) fn wrong_state(message: String) -> Refusal {
     Refusal::new(TErrorCode::WRONG_STATE, message)
 }

@@ -1,4 +1,4 @@
-//! Listing, redriving and dropping a subscriber's dead letters.
+//! Listing, counting, redriving and dropping a subscriber's dead letters.
 
 use axum::Json;
 use axum::extract::Path;
@@ -20,6 +20,7 @@ use crate::wire::wire_id;
 
 routes! {
     "/queues/{queue}/subscribers/{subscriber}/dead-letters" => get(list_dead_letters),
+    "/queues/{queue}/subscribers/{subscriber}/dead-letter-count" => get(count_dead_letters),
     "/queues/{queue}/subscribers/{subscriber}/dead-letters/redrive" => post(redrive),
     "/queues/{queue}/subscribers/{subscriber}/dead-letters/drop" => post(drop_dead_letters),
 }
@@ -86,6 +87,33 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
         DeadLetter::new(message.into(), *attempts, error, *since).with_trace(trace.as_deref())
     });
     Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more, warnings }).into_response())
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct DeadLetterCount {
+    count: u64,
+    /// False if the search took too long, so that there may be more.
+    exact: bool,
+}
+
+/// Count the dead letters that a redrive with this filter would take
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/queues/{queue}/subscribers/{subscriber}/dead-letter-count",
+    params(SubscriberPath, DeadLetterFilter),
+    responses((status = 200, body = DeadLetterCount))
+))]
+async fn count_dead_letters(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(filter): Query<DeadLetterFilter>,
+) -> Result<Json<DeadLetterCount>> {
+    if filter.has_empty_field() {
+        return Err(Problem::invalid("a field of the filter is empty"));
+    }
+    let (count, exact) = filter.count(&client, &path).await?;
+    Ok(Json(DeadLetterCount { count, exact }))
 }
 
 /// Exactly one of `ids`, `all` and `filter`.

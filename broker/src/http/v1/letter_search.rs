@@ -1,10 +1,13 @@
 //! Finds a subscriber's dead letters by time, topic, key and error, with the search that browses any queue.
 
+use std::time::Duration;
+
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TDeadLetterID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::extract::{Client, Result, SubscriberPath, parse, restore_offset};
 use super::messages::browse;
@@ -14,10 +17,13 @@ use crate::catalog::letter_format;
 use crate::wire::{read_id, wire_id};
 
 const PAGE_LETTERS: usize = 1000;
+/// Someone waits for a count before confirming a redrive, so a lower bound is better than a longer search.
+const COUNT_TIME: Duration = Duration::from_secs(5);
 
 /// A dead letter has to match every field that is given.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[cfg_attr(test, derive(utoipa::ToSchema, utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeadLetterFilter {
     /// Dead-lettered at or after this time: milliseconds since 1970, an RFC 3339 time or `-10m`.
@@ -35,8 +41,30 @@ pub(super) struct DeadLetterFilter {
 impl DeadLetterFilter {
     /// Whether it has no field or an empty one, as after a script has expanded a variable that is not set.
     pub(super) fn is_blank(&self) -> bool {
-        let mut given = [&self.from, &self.to, &self.topic, &self.key, &self.error].into_iter().flatten().peekable();
-        given.peek().is_none() || given.any(|text| text.trim().is_empty())
+        self.fields().next().is_none() || self.has_empty_field()
+    }
+
+    pub(super) fn has_empty_field(&self) -> bool {
+        self.fields().any(|text| text.trim().is_empty())
+    }
+
+    fn fields(&self) -> impl Iterator<Item = &String> {
+        [&self.from, &self.to, &self.topic, &self.key, &self.error].into_iter().flatten()
+    }
+
+    /// Returns the number of matches, and whether the search has reached the end.
+    pub(super) async fn count(&self, client: &Client, path: &SubscriberPath) -> Result<(u64, bool)> {
+        let deadline = Instant::now() + COUNT_TIME;
+        let mut count = 0;
+        let mut cursor = None;
+        loop {
+            let page = self.page(client, path, BrowseQuery { limit: PAGE_LETTERS, cursor, ..BrowseQuery::default() }).await?;
+            count += page.messages.iter().filter_map(letter_format::key).count() as u64;
+            if !page.more || Instant::now() >= deadline {
+                return Ok((count, !page.more));
+            }
+            cursor = Some(page.cursor);
+        }
     }
 
     /// Reads one page. `paging` has its order, size and start.

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use hqueue_delivery::Event;
 use hqueue_protocol::tls::WriteProgress;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::blocked_write::{Abandon, BlockedWrite, Demand};
 use super::connections::Connection;
 use super::context::SenderContext;
 use super::flight::Flight;
+use super::supervisor::{HUNG_AFTER, INTERRUPT_AFTER};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::Outgoing;
 
@@ -88,6 +89,14 @@ impl<'a, 'f> Caller<'a, 'f> {
             let is_late = endpoint.scheduler().check_late(self.flight.active);
             if is_late {
                 self.flight.source.clone().notify(Event::Late(self.flight.batch.call));
+            }
+            if self.flight.active.trial.started.elapsed() >= INTERRUPT_AFTER
+                && self.flight.source.is_interrupted(self.flight.batch)
+            {
+                // This closes the connection or cancels the push. The handler gets as long to stop as a worker's does.
+                drop(sending);
+                Box::pin(sleep(HUNG_AFTER)).await;
+                break Outcome::GivenBack;
             }
             if self.is_in_the_way() {
                 break Outcome::GivenBack;

@@ -56,6 +56,9 @@ pub trait Source: Debug + Send + Sync {
         began: Moment,
     ) -> BoxFuture<'static, Result<Batch, Unadopted>>;
 
+    /// Whether an operator has interrupted a message that the call still has.
+    fn is_interrupted(&self, batch: &Batch) -> bool;
+
     /// Whether the source was stopped or repositioned since the call began.
     fn is_obsolete(&self, batch: &Batch) -> bool;
 

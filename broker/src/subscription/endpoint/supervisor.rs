@@ -8,6 +8,7 @@
 //! | The worker leaves before the job has ended | is given back |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
+//! | An operator interrupts it | is cancelled and given back, which is no failure |
 
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ const RELEASE_AFTER: Duration = Duration::from_secs(1);
 /// A worker holds the key of a cancelled job for this long, and then takes the job for hung. If its pushes do not name key
 /// ordering, the broker has to wait instead.
 pub const HUNG_AFTER: Duration = Duration::from_secs(1);
+/// A call is not interrupted before this age while it may have other jobs. By then a worker has said which one it is running.
+pub const INTERRUPT_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Supervisor<'a>(pub Flight<'a>);
 
@@ -64,6 +67,10 @@ impl Supervisor<'_> {
                     Err(outcome) => break (outcome, 0),
                 },
                 Err(_) => {}
+            }
+            if (self.0.batch.messages == 1 || since.elapsed() >= INTERRUPT_AFTER) && self.0.source.is_interrupted(self.0.batch) {
+                job.handle.cancel(HUNG_AFTER).await;
+                break (Outcome::GivenBack, 0);
             }
             let (limit, setting) = self.time_limit();
             if age.saturating_add(since.elapsed()) >= limit {

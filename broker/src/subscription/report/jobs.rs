@@ -18,6 +18,8 @@ pub struct Job {
     pub topic: Option<Vec<u8>>,
     pub key: Option<Vec<u8>>,
     pub error: Option<String>,
+    /// The start of its value.
+    pub arguments: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +42,7 @@ pub struct Jobs {
 
 impl Job {
     pub fn new(partition: i16, id: impl Into<IdPair>, attempt: u32, messages: u64, stage: Stage) -> Self {
-        Self { partition, id: id.into(), attempt, messages, stage, topic: None, key: None, error: None }
+        Self { partition, id: id.into(), attempt, messages, stage, topic: None, key: None, error: None, arguments: None }
     }
 
     /// The longest running job comes first, and the waiting one that is due next.

@@ -23,9 +23,9 @@ pub const REDELIVERY_PATIENCE: Duration = Duration::from_secs(10);
 pub const NO_ANSWER: &str = "the subscriber does not answer";
 /// How long a redrive waits before it is told to ask again about letters that are running or waiting.
 const REDELIVERY_POLL: Duration = Duration::from_secs(1);
-const SKIP_WAIT: Duration = Duration::from_secs(8);
+pub(super) const SKIP_WAIT: Duration = Duration::from_secs(8);
 /// Together with the wait for the letters, this stays below a client's timeout of 30 s.
-const READ_WAIT: Duration = Duration::from_secs(15);
+pub(super) const READ_WAIT: Duration = Duration::from_secs(15);
 
 /// Why a message was not dead-lettered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +48,15 @@ pub enum KeyUnskippable {
     SpanIsFull,
     /// The partition is still being read, or its record is unavailable. Asking again continues the work.
     NotYet,
+}
+
+impl From<Unread> for KeyUnskippable {
+    fn from(why: Unread) -> Self {
+        match why {
+            Unread::SpanIsFull => Self::SpanIsFull,
+            Unread::TimedOut => Self::NotYet,
+        }
+    }
 }
 
 /// The messages of a key that [`Commands::skip_key`] applies to.
@@ -110,6 +119,17 @@ impl Commands<'_> {
 
     /// Dead-letters every unfinished message that a key has now, except for those that a call in flight consumes.
     pub async fn skip_key(&self, key: &[u8], is_dry_run: bool) -> Result<SkippedKey, KeyUnskippable> {
+        let messages = self.condemn_key(key, is_dry_run).await?;
+        if is_dry_run {
+            return Ok(SkippedKey { messages, remaining: messages });
+        }
+        let remaining = || self.0.state.lock().delivery.details().dead_of_key(key);
+        self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
+        Ok(SkippedKey { messages, remaining: remaining() })
+    }
+
+    /// The same without waiting for the letters. Returns the number of messages.
+    pub(super) async fn condemn_key(&self, key: &[u8], is_dry_run: bool) -> Result<u64, KeyUnskippable> {
         let worker = self.0;
         let context = &self.0.context;
         if context.options().ordering != hqueue_metadata::Ordering::Key {
@@ -118,20 +138,24 @@ impl Commands<'_> {
             return Err(KeyUnskippable::NoDeadLetterQueue);
         }
         let last = context.store.committed(worker.partition()).map_err(|_| KeyUnskippable::NotYet)?.last;
-        ahead::collect_key(worker, key, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await.map_err(
-            |why| match why {
-                Unread::SpanIsFull => KeyUnskippable::SpanIsFull,
-                Unread::TimedOut => KeyUnskippable::NotYet,
-            },
-        )?;
+        ahead::collect_key(worker, key, last.unwrap_or(MessageId::MIN), Instant::now() + READ_WAIT).await?;
         let command = |page| (!is_dry_run).then_some(Event::SkipKey(page));
         let (messages, _) = self.visit_key(key, command).await.ok_or(KeyUnskippable::NotYet)?;
-        if is_dry_run {
-            return Ok(SkippedKey { messages, remaining: messages });
-        }
-        let remaining = || worker.state.lock().delivery.details().dead_of_key(key);
-        self.wait_until(Instant::now() + SKIP_WAIT, || remaining() == 0).await;
-        Ok(SkippedKey { messages, remaining: remaining() })
+        Ok(messages)
+    }
+
+    /// Ends a message's wait, and returns whether it had one. Returns `None` if its lane cannot be found yet.
+    pub async fn resume_message(&self, message: &StoredMessage<'_>) -> Option<bool> {
+        let mut keeper = Keeper::new(self.0).await;
+        keeper.load(Rows::Of { ids: &[message.id], message: Some(message) }).await?;
+        self.0.update(|state| {
+            let is_waiting = state.delivery.details().is_waiting(message.id);
+            if state.is_closed || !(is_waiting || state.delivery.report().phase.reads()) {
+                return None;
+            }
+            state.handle(Event::ResumeMessage(message.id));
+            Some(is_waiting)
+        })
     }
 
     /// Ends a key's waits, and returns how many it had. Returns `None` if its lanes cannot be found yet.

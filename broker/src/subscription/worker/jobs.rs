@@ -10,6 +10,9 @@ use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::report::{InFlightCall, Job, Jobs, Stage};
 use crate::time::Moment;
 
+/// The longest list, and one more. A search for a topic asks for more, and must not fill the memory with lanes.
+const MAX_LOADED: usize = 1001;
+
 /// Every call, and at least the `limit` messages that are due next for another attempt. The jobs are not sorted.
 pub async fn list_jobs(worker: &Arc<SubscriptionWorker>, limit: usize) -> Jobs {
     if worker.is_resting() {
@@ -19,7 +22,7 @@ pub async fn list_jobs(worker: &Arc<SubscriptionWorker>, limit: usize) -> Jobs {
     let count = limit + 1;
     let mut keeper = Keeper::new(worker).await;
     // `status` reports a record that cannot be read.
-    Box::pin(keeper.load(Rows::Due(count))).await;
+    Box::pin(keeper.load(Rows::Due(count.min(MAX_LOADED)))).await;
     let state = worker.state.lock();
     let now = Moment::now();
     let (obstacles, has_more_waiting) = state.delivery.details().due_next(count, Instant::now());

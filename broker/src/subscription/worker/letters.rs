@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::id::MessageId;
 use tokio::sync::oneshot;
 
+use super::cancellation::Cancellations;
 use crate::subscription::report::HeldTrace;
 
 /// A message that an operator wants dead-lettered, and where to report whether that was stored.
@@ -13,6 +14,7 @@ type Skip = (MessageId, oneshot::Sender<Result<(), String>>);
 #[derive(Debug, Default)]
 pub(super) struct Letters {
     pub(super) skip: Option<Box<Skip>>,
+    pub(super) cancellations: Cancellations,
     /// A task is writing them.
     pub(super) is_storing: bool,
     /// A task is removing those that were redriven and accepted.

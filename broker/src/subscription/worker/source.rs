@@ -115,6 +115,10 @@ impl Source for SubscriptionWorker {
         Box::pin(async move { adopt(&self, &ids, attempt, endpoint, began).await })
     }
 
+    fn is_interrupted(&self, batch: &Batch) -> bool {
+        self.state.lock().letters.cancellations.includes(batch.call)
+    }
+
     fn is_obsolete(&self, batch: &Batch) -> bool {
         let state = self.state.lock();
         state.is_closed || (!batch.is_redelivery && batch.call <= state.delivery.report().obsolete_to)

@@ -133,6 +133,7 @@ impl WorkerState {
             self.discard(Discard::Expired, expired);
         }
         self.reading.observe(&event);
+        self.letters.cancellations.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
         self.expired += losses.expired;
         losses
