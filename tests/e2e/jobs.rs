@@ -135,7 +135,6 @@ fn failures_have_their_topic_and_trace() {
     for (query, expected) in [("", 2), ("?topic=sms", 1), ("?key=mail&error=route&from=-1h", 1), ("?error=Traceback", 0)] {
         assert_eq!(count(query).ok(), json!({"count": expected, "exact": true}), "{query}");
     }
-    count("?topic=").problem(400, "empty");
     let letters = http.get("queues/q/subscribers/s/dead-letters?topic=sms")["dead_letters"].clone();
     assert_eq!(letters.as_array().unwrap().len(), 1, "{letters}");
     assert_eq!(broker.run(&["dlq", "list", "q", "s", "--topic", "mail", "--format", "json"]).json_lines().len(), 1);

@@ -109,9 +109,6 @@ async fn count_dead_letters(
     Path(path): Path<SubscriberPath>,
     Query(filter): Query<DeadLetterFilter>,
 ) -> Result<Json<DeadLetterCount>> {
-    if filter.has_empty_field() {
-        return Err(Problem::invalid("a field of the filter is empty"));
-    }
     let (count, exact) = filter.count(&client, &path).await?;
     Ok(Json(DeadLetterCount { count, exact }))
 }

@@ -41,15 +41,8 @@ pub(super) struct DeadLetterFilter {
 impl DeadLetterFilter {
     /// Whether it has no field or an empty one, as after a script has expanded a variable that is not set.
     pub(super) fn is_blank(&self) -> bool {
-        self.fields().next().is_none() || self.has_empty_field()
-    }
-
-    pub(super) fn has_empty_field(&self) -> bool {
-        self.fields().any(|text| text.trim().is_empty())
-    }
-
-    fn fields(&self) -> impl Iterator<Item = &String> {
-        [&self.from, &self.to, &self.topic, &self.key, &self.error].into_iter().flatten()
+        let mut given = [&self.from, &self.to, &self.topic, &self.key, &self.error].into_iter().flatten().peekable();
+        given.peek().is_none() || given.any(|text| text.trim().is_empty())
     }
 
     /// Returns the number of matches, and whether the search has reached the end.
