@@ -101,7 +101,8 @@ pub use record::{
 };
 pub use redrive::{MAX_OFFERS, Unaccepted};
 pub use report::{
-    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Workload,
+    Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
+    Whereabouts, Workload,
 };
 pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
 pub use topic_runs::TopicRuns;

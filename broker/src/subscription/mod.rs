@@ -74,6 +74,6 @@ pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
 pub use worker::{
-    Commands, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker, Unfinished,
-    Unreplayable, Unskippable, Workload, count_due, lag, list_jobs,
+    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker,
+    Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, count_due, lag, list_jobs,
 };

@@ -4,6 +4,7 @@ mod details;
 mod keys;
 mod obstacle;
 mod progress;
+mod target;
 mod waiting;
 mod workload;
 
@@ -11,5 +12,6 @@ pub use details::{Details, KeyBacklog, MessageReport};
 pub use keys::{Held, KeyStanding};
 pub use obstacle::{MessageState, Obstacle};
 pub use progress::Report;
+pub use target::{Running, Target, Whereabouts};
 pub use waiting::{Blockage, Obstacles};
 pub use workload::Workload;
