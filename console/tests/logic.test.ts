@@ -3,13 +3,15 @@ import { test } from "../../tests/console/support/deadline.mjs";
 import { allows } from "../src/api/grants";
 import type { QueueOverview } from "../src/api/types";
 import { revealControls, splitPhrases } from "../src/lib/bidi";
+import { unescapeTopic } from "../src/lib/escapes";
 import { withHistory } from "../src/lib/series";
 import { brokenJsonWarning, trim, typographyWarning } from "../src/lib/typography";
 import { formatDuration, formatSize, parsePartitions, withLocalZone } from "../src/lib/units";
 import { indentJson } from "../src/messages/content";
 import { parseReference } from "../src/messages/reference";
-import { findProblems } from "../src/overview/health";
 import { TrafficHistory } from "../src/overview/history";
+import { pathOf } from "../src/problems/subject";
+import { toBars } from "../src/tasks/bars";
 
 const queue = (fields: Partial<QueueOverview>): QueueOverview => ({
   name: "q",
@@ -78,16 +80,34 @@ test("a restart or a returning broker leaves a gap in the rates, not a spike", (
   assert.deepEqual([history.total.length, history.of("q")], [1, []]);
 });
 
-test("the worst problem comes first", () => {
-  const queues = [queue({}), queue({ dead_letters: { s: 1 } }), queue({ lag_seconds: 90 }), queue({ offline: 1 })];
-  assert.deepEqual(
-    findProblems(overview(0, ...queues)).map(({ state }) => state),
-    ["offline", "lagging", "dead letters"],
-  );
+test("a problem leads to the narrowest part of its subject", () => {
+  const path = (subject: object): string | undefined => pathOf({ kind: "new", severity: "warning", text: "", ...subject });
+  const message = { queue: "q", subscriber: "s", partition: 0, message_id: "1:2" };
+  assert.equal(path({}), undefined);
+  assert.equal(path({ broker: "b" }), "/brokers");
+  assert.equal(path({ broker: "b", queue: "q" }), "/queues/q");
+  assert.equal(path(message), "/queues/q/partitions/0/messages/1:2");
+  assert.equal(path({ ...message, topic: "a\\\\b&" }), "/queues/q/subscribers/s/tasks?topic=a%5Cb%26");
 });
 
-test("a job that runs for long is lag, but no problem", () => {
-  assert.deepEqual(findProblems(overview(0, queue({ lag_messages: 5, lag_seconds: 0 }))), []);
+test("a topic is restored from its escaped form, unless it is not UTF-8", () => {
+  assert.equal(unescapeTopic(String.raw`App\\new\\xff\n\x1b\u{202e}é`), "App\\new\\xff\n\x1b\u202eé");
+  assert.equal(unescapeTopic(String.raw`a\xff`), undefined);
+});
+
+test("the charts of tasks share their time axis and count every sample", () => {
+  const hour = Array.from({ length: 360 }, (_, i) => ({ time_ms: 10_000 * (i + 1), finished: 1, failed: 0.5 }));
+  const tasks = [
+    { topic: "steady", samples: hour },
+    { topic: "early", samples: hour.slice(0, 1) },
+  ];
+  const { seconds, byTask } = toBars({ interval_ms: 10_000, tasks, warnings: [] }, 3_604_000);
+  assert.equal(seconds, 3600);
+  assert.deepEqual(byTask.get("steady"), Array(30).fill({ finished: 120, failed: 60 }));
+  assert.deepEqual(
+    byTask.get("early")?.map(({ finished }) => finished),
+    [10, ...Array<number>(29).fill(0)],
+  );
 });
 
 test("the broker's history has gaps where it has no samples, and the tab continues it", () => {
@@ -112,9 +132,11 @@ test("pasted typography is reported, and ordinary text is not", () => {
 test("a job is named by an id, with or without its partition, or by a handle", () => {
   const handle = "01a2c3d37ed3000101a2c39c90550000";
   assert.deepEqual(parseReference(" 17:0\n"), { id: "17:0", partition: undefined });
-  for (const text of ["0/17:0", "0 17:0", "0\t17:0"]) assert.deepEqual(parseReference(text), { id: "17:0", partition: 0 });
+  for (const text of ["0/17:0", "0 17:0", "0-17:0", "0\t17:0"])
+    assert.deepEqual(parseReference(text), { id: "17:0", partition: 0 });
   for (const text of [handle, handle.toUpperCase(), `1 ${handle}`]) assert.deepEqual(parseReference(text), { handle });
   assert.deepEqual(parseReference(`${handle}.12`), { handle: `${handle}.12` });
+  assert.deepEqual(parseReference(` hq-any-${handle}`), { invented: `hq-any-${handle}` });
   for (const text of ["", "17", "17:", "-1/17:0", "17:0/..", handle.slice(1), `${handle}.`])
     assert.equal(parseReference(text), undefined, text);
 });

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { consoleTest } from "./support/browser.mjs";
 import { eventually } from "./support/wait.mjs";
+import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
+import { runScript } from "./support/worker.mjs";
 
 const PARTITIONS = [0, 1, 2, 3];
 
@@ -52,4 +54,54 @@ consoleTest("a job is found by its id or its handle", async ({ broker, page, ui 
   await ui.submit("Delete");
   await ui.findJob(pending.handle);
   await ui.sees(/^cancelled$/);
+});
+
+consoleTest("the id that Django returns finds its job", async ({ t, broker, page, ui }) => {
+  const webhook = await startWebhook(t, (value) => value.includes('"dead '));
+  const subscriber = "/queues/default/subscribers/s";
+  await broker.createQueue("default", 2);
+  await broker.subscribe("default", "s", { addresses: [webhook.url], topics: ["__main__.work"], options: FAST_RETRIES });
+  await broker.post(`${subscriber}/pause`);
+  const ids = await runScript(broker, "django_enqueue.py");
+  // Several pages of other jobs come first, and some mention the ids.
+  const mention = Object.values(ids).join();
+  await broker.publish("default", Array(250).fill(mention));
+  await broker.publish("default", [mention], { delay: "1h" });
+  await broker.post("/queues/default/batch", {
+    requests: Array(600).fill({ delay: "1h", messages: [{ topic: "t", value: "" }] }),
+  });
+  const find = async (id) => {
+    await ui.open("/queues/default");
+    await ui.seesTitle("default");
+    await ui.findJob(id);
+  };
+  const finds = async (fate, state) => {
+    for (const name of [`${fate} None`, `${fate} acme`]) {
+      await find(ids[name]);
+      await ui.sees(name, page.locator("pre"));
+      await ui.sees(state, page.locator(".timeline .badge"));
+    }
+  };
+
+  await finds("finished", "waiting");
+  await broker.post(`${subscriber}/unpause`);
+  await finds("finished", "delivered");
+  await finds("dead", "dead-lettered");
+  await ui.seesState("dead-lettered");
+  assert.equal(await page.locator("main .good").count(), 0);
+  for (const name of ["delayed None", "delayed acme"]) {
+    await find(ids[name]);
+    const handle = await page.getByRole("region", { name: "Delayed put" }).locator("code").textContent();
+    assert.deepEqual(JSON.parse((await broker.get(`/queues/default/delayed/${handle}`)).messages[0].value), { name });
+  }
+  const unprefixed = "9f3a5c0e7b1d4e2fa6c8d0b2e4f61a3c";
+  await broker.publish("default", ["from 0.1.3"], { key: unprefixed });
+  await find(unprefixed);
+  await ui.seesValue("from 0.1.3");
+  await find(`hq-any-${"0".repeat(32)}`);
+  await ui.sees("No job has this id");
+
+  // Once a message has expired, only its dead letter has the id.
+  await page.route(/\/queues\/default\/messages\?/, (route) => route.fulfill({ json: { messages: [], more: false } }));
+  await finds("dead", "dead-lettered");
 });

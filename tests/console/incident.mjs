@@ -15,7 +15,7 @@ consoleTest("an incident is noticed, diagnosed and resolved", async ({ t, broker
   await ui.sees("No problems.");
 
   await broker.publish("orders", orders);
-  await ui.follow(/failing orders \/ billing .*\b500\b.* 37 behind/);
+  await ui.follow(/failing orders \/ billing .* 37 messages wait.*\b500\b/);
   await ui.seesState("failing");
   await ui.seesStat("Lag", "37");
   await ui.sees(/\b500\b/);
@@ -69,7 +69,7 @@ consoleTest("only the chosen dead letters are redriven or dropped", async ({ t, 
   await ui.click("Delete");
   await ui.submit("Delete", { "Type s to confirm": "s" });
   await ui.open("/");
-  await ui.follow("2 messages could not be delivered");
+  await ui.follow(/^dead letters q \/ s .*\b2 stored/);
   await ui.seesState("deleted");
   await ui.click("Drop all");
   await ui.submit("Drop", { "Type s to confirm": "s" });

@@ -22,7 +22,7 @@ consoleTest(
     await rows("Running")
       .filter({ hasText: long })
       .filter({ hasText: name })
-      .filter({ hasText: /encode-key.*\ds$/ })
+      .filter({ hasText: /film.*encode-key.*\dsStop$/ })
       .waitFor();
     await ui.seesStat("Lag", "1");
     assert.doesNotMatch(await page.getByRole("group", { name: "Lag" }).textContent(), /oldest/);
@@ -30,9 +30,9 @@ consoleTest(
     const failed = await put("charge", numbered("card declined ", 60).join("\n"));
     await put("refund", "no such order");
     await put("later", "");
-    worker.finishLongJobs();
+    worker.proceed();
     await rows("Waiting")
-      .filter({ hasText: /charge-key.*retrying.*card declined.*2in \d+[hm]/ })
+      .filter({ hasText: /ValueError.*card declined.*charge-key.*retrying2in \d+[hm]/ })
       .waitFor();
     await rows("Waiting")
       .filter({ hasText: /later-key.*deferred.*1in (29|30)m/ })
@@ -77,6 +77,7 @@ consoleTest("dead letters are chosen by topic, and a job is retried from its own
   await ui.fill({ Topic: "sms" }, page);
   await ui.click("Search");
   await ui.click("Redrive matching");
+  await ui.sees("Redrive 1 dead letter of sms?", ui.dialog);
   await ui.submit("Redrive");
   await ui.sees("No dead letter matches");
 
@@ -89,4 +90,36 @@ consoleTest("dead letters are chosen by topic, and a job is retried from its own
   await ui.click("Resume", delivery("b"));
   await ui.submit("Resume");
   await eventually(() => assert.deepEqual(blocking.accepted, ["first", "second", "third"]));
+});
+
+consoleTest("a running job is stopped, and a waiting one is run now", async ({ t, broker, page, ui }) => {
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s", { options: { ordering: "key", "retry-min": "1h", "retry-max": "1h" } });
+  await startWorker(t, broker);
+  const attempts = async (topic) => (await broker.get(`/queues/q/subscribers/s/attempts?topic=${topic}`)).attempts.length;
+  await ui.open("/queues/q/subscribers/s/jobs");
+  for (const topic of ["encode", "charge", "refund"]) {
+    await broker.publish("q", [`${topic} this`], { topic, key: topic });
+    await ui.sees(`${topic} this`, page.locator("td code"));
+  }
+  await ui.seesStat("Running", "1");
+  await ui.seesStat("Waiting", "2");
+
+  await ui.click("Run now", ui.row("charge this"));
+  await eventually(async () => assert.deepEqual([await attempts("charge"), await attempts("refund")], [2, 1]));
+  await ui.click("Stop", ui.row("encode this"));
+  await ui.submit("Stop");
+  await ui.sees("No job is running");
+  await ui.seesStat("Dead letters", "1");
+
+  await ui.fill({ Topic: "refund" }, page);
+  await ui.click("Search");
+  await ui.seesNames(["refund"]);
+  await ui.follow(/^\d+:\d+$/);
+  await ui.seesValue("refund this");
+  await ui.click("Run now");
+  await eventually(async () => assert.equal(await attempts("refund"), 2));
+  await ui.click("Stop");
+  await ui.submit("Stop");
+  await ui.seesState("dead-lettered");
 });

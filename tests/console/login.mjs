@@ -4,25 +4,19 @@ import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
 
 const SECURED = { principals: { viewer: "monitor:orders", shop: "produce:orders" } };
 
-async function signIn({ page, ui }, token) {
-  await ui.fill({ Token: token }, page);
-  await ui.click("Sign in");
-}
-
 consoleTest(
   "a read-only login sees state, but no payloads and no actions",
   async ({ broker, page, ui }) => {
     await broker.createQueue("orders");
     await broker.createQueue("payroll");
     await broker.subscribe("orders", "billing");
-    await broker.post("/queues/orders/subscribers/billing/pause");
     const { ids } = await broker.publish("orders", ["confidential"]);
     await broker.publish("orders", ["confidential"], { delay: "1h" });
 
     await ui.open("/queues/orders/subscribers/billing");
-    await signIn({ page, ui }, "mistyped");
+    await ui.signIn("mistyped");
     await ui.sees("This token is not valid.");
-    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.signIn(broker.tokens.viewer);
     await ui.seesTitle("billing");
     await page.reload();
     await ui.sees("viewer (read-only)");
@@ -60,7 +54,7 @@ consoleTest(
   async ({ broker, page, ui }) => {
     await broker.createQueue("payroll");
     await ui.open("/");
-    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.signIn(broker.tokens.viewer);
     await ui.sees("no queue is checked");
     assert.doesNotMatch(await page.content(), /No problems/);
   },
@@ -72,13 +66,13 @@ consoleTest(
   async ({ broker, page, ui }) => {
     await broker.createQueue("orders");
     await ui.open("/");
-    await signIn({ page, ui }, broker.tokens.shop);
+    await ui.signIn(broker.tokens.shop);
     await ui.follow("orders");
     await ui.click("Publish message");
     await ui.submit("Publish", { Topic: "t", Value: "hello" });
     await ui.click("Sign out");
     await page.reload();
-    await signIn({ page, ui }, broker.tokens.admin);
+    await ui.signIn(broker.tokens.admin);
     await ui.follow("Messages");
     await ui.seesMessages(["hello"]);
   },
@@ -96,7 +90,7 @@ consoleTest(
     }
     await broker.publish("orders", ["confidential"], { key: "confidential" });
     await ui.open("/subscribers");
-    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.signIn(broker.tokens.viewer);
     await ui.seesNames(["orders-reader"]);
     assert.equal(await page.getByRole("checkbox").count(), 0);
     await ui.follow("orders-reader");

@@ -18,8 +18,10 @@ describe("console", async () => {
   await import("./markup.mjs");
   await import("./messages.mjs");
   await import("./navigation.mjs");
+  await import("./problems.mjs");
   await import("./queues.mjs");
   await import("./repair.mjs");
   await import("./schedules.mjs");
   await import("./subscribers.mjs");
+  await import("./tasks.mjs");
 });

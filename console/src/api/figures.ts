@@ -1,7 +1,7 @@
-import { queryString, queuePath } from "../lib/paths";
+import { queryString, queuePath, subscriberPath } from "../lib/paths";
 import { useGrants } from "./grants";
 import { useResource } from "./resource";
-import type { History, Lag, Usage } from "./types";
+import type { History, Lag, TaskHistory, Usage } from "./types";
 
 const SLOW_POLL_MS = 10_000;
 
@@ -10,6 +10,9 @@ export function useHistory(queue?: string, subscriber?: string) {
   const path = queue === undefined ? "/history" : `${queuePath(queue)}/history${queryString({ subscriber })}`;
   return useResource<History>(useGrants(queue ?? "*")("monitor") ? path : null, SLOW_POLL_MS).data;
 }
+
+export const useTaskHistory = (queue: string, subscriber: string): TaskHistory | undefined =>
+  useResource<TaskHistory>(`${subscriberPath(queue, subscriber)}/task-history`, SLOW_POLL_MS).data;
 
 export const useUsage = () => useResource<Usage>(useGrants("*")("monitor") ? "/usage" : null, SLOW_POLL_MS).data;
 

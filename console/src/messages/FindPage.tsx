@@ -1,17 +1,20 @@
 import type { VNode } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
+import { hasStatus } from "../api/client";
+import { useGrants } from "../api/grants";
 import { POLL_MS, useLoader, useResource } from "../api/resource";
 import type { Explanation } from "../api/types";
 import { NONE } from "../lib/format";
 import { messagePath, queuePath } from "../lib/paths";
 import { Badge } from "../ui/Badge";
 import { Card, Chips, Facts, PageHeader } from "../ui/layout";
-import { Empty, Loaded, Warnings } from "../ui/states";
+import { Empty, Loaded, Restricted, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import { FindJob } from "./FindJob";
 import { locate } from "./locate";
 import { parseReference } from "./reference";
+import { searchJob } from "./search";
 
 /** Leads to the page of the job that `text` names, or shows why it cannot. */
 export const FindPage = ({ queue, text }: { queue: string; text: string }): VNode => (
@@ -36,10 +39,16 @@ function Result({ queue, text }: { queue: string; text: string }): VNode {
       <Empty icon="search" title="Not an id or a handle">
         <code>{text}</code>
         <p>
-          Enter an id such as <code>1767225600000:0</code>, a partition and an id such as <code>2/1767225600000:0</code>, or the
-          32-digit handle of a delayed put.
+          Enter an id such as <code>1767225600000:0</code>, a partition and an id such as <code>2/1767225600000:0</code>, the
+          32-digit handle of a delayed put, or the id of a Django task result, which starts with <code>hq-any-</code>.
         </p>
       </Empty>
+    );
+  if ("invented" in reference)
+    return (
+      <Restricted action="consume" queue={queue}>
+        <ByInventedId queue={queue} id={reference.invented} />
+      </Restricted>
     );
   if ("handle" in reference) return <ByHandle queue={queue} handle={reference.handle} />;
   const { partition, id } = reference;
@@ -57,7 +66,10 @@ function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   const [isSettled, setSettled] = useState(false);
   const explanation = useResource<Explanation>(`${queuePath(queue)}/delayed/${handle}/explain`, isSettled ? null : POLL_MS);
   const state = explanation.data?.state;
-  useLayoutEffect(() => setSettled(!!state && state !== "delayed"), [state]);
+  // Before 0.1.4, Django's ids had no prefix, so they look like the handles of another queue.
+  const mayBeId = useGrants(queue)("consume") && hasStatus(explanation.error, 404);
+  useLayoutEffect(() => setSettled(mayBeId || (!!state && state !== "delayed")), [state, mayBeId]);
+  if (mayBeId) return <ByInventedId queue={queue} id={handle} />;
   const pending = ({ state, text, deliver_at }: Explanation): VNode => (
     <Card title="Delayed put" actions={<a href={`#${queuePath(queue)}/delayed`}>Open delayed messages</a>}>
       <Facts
@@ -74,6 +86,30 @@ function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   );
 }
 
+const NotFound = ({ warnings }: { warnings: string[] }): VNode => (
+  <Empty icon="search" title={warnings.length ? "The search is incomplete" : "No job has this id"} />
+);
+
+function ByInventedId({ queue, id }: { queue: string; id: string }): VNode {
+  const { data } = useLoader(`${queue} ${id}`, (signal) => searchJob(queue, id, signal), null);
+  if (!data)
+    return (
+      <Empty icon="search" title="Searching">
+        <p>The newest jobs are read first. An old job in a large queue takes a while.</p>
+        <span class="spinner" />
+      </Empty>
+    );
+  const { place, warnings } = data;
+  if (!place)
+    return (
+      <>
+        <Warnings items={warnings} />
+        <NotFound warnings={warnings} />
+      </>
+    );
+  return "handle" in place ? <ByHandle queue={queue} handle={place.handle} /> : <Redirect to={messagePath(queue, place)} />;
+}
+
 function ById({ queue, id }: { queue: string; id: string }): VNode {
   const located = useLoader(`${queue} ${id}`, (signal) => locate(queue, id, signal), null);
   const columns: Column<Explanation>[] = [
@@ -87,11 +123,10 @@ function ById({ queue, id }: { queue: string; id: string }): VNode {
       {({ matches, warnings }) => {
         const [first] = matches;
         if (first && matches.length === 1 && !warnings.length) return <Redirect to={messagePath(queue, first)} />;
-        const empty = <Empty icon="search" title={warnings.length ? "The search is incomplete" : "No job has this id"} />;
         return (
           <Card title="Partitions with this id">
             <Warnings items={warnings} />
-            <Table rows={matches} rowKey={(row) => row.partition} columns={columns} empty={empty} />
+            <Table rows={matches} rowKey={(row) => row.partition} columns={columns} empty={<NotFound warnings={warnings} />} />
           </Card>
         );
       }}

@@ -4,6 +4,7 @@ import type { MessageRef } from "../api/parts";
 import type { DeliveryStatus, Explanation, Message } from "../api/types";
 import { age, timeOfId } from "../lib/format";
 import { messagePath, queuePath, subscriberPath } from "../lib/paths";
+import { StopButton } from "../subscriber/JobActions";
 import { Badge, toneOf } from "../ui/Badge";
 import { Card, PageHeader } from "../ui/layout";
 import { Empty, Loaded, Notice, Restricted } from "../ui/states";
@@ -16,6 +17,12 @@ type Props = MessageRef & { queue: string };
 
 const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
   Number(a.state === "delivered") - Number(b.state === "delivered");
+
+const stateOf = ({ state, reason }: DeliveryStatus): string => (reason === "blocked" ? reason : state);
+
+/** A failed delivery matters more than that the message is stored. */
+const headline = ({ state, subscriptions }: Explanation): string =>
+  subscriptions.map(stateOf).find((each) => toneOf(each) === "bad") ?? state;
 
 export function MessagePage(props: Props) {
   const { queue, id } = props;
@@ -34,7 +41,7 @@ export function MessagePage(props: Props) {
     <>
       <PageHeader
         title={`Message ${id}`}
-        state={explanation.data?.state}
+        state={explanation.data && headline(explanation.data)}
         parents={[
           ["Queues", "/queues"],
           [queue, `${queuePath(queue)}/messages`],
@@ -68,11 +75,13 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
     ) : (
       <a href={subscriber}>Open subscriber</a>
     );
-  const state = status.reason === "blocked" ? "blocked" : status.state;
+  const state = stateOf(status);
+  const mayStop = useGrants(queue)("admin") && ["in_flight", "waiting"].includes(status.state);
   const actions = (
     <>
       {link}
       <Retry queue={queue} partition={partition} id={id} status={status} />
+      {mayStop && <StopButton queue={queue} name={status.name} partition={partition} id={id} />}
     </>
   );
   return (

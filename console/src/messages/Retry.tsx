@@ -4,12 +4,15 @@ import { useGrants } from "../api/grants";
 import type { MessageRef } from "../api/parts";
 import type { DeliveryStatus } from "../api/types";
 import { subscriberPath } from "../lib/paths";
+import { RunNowButton } from "../subscriber/JobActions";
 import { Redrive } from "../subscriber/Redrive";
 import { FormDialog } from "../ui/FormDialog";
 import { openDialog } from "../ui/overlays";
 import { Resend } from "./Resend";
 
 const RESENDABLE = ["delivered", "redriven", "below_checkpoint"];
+/** The reasons to wait that end at a time. */
+const TIMED = ["retrying", "failing", "busy"];
 
 function Resume({ queue, name }: { queue: string; name: string }): VNode {
   const submit = (): Promise<string> => send("POST", `${subscriberPath(queue, name)}/resume`).then(() => `Resumed ${name}.`);
@@ -26,10 +29,12 @@ export function Retry({ queue, partition, id, status }: MessageRef & { queue: st
   const button = (label: string, dialog: VNode): VNode => <button onClick={() => openDialog(dialog)}>{label}</button>;
   if (!useGrants(queue)("admin")) return null;
   if (state === "dead_lettered") {
-    const path = `${subscriberPath(queue, name)}/dead-letters`;
+    const path = subscriberPath(queue, name);
     return button("Redrive", <Redrive path={path} name={name} total={1} letters={[{ partition, id }]} />);
   }
   if (reason === "blocked") return button("Resume", <Resume queue={queue} name={name} />);
+  if (TIMED.includes(reason ?? "") && !status.behind)
+    return <RunNowButton queue={queue} name={name} partition={partition} id={id} />;
   if (RESENDABLE.includes(state)) return button("Send again", <Resend queue={queue} name={name} partition={partition} id={id} />);
   return null;
 }

@@ -2,13 +2,17 @@
 import { queryString, queuePath } from "../lib/paths";
 import { trim } from "../lib/typography";
 
-export type JobReference = { handle: string } | { id: string; partition?: number };
+export type JobReference = { handle: string } | { invented: string } | { id: string; partition?: number };
 
 /** `hqueue put` prints the partition and then the id or the handle. A handle does not need its partition. */
-const REFERENCE = /^(?:(\d{1,5})[\s/,]+)?(?:(\d{1,19}:\d{1,5})|([0-9a-f]{32}(?:\.\d{1,9})?))$/;
+const REFERENCE = /^(?:(\d{1,5})[\s/,-]+)?(?:(\d{1,19}:\d{1,5})|([0-9a-f]{32}(?:\.\d{1,9})?))$/;
+/** The id of a Django task result, or the key that an SDK invents for a job without one. */
+const INVENTED = /^hq-any-[0-9a-f-]{16,36}$/;
 
 export function parseReference(text: string): JobReference | undefined {
-  const [, partition, id, handle] = REFERENCE.exec(trim(text).toLowerCase()) ?? [];
+  const normal = trim(text).toLowerCase();
+  if (INVENTED.test(normal)) return { invented: normal };
+  const [, partition, id, handle] = REFERENCE.exec(normal) ?? [];
   if (handle) return { handle };
   return id ? { id, partition: partition ? Number(partition) : undefined } : undefined;
 }

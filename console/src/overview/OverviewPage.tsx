@@ -1,11 +1,11 @@
 import { count, sum } from "../lib/format";
-import { oldestText } from "../subscriber/diagnosis";
+import { needsAttention, Problems } from "../problems/Problems";
+import { oldestText } from "../subscriber/lag";
 import { PageHeader, Stat } from "../ui/layout";
-import { Loaded } from "../ui/states";
+import { Loaded, Notice } from "../ui/states";
 import { BrokerList } from "./Brokers";
 import { useCluster, type ClusterState } from "./cluster";
 import { Outbox } from "./Outbox";
-import { Problems } from "./Problems";
 import { CreateQueueButton, QueueList } from "./Queues";
 import { TrafficCharts } from "./TrafficCharts";
 
@@ -17,7 +17,12 @@ export const OverviewPage = () => (
     <Loaded from={useCluster()}>
       {(cluster) => (
         <>
-          <Problems problems={cluster.problems} isPartial={cluster.isPartial} />
+          {!cluster.problems?.some(needsAttention) && (
+            <Notice tone="good">
+              <strong>{cluster.partial ? "No problems in the queues that you may monitor." : "No problems."}</strong>
+            </Notice>
+          )}
+          <Problems problems={cluster.problems} omitted={cluster.omitted_problems} />
           <Totals {...cluster} />
           {cluster.queues.length > 0 && <TrafficCharts live={cluster.traffic} />}
           <QueueList title="Queues" queues={cluster.queues} />

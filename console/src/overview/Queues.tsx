@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { useGrants } from "../api/grants";
 import { age, count, NONE, rate } from "../lib/format";
 import { queuePath } from "../lib/paths";
+import { ProblemBadge } from "../problems/Problems";
 import { CreateQueue } from "../queue/QueueForms";
 import { Badge } from "../ui/Badge";
 import { COLORS, Sparkline } from "../ui/Chart";
@@ -11,7 +12,6 @@ import { openDialog } from "../ui/overlays";
 import { Empty, Loaded } from "../ui/states";
 import { numberColumn, Table, type Column } from "../ui/Table";
 import { matching, useCluster, type QueueRow } from "./cluster";
-import { healthOf } from "./health";
 import { PublishOnlyQueues } from "./PublishOnlyQueues";
 
 const rateColumn = (title: string, field: "published" | "delivered", color: string): Column<QueueRow> => ({
@@ -26,6 +26,8 @@ const rateColumn = (title: string, field: "published" | "delivered", color: stri
   class: "number wide",
 });
 
+const stateOf = ({ state }: QueueRow): string => (state === "enabled" ? "healthy" : state);
+
 const COLUMNS: Column<QueueRow>[] = [
   {
     title: "Queue",
@@ -36,7 +38,11 @@ const COLUMNS: Column<QueueRow>[] = [
     ),
     sortBy: ({ name }) => name,
   },
-  { title: "Health", cell: (queue) => <Badge state={healthOf(queue)} />, sortBy: healthOf },
+  {
+    title: "Health",
+    cell: (queue) => (queue.worstProblem ? <ProblemBadge problem={queue.worstProblem} /> : <Badge state={stateOf(queue)} />),
+    sortBy: (queue) => queue.worstProblem?.kind ?? stateOf(queue),
+  },
   numberColumn("Partitions", (queue) => queue.partitions, count, "wide"),
   numberColumn("Subscribers", (queue) => queue.subscriptions, count, "wide"),
   rateColumn("Published", "published", COLORS.blue),

@@ -2,20 +2,12 @@ import { createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
 import { get } from "../api/client";
 import { POLL_MS, useLoader, type Resource } from "../api/resource";
-import type { Broker, OutboxBacklog, Overview, QueueOverview } from "../api/types";
-import { findProblems, type Problem } from "./health";
+import type { Overview, QueueOverview, StatusProblem } from "../api/types";
 import { TrafficHistory, type Traffic } from "./history";
 
-export type QueueRow = QueueOverview & { traffic: Traffic[] };
+export type QueueRow = QueueOverview & { traffic: Traffic[]; worstProblem?: StatusProblem };
 
-export interface ClusterState {
-  brokers: Broker[];
-  queues: QueueRow[];
-  outbox?: OutboxBacklog[];
-  problems: Problem[];
-  isPartial: boolean;
-  traffic: Traffic[];
-}
+export type ClusterState = Omit<Overview, "queues"> & { queues: QueueRow[]; traffic: Traffic[] };
 
 export const Cluster = createContext<Resource<ClusterState>>({});
 export const useCluster = () => useContext(Cluster);
@@ -26,15 +18,13 @@ export function useClusterPolling(): Resource<ClusterState> {
   const load = async (signal: AbortSignal) => {
     const overview = await get<Overview>("/overview");
     if (!signal.aborted) history.record(overview);
-    const queues = overview.queues.map((queue) => ({ ...queue, traffic: history.of(queue.name) }));
-    return {
-      brokers: overview.brokers,
-      queues,
-      outbox: overview.outbox,
-      problems: findProblems(overview),
-      isPartial: !!overview.partial,
-      traffic: history.total,
-    };
+    const worst = new Map(overview.problems?.toReversed().map((problem) => [problem.queue, problem]));
+    const queues = overview.queues.map((queue) => ({
+      ...queue,
+      traffic: history.of(queue.name),
+      worstProblem: worst.get(queue.name),
+    }));
+    return { ...overview, queues, traffic: history.total };
   };
   return useLoader("overview", load, POLL_MS);
 }

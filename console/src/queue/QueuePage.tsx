@@ -10,12 +10,13 @@ import { MessageBrowser } from "../messages/MessageBrowser";
 import { Publish } from "../messages/Publish";
 import { useCluster } from "../overview/cluster";
 import { TrafficCharts } from "../overview/TrafficCharts";
-import { oldestText } from "../subscriber/diagnosis";
+import { Problems } from "../problems/Problems";
+import { oldestText } from "../subscriber/lag";
 import { LISTED } from "../subscriber/SubscriberList";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
-import { Loaded, Restricted, Warnings } from "../ui/states";
+import { Loaded, Restricted } from "../ui/states";
 import { DelayedMessages } from "./DelayedMessages";
 import { Partitions } from "./Partitions";
 import { Schedules } from "./Schedules";
@@ -93,7 +94,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
               </button>
             )}
           </PageHeader>
-          <Warnings items={status.data?.warnings} />
+          <Problems problems={status.data?.problems?.filter(({ subscriber }) => !subscriber)} brief />
           {status.data && <Totals queue={queue} {...status.data} />}
           <Tabs base={queuePath(name)} current={tab} tabs={tabs(queue)} />
         </>

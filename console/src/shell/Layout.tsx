@@ -28,7 +28,16 @@ function pageFor({ segments, params }: Route, mayMonitor: boolean) {
     if (!queue) return <QueuesPage key="/queues" />;
     if (tab === "find") return <FindPage key={`${queue}?${params}`} queue={queue} text={params.get("job") ?? ""} />;
     if (!item) return <QueuePage key={queue} name={queue} tab={tab} params={params} />;
-    if (tab === "subscribers") return <SubscriberPage key={`${queue}/${item}`} queue={queue} name={item} tab={subtab} />;
+    if (tab === "subscribers")
+      return (
+        <SubscriberPage
+          key={`${queue}/${item}`}
+          queue={queue}
+          name={item}
+          tab={subtab}
+          topic={params.get("topic") ?? undefined}
+        />
+      );
     if (tab === "partitions" && /^\d+:\d+$/.test(id))
       return <MessagePage key={segments.join("/")} queue={queue} partition={Number(item)} id={id} />;
   }

@@ -4,6 +4,7 @@ import type { Attempt, Attempts as AttemptList } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { age, count, NONE } from "../lib/format";
 import { messagePath, queryString, subscriberPath, type Query } from "../lib/paths";
+import { TopicField, topicLabel, type TopicFilter } from "../tasks/TopicField";
 import { Badge } from "../ui/Badge";
 import { Field } from "../ui/Field";
 import { Chips, Facts } from "../ui/layout";
@@ -43,14 +44,14 @@ const readFilter = (values: FormValues): Query => ({
   outcome: values.text("outcome"),
 });
 
-export function Attempts({ queue, name }: { queue: string; name: string }) {
-  const [filter, setFilter] = useState<Query>({});
+export function Attempts({ queue, name, topic, tasks }: TopicFilter & { queue: string; name: string }) {
+  const [filter, setFilter] = useState<Query>({ topic });
   const path = `${subscriberPath(queue, name)}/attempts${queryString({ ...filter, limit: LIMIT })}`;
   const list = useResource<AttemptList>(path, ATTEMPTS_POLL_MS);
   const columns: Column<Attempt>[] = [
     { title: "Time", cell: ({ at }) => <Time at={at} />, class: "wide" },
     { title: "Message", cell: (row) => <a href={`#${messagePath(queue, row)}`}>{row.id}</a> },
-    { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} />, class: "wide" },
+    { title: topicLabel(tasks), cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} />, class: "wide" },
     { title: "Outcome", cell: ({ outcome }) => <Badge state={outcome} /> },
     { title: "Status", cell: ({ status }) => status ?? NONE, class: "number wide" },
     { title: "Duration", cell: (row) => age(row.duration_ms / 1000), class: "number wide" },
@@ -60,7 +61,7 @@ export function Attempts({ queue, name }: { queue: string; name: string }) {
     <div class="card">
       <SearchForm search={(values) => setFilter(readFilter(values))}>
         <Field label="Message" name="message" placeholder="A message id or a webhook-id" />
-        <Field label="Topic" name="topic" exact="name" placeholder="Of a failure" />
+        <TopicField topic={topic} tasks={tasks} placeholder="Of a failure" />
         <Field label="Outcome" name="outcome" choices={OUTCOMES} />
       </SearchForm>
       <Loaded from={list}>

@@ -82,7 +82,7 @@ export function ResumeMany({ subscribers }: Selection) {
 
 export function RedriveMany({ subscribers }: Selection) {
   const apply: Props["apply"] = ({ queue, name, dead_letters }, closed) =>
-    redrive({ path: `${subscriberPath(queue, name)}/dead-letters`, name, total: dead_letters }, closed);
+    redrive({ path: subscriberPath(queue, name), name, total: dead_letters }, closed);
   const letters = sum(subscribers, (subscriber) => subscriber.dead_letters);
   return (
     <BulkDialog subscribers={subscribers} action="Redrive" done="Redrove the dead letters of" apply={apply}>

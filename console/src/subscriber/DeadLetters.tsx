@@ -9,6 +9,7 @@ import { withLocalZone } from "../lib/units";
 import { refOf, topicOf } from "../messages/content";
 import { keyCell, valueCell } from "../messages/MessageTable";
 import { MessageDetails } from "../messages/Payload";
+import { TopicField, topicLabel, type TopicFilter } from "../tasks/TopicField";
 import { Field } from "../ui/Field";
 import { Card, Chips } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
@@ -22,9 +23,9 @@ import { DropLetters, Redrive } from "./Redrive";
 
 const LETTERS_POLL_MS = 5000;
 
-const COLUMNS: Column<DeadLetter>[] = [
+const letterColumns = (tasks?: string[]): Column<DeadLetter>[] => [
   { title: "Published", cell: ({ id }) => <Time at={timeOfId(id)} />, class: "wide" },
-  { title: "Topic", cell: (letter) => <Chips items={[topicOf(letter)]} />, class: "wide brief" },
+  { title: topicLabel(tasks), cell: (letter) => <Chips items={[topicOf(letter)]} />, class: "wide brief" },
   { title: "Key", cell: keyCell, class: "wide brief" },
   {
     title: "Value and error",
@@ -53,20 +54,20 @@ function readFilter(values: FormValues): Query | undefined {
   return given.length ? Object.fromEntries(given) : undefined;
 }
 
-const LetterSearch = ({ onChange }: { onChange: (filter?: Query) => void }) => (
+const LetterSearch = ({ topic, tasks, onChange }: TopicFilter & { onChange: (filter?: Query) => void }) => (
   <SearchForm search={(values) => onChange(readFilter(values))}>
     <Field label="Error" name="error" exact="name" placeholder="Text in the error" />
-    <Field label="Topic" name="topic" exact="name" placeholder="Any" />
+    <TopicField topic={topic} tasks={tasks} />
     <Field label="Key" name="key" exact="name" placeholder="Any" />
     <Field label="From" name="from" placeholder="-10m or a time" />
     <Field label="To" name="to" placeholder="Now" />
   </SearchForm>
 );
 
-export function DeadLetters({ queue, name, total }: { queue: string; name: string; total: number }) {
-  const path = `${subscriberPath(queue, name)}/dead-letters`;
-  const [filter, setFilter] = useState<Query>();
-  const page = usePages<DeadLetterPage>(path, filter ?? {}, (listing) => listing.dead_letters, LETTERS_POLL_MS);
+export function DeadLetters({ queue, name, total, topic, tasks }: TopicFilter & { queue: string; name: string; total: number }) {
+  const path = subscriberPath(queue, name);
+  const [filter, setFilter] = useState<Query | undefined>(topic ? { topic } : undefined);
+  const page = usePages<DeadLetterPage>(`${path}/dead-letters`, filter ?? {}, (listing) => listing.dead_letters, LETTERS_POLL_MS);
   const rows = page.data?.dead_letters ?? [];
   const [selected, checkboxes] = useSelection(rows, refOf, { all: "Select this page", row: ({ id }) => `Select ${id}` });
   const isAdmin = useGrants(queue)("admin");
@@ -86,7 +87,9 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
   const redrive = (letter: DeadLetter) => (
     <button onClick={() => openDialog(<Redrive {...target} letters={[letter]} />)}>Redrive</button>
   );
-  const columns = isAdmin ? [checkboxes, ...COLUMNS, { title: "Actions", header: "", cell: redrive }] : COLUMNS;
+  const columns = isAdmin
+    ? [checkboxes, ...letterColumns(tasks), { title: "Actions", header: "", cell: redrive }]
+    : letterColumns(tasks);
   const details = (letter: DeadLetter) => (
     <>
       <Notice tone="bad">
@@ -111,7 +114,7 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
     );
   return (
     <Card title="Dead letters" actions={isAdmin && rows.length > 0 && actions}>
-      {(total > 0 || filter) && <LetterSearch onChange={setFilter} />}
+      {(total > 0 || filter) && <LetterSearch topic={topic} tasks={tasks} onChange={setFilter} />}
       <Warnings items={page.data?.warnings} />
       <Loaded from={page}>
         {() => <Table rows={rows} rowKey={refOf} columns={columns} details={details} paging={page} empty={empty} />}

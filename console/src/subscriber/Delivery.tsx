@@ -12,12 +12,15 @@ import { Empty, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import type { DeliverySample } from "./history";
-import { Keys } from "./Obstacles";
+import { BlockedPartitions, Keys } from "./Obstacles";
 
 export function Delivery({ queue, subscriber, live }: { queue: string; subscriber: SubscriberDetails; live: DeliverySample[] }) {
   const samples = withHistory(useHistory(queue, subscriber.name), live);
   return (
     <>
+      {subscriber.blocked_partitions && (
+        <BlockedPartitions queue={queue} name={subscriber.name} rows={subscriber.blocked_partitions} />
+      )}
       {subscriber.keys && <Keys rows={subscriber.keys} />}
       <div class="columns">
         <Chart

@@ -1,13 +1,18 @@
 import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { Job, Jobs as JobLists } from "../api/types";
 import { age, count, NONE } from "../lib/format";
-import { messagePath, queuePath, subscriberPath } from "../lib/paths";
+import { messagePath, queryString, queuePath, subscriberPath } from "../lib/paths";
 import { refOf } from "../messages/content";
+import { TopicField, type TopicFilter } from "../tasks/TopicField";
 import { Badge } from "../ui/Badge";
-import { Card, Chips } from "../ui/layout";
+import { Card } from "../ui/layout";
+import { SearchForm } from "../ui/SearchForm";
 import { Empty, Loaded, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
+import { RunNowButton, StopButton } from "./JobActions";
 
 /** Two pages of each table, which is little enough to poll. */
 const LIMIT = 100;
@@ -15,12 +20,25 @@ const LIMIT = 100;
 const jobColumn = (queue: string): Column<Job> => ({
   title: "Job",
   cell: (job) => (
-    <span class="lines">
-      <a href={`#${messagePath(queue, job)}`}>{job.id}</a>
-      {job.messages > 1 && <span class="muted">and {count(job.messages - 1)} more</span>}
-      <span class="narrow">{clipped(job.topic)}</span>
-    </span>
+    <>
+      <div class="toolbar">
+        <span class="name task">{job.topic}</span>
+        <a href={`#${messagePath(queue, job)}`}>{job.id}</a>
+        {job.messages > 1 && <span class="muted">and {count(job.messages - 1)} more</span>}
+      </div>
+      {job.arguments && (
+        <code class="line" title={job.arguments}>
+          {job.arguments}
+        </code>
+      )}
+      {job.error && (
+        <div class="muted line" title={job.error}>
+          {job.error}
+        </div>
+      )}
+    </>
   ),
+  class: "fill",
 });
 
 const clipped = (text?: string | null): VNode => (
@@ -39,36 +57,47 @@ function dueCell({ due_at }: Job): VNode {
   );
 }
 
-const COMMON: Column<Job>[] = [
-  { title: "Topic", cell: ({ topic }) => <Chips items={topic ? [topic] : []} empty={NONE} />, class: "wide" },
-  { title: "Key", cell: ({ key }) => clipped(key), class: "wide brief" },
-];
+const KEY: Column<Job> = { title: "Key", cell: ({ key }) => clipped(key), class: "wide brief" };
 
 const RUNNING: Column<Job>[] = [
-  ...COMMON,
-  { title: "Worker", cell: ({ worker }) => <code title={worker ?? undefined}>{worker ?? NONE}</code>, class: "fill wide" },
-  { title: "Attempt", cell: ({ attempt }) => count(attempt), class: "number" },
+  KEY,
+  { title: "Worker", cell: ({ worker }) => clipped(worker), class: "wide" },
+  { title: "Attempt", cell: ({ attempt }) => count(attempt), class: "number wide" },
   { title: "Running for", cell: ({ running_ms }) => (running_ms == null ? NONE : age(running_ms / 1000)), class: "number" },
 ];
 
-const errorCell = ({ error }: Job): VNode => (
-  <span class="muted" title={error ?? undefined}>
-    {error}
-  </span>
-);
-
 const WAITING: Column<Job>[] = [
-  ...COMMON,
-  { title: "Reason", cell: ({ reason }) => reason && <Badge state={reason} /> },
-  { title: "Error", cell: errorCell, class: "fill wide" },
+  KEY,
+  { title: "Reason", cell: ({ reason }) => reason && <Badge state={reason} />, class: "wide" },
   { title: "Next attempt", cell: ({ attempt }) => count(attempt), class: "number wide" },
   { title: "Due", cell: dueCell, class: "number" },
 ];
 
-export function Jobs({ queue, name }: { queue: string; name: string }): VNode {
-  const jobs = useResource<JobLists>(`${subscriberPath(queue, name)}/jobs?limit=${LIMIT}`);
+export function Jobs({ queue, name, topic, tasks }: TopicFilter & { queue: string; name: string }): VNode {
+  const [filter, setFilter] = useState(topic);
+  return (
+    <>
+      <div class="card">
+        <SearchForm search={(values) => setFilter(values.raw("topic"))}>
+          <TopicField topic={topic} tasks={tasks} />
+        </SearchForm>
+      </div>
+      <Lists queue={queue} name={name} topic={filter} />
+    </>
+  );
+}
+
+function Lists({ queue, name, topic }: { queue: string; name: string; topic?: string }): VNode {
+  const jobs = useResource<JobLists>(`${subscriberPath(queue, name)}/jobs${queryString({ topic, limit: LIMIT })}`);
+  const buttons = ({ partition, id, due_at }: Job): VNode => (
+    <div class="row-actions">
+      {due_at && Date.parse(due_at) > Date.now() && <RunNowButton queue={queue} name={name} partition={partition} id={id} />}
+      <StopButton queue={queue} name={name} partition={partition} id={id} />
+    </div>
+  );
+  const actions = useGrants(queue)("admin") ? [{ title: "Actions", header: "", cell: buttons }] : [];
   const table = (rows: Job[], columns: Column<Job>[], empty: string): VNode => (
-    <Table rows={rows} rowKey={refOf} columns={[jobColumn(queue), ...columns]} empty={<Empty title={empty} />} />
+    <Table rows={rows} rowKey={refOf} columns={[jobColumn(queue), ...columns, ...actions]} empty={<Empty title={empty} />} />
   );
   return (
     <Loaded from={jobs}>
@@ -82,7 +111,7 @@ export function Jobs({ queue, name }: { queue: string; name: string }): VNode {
             {table(waiting, WAITING, "No job waits for another attempt")}
           </Card>
           <p class="muted">
-            Jobs that have not been tried yet count as lag. Those that were put with a delay are among the queue's{" "}
+            Jobs that have not been tried yet are not listed. Those that were put with a delay are among the queue's{" "}
             <a href={`#${queuePath(queue)}/delayed`}>delayed messages</a>.
           </p>
         </>

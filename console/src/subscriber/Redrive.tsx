@@ -1,12 +1,15 @@
 import { useState } from "preact/hooks";
 import { send, toError } from "../api/client";
 import type { MessageRef } from "../api/parts";
-import type { Dropped, Redriven } from "../api/types";
+import { useResource } from "../api/resource";
+import type { DeadLetterCount, Dropped, Redriven } from "../api/types";
 import { plural } from "../lib/format";
 import { queryString, type Query } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
+import { ErrorNotice, Notice } from "../ui/states";
 
 interface Target {
+  /** The subscriber's. */
   path: string;
   name: string;
   total: number;
@@ -18,8 +21,21 @@ interface Target {
 const selection = ({ letters, filter }: Target) =>
   letters ? { ids: letters.map(({ partition, id }) => ({ partition, id })) } : filter ? { filter } : { all: true };
 const describe = (letters: number) => plural(letters, "dead letter");
-const scope = ({ letters, filter, total }: Target) =>
-  filter && !letters ? "all matching dead letters" : describe(letters?.length ?? total);
+
+/** How many letters the target has. If the broker cannot count those of a filter, the action is still offered. */
+function useScope({ path, letters, filter, total }: Target): {
+  text: string;
+  count?: number;
+  isCounting?: boolean;
+  error?: Error;
+} {
+  const asks = filter && !letters;
+  const { data, error } = useResource<DeadLetterCount>(asks ? `${path}/dead-letter-count${queryString(filter)}` : null, null);
+  if (asks && !data) return { text: "all matching dead letters", isCounting: !error, error };
+  const count = data?.count ?? letters?.length ?? total;
+  const topic = asks && filter.topic ? ` of ${String(filter.topic)}` : "";
+  return { text: (data?.exact === false ? "at least " : "") + describe(count) + topic, count };
+}
 
 /** Returns how many letters the subscriber accepted, and throws if it did not accept them all. */
 export async function redrive(target: Target, stop: AbortSignal, onProgress?: (accepted: number) => void): Promise<number> {
@@ -27,7 +43,11 @@ export async function redrive(target: Target, stop: AbortSignal, onProgress?: (a
   let cursor: string | undefined, failure: string | undefined;
   try {
     for (let more = true; more && !stop.aborted;) {
-      const step = await send<Redriven>("POST", `${target.path}/redrive${queryString({ cursor })}`, selection(target));
+      const step = await send<Redriven>(
+        "POST",
+        `${target.path}/dead-letters/redrive${queryString({ cursor })}`,
+        selection(target),
+      );
       accepted += step.accepted;
       onProgress?.(accepted);
       failure = step.error ?? failure;
@@ -41,30 +61,50 @@ export async function redrive(target: Target, stop: AbortSignal, onProgress?: (a
   return accepted;
 }
 
-export function Redrive(target: Target) {
-  const { name, total, letters } = target;
+/** The broker does not redrive the letters of a paused topic, so the dialog offers to unpause `pausedTopic` first. */
+export function Redrive({ pausedTopic, ...target }: Target & { pausedTopic?: string }) {
+  const { path, name } = target;
+  const scope = useScope(target);
   const [progress, setProgress] = useState(0);
-  const submit = async (_: unknown, closed: AbortSignal) =>
-    `${name} accepted ${describe(await redrive(target, closed, setProgress))}.`;
+  const submit = async (_: unknown, closed: AbortSignal) => {
+    if (pausedTopic) await send("POST", `${path}/unpause-topics`, { topics: [pausedTopic] });
+    return `${name} accepted ${describe(await redrive(target, closed, setProgress))}.`;
+  };
   return (
-    <FormDialog title={`Redrive ${scope(target)}?`} action="Redrive" submit={submit}>
+    <FormDialog
+      title={`Redrive ${scope.text}?`}
+      disabled={scope.isCounting}
+      action={pausedTopic ? "Unpause and redrive" : "Redrive"}
+      submit={submit}
+    >
       <p>
         Each message is pushed to {name} again, outside its partition's order. It stays a dead letter until {name} accepts it.
       </p>
-      {progress > 0 && <progress value={progress} max={letters?.length ?? total} aria-label="Redriven" />}
+      {pausedTopic && <Notice tone="warn">This task is paused. Unpausing it also lets its waiting jobs run.</Notice>}
+      <ErrorNotice error={scope.error} />
+      {progress > 0 && <progress value={progress} max={scope.count ?? target.total} aria-label="Redriven" />}
     </FormDialog>
   );
 }
 
 export function DropLetters(target: Target) {
   const { path, name, letters } = target;
+  const scope = useScope(target);
   const submit = async () => {
-    const { dropped } = await send<Dropped>("POST", `${path}/drop`, selection(target));
+    const { dropped } = await send<Dropped>("POST", `${path}/dead-letters/drop`, selection(target));
     return `Dropped ${describe(dropped)}.`;
   };
   return (
-    <FormDialog title={`Drop ${scope(target)}?`} action="Drop" danger confirmName={letters ? undefined : name} submit={submit}>
+    <FormDialog
+      title={`Drop ${scope.text}?`}
+      disabled={scope.isCounting}
+      action="Drop"
+      danger
+      confirmName={letters ? undefined : name}
+      submit={submit}
+    >
       <p>Dropped dead letters are permanently deleted and cannot be redriven.</p>
+      <ErrorNotice error={scope.error} />
     </FormDialog>
   );
 }

@@ -12,7 +12,7 @@ import { useSelection } from "../ui/selection";
 import { Empty, ErrorNotice, Notice } from "../ui/states";
 import { numberColumn, Table, type Column } from "../ui/Table";
 import { fullName, RedriveMany, ResumeMany, UnpauseMany } from "./BulkActions";
-import { diagnose, lagText } from "./diagnosis";
+import { lagText } from "./lag";
 
 /** How many subscribers a page polls. The broker sends those in trouble first, and the filter finds the others. */
 export const LISTED = 100;
@@ -42,9 +42,9 @@ const COLUMNS: Column<ListedSubscriber>[] = [
   numberColumn("Dead letters", (row) => row.dead_letters, count, "wide"),
   {
     title: "Note",
-    cell: (row) => (
-      <span class="muted" title={diagnose(row)}>
-        {diagnose(row)}
+    cell: ({ problems }) => (
+      <span class="muted" title={problems?.[0]?.text}>
+        {problems?.[0]?.text}
       </span>
     ),
     class: "fill wide",

@@ -5,33 +5,44 @@ import type { SubscriberDetails } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
-import { toneOf } from "../ui/Badge";
+import { Problems } from "../problems/Problems";
+import { taskRows } from "../tasks/rows";
+import { Tasks } from "../tasks/Tasks";
+import { Workers } from "../tasks/Workers";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
 import { openDialog, report } from "../ui/overlays";
-import { Loaded, Notice, Restricted, Warnings } from "../ui/states";
+import { Loaded, Notice, Restricted } from "../ui/states";
 import { Attempts } from "./Attempts";
 import { DeadLetters } from "./DeadLetters";
 import { Checkpoints, Delivery } from "./Delivery";
-import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
 import { useDeliveryHistory } from "./history";
 import { Jobs } from "./Jobs";
-import { BlockedPartitions } from "./Obstacles";
+import { lagText, oldestText } from "./lag";
 import { OptionList, optionsOf } from "./options";
 import { Seek } from "./Seek";
 import { Skip } from "./Skip";
 import { DeleteSubscriber, EditSubscriber } from "./SubscriberForms";
+
+/** The states in which there may be a message to skip. */
+const SKIPPABLE = ["retrying", "failing", "blocked", "broken"];
+
+interface View {
+  tab?: string;
+  /** The task that the tab starts with. */
+  topic?: string;
+}
 
 interface Props {
   queue: string;
   subscriber: SubscriberDetails;
 }
 
-export function SubscriberPage({ queue, name, tab }: { queue: string; name: string; tab?: string }) {
+export function SubscriberPage({ queue, name, ...view }: View & { queue: string; name: string }) {
   const resource = useResource<SubscriberDetails>(subscriberPath(queue, name));
   const letters = useCluster().data?.queues.find((row) => row.name === queue)?.dead_letters[name];
   if (hasStatus(resource.error, 404) && typeof letters === "number") return <Deleted queue={queue} name={name} total={letters} />;
-  return <Loaded from={resource}>{(subscriber) => <Content queue={queue} subscriber={subscriber} tab={tab} />}</Loaded>;
+  return <Loaded from={resource}>{(subscriber) => <Content queue={queue} subscriber={subscriber} {...view} />}</Loaded>;
 }
 
 const Deleted = ({ queue, name, total }: { queue: string; name: string; total: number }) => (
@@ -44,22 +55,33 @@ const Deleted = ({ queue, name, total }: { queue: string; name: string; total: n
   </>
 );
 
-function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
-  const { name, state, dead_letters, blocked_partitions, call_latency_ms } = subscriber;
+function Content({ queue, subscriber, tab, topic }: Props & View) {
+  const { name, state, dead_letters, workload, workers, call_latency_ms } = subscriber;
   const samples = useDeliveryHistory(subscriber);
+  const tasks = subscriber.tasks?.length ? taskRows(subscriber).flatMap((task) => task.topic ?? []) : undefined;
+  const list = { queue, name, topic, tasks };
   const letters = (
     <Restricted action="consume" queue={queue}>
-      <DeadLetters queue={queue} name={name} total={dead_letters} />
+      <DeadLetters key={topic} {...list} total={dead_letters} />
     </Restricted>
   );
   const tabs: Tab[] = [
     { id: "delivery", label: "Delivery", content: <Delivery queue={queue} subscriber={subscriber} live={samples} /> },
-    { id: "jobs", label: "Jobs", content: <Jobs queue={queue} name={name} /> },
-    { id: "attempts", label: "Attempts", content: <Attempts queue={queue} name={name} /> },
+    { id: "jobs", label: "Jobs", content: <Jobs key={topic} {...list} /> },
+    { id: "attempts", label: "Attempts", content: <Attempts key={topic} {...list} /> },
     { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={subscriber.checkpoints} /> },
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];
+  if (tasks || workers?.length)
+    tabs.splice(1, 0, { id: "workers", label: "Workers", count: workers?.length, content: <Workers rows={workers ?? []} /> });
+  if (tasks)
+    tabs.unshift({
+      id: "tasks",
+      label: "Tasks",
+      count: tasks.length,
+      content: <Tasks key={topic} queue={queue} subscriber={subscriber} topic={topic} />,
+    });
   return (
     <>
       <PageHeader
@@ -72,22 +94,19 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
       >
         <Actions queue={queue} subscriber={subscriber} />
       </PageHeader>
-      {ADVICE[state] && (
-        <Notice tone={toneOf(state)}>
-          <strong>{ADVICE[state]}</strong>
-          {isFailing(subscriber) && !blocked_partitions && (
-            <p>
-              <code>{subscriber.last_error}</code>
-            </p>
-          )}
-        </Notice>
-      )}
-      <Warnings items={subscriber.warnings} />
-      {blocked_partitions && <BlockedPartitions queue={queue} name={name} rows={blocked_partitions} />}
+      <Problems problems={subscriber.problems} brief />
       <div class="stats">
         <Stat label="Lag" value={lagText(subscriber)} note={oldestText([subscriber])} />
+        {workload ? (
+          <>
+            <Stat label="Ready" value={count(workload.ready)} note={oldestText([{ lag_seconds: workload.ready_seconds }])} />
+            <Stat label="Running" value={count(workload.running)} />
+            <Stat label="Waiting" value={count(workload.waiting)} />
+          </>
+        ) : (
+          <Stat label="In flight" value={count(subscriber.in_flight)} />
+        )}
         <Stat label="Delivered" value={count(subscriber.delivered)} />
-        <Stat label="In flight" value={count(subscriber.in_flight)} />
         <Stat label="Connections" value={count(subscriber.connections ?? 0)} />
         <Stat label="Call latency" value={call_latency_ms == null ? NONE : age(call_latency_ms / 1000)} />
         <Stat label="Dead letters" value={count(dead_letters)} />
@@ -123,7 +142,7 @@ function Actions({ queue, subscriber }: Props) {
           Pause
         </button>
       )}
-      {isFailing(subscriber) && <button onClick={() => openDialog(<Skip queue={queue} name={name} />)}>Skip</button>}
+      {SKIPPABLE.includes(state) && <button onClick={() => openDialog(<Skip queue={queue} name={name} />)}>Skip</button>}
       {seek}
       <button onClick={() => openDialog(<EditSubscriber queue={queue} subscriber={subscriber} />)}>Edit</button>
       <button class="danger" onClick={() => openDialog(<DeleteSubscriber queue={queue} subscriber={subscriber} />)}>

@@ -1,11 +1,8 @@
 export type Tone = "good" | "warn" | "bad" | "neutral";
 
 const STATES: [Tone, string[]][] = [
-  ["good", ["active", "online", "enabled", "healthy", "stored", "delivered", "redriven"]],
-  [
-    "warn",
-    ["retrying", "paused", "held", "deferred", "busy", "disabled", "warning", "lagging", "dead letters", "expired", "dropped"],
-  ],
+  ["good", ["active", "online", "enabled", "healthy", "delivered", "redriven"]],
+  ["warn", ["retrying", "paused", "held", "deferred", "busy", "disabled", "expired", "dropped"]],
   ["bad", ["failing", "failed", "rejected", "blocked", "broken", "offline", "dead_lettered", "damaged"]],
 ];
 const LABELS: Record<string, string> = {
@@ -19,6 +16,6 @@ const LABELS: Record<string, string> = {
 
 export const toneOf = (state: string): Tone => STATES.find(([, states]) => states.includes(state))?.[0] ?? "neutral";
 
-export const Badge = ({ state }: { state: string }) => (
-  <span class={`badge ${toneOf(state)}`}>{LABELS[state] ?? state.replaceAll("_", " ")}</span>
+export const Badge = ({ state, tone = toneOf(state) }: { state: string; tone?: Tone }) => (
+  <span class={`badge ${tone}`}>{LABELS[state] ?? state.replaceAll("_", " ")}</span>
 );

@@ -15,12 +15,14 @@ interface Props {
   exact?: "name" | "content";
   /** Makes it a text area. */
   rows?: number;
+  /** Offered while the user types. */
+  suggestions?: string[];
   /** Makes it a select. */
   choices?: [value: string, label: string][];
 }
 
 /** An uncontrolled input: its value is read from the form on submit. */
-export function Field({ label, initial = "", hint, rows, choices, exact, ...attributes }: Props) {
+export function Field({ label, initial = "", hint, rows, choices, suggestions, exact, ...attributes }: Props) {
   const id = useId();
   const common = { ...attributes, id, "data-exact": exact, "aria-describedby": hint && `${id}-hint` };
   // Browsers ignore "off" on a password field, and would fill a saved token in as a webhook secret.
@@ -40,7 +42,14 @@ export function Field({ label, initial = "", hint, rows, choices, exact, ...attr
       ) : rows ? (
         <textarea {...text} rows={rows} />
       ) : (
-        <input {...text} />
+        <input {...text} list={suggestions && `${id}-list`} />
+      )}
+      {suggestions && (
+        <datalist id={`${id}-list`}>
+          {suggestions.map((value) => (
+            <option key={value} value={value} />
+          ))}
+        </datalist>
       )}
       {/* An input cannot show control characters. */}
       {hasControls(String(initial)) && <small>The original value is {initial}</small>}

@@ -12,6 +12,8 @@ interface Props {
   /** The label of the submit button. */
   action: string;
   danger?: boolean;
+  /** It cannot be submitted yet. */
+  disabled?: boolean;
   /** A name that the user has to type first. */
   confirmName?: string;
   /** Describes the effect. `submit` then runs only for values that were previewed. */
@@ -22,7 +24,17 @@ interface Props {
   submit: (values: FormValues, closed: AbortSignal) => Promise<ComponentChildren>;
 }
 
-export function FormDialog({ title, action, danger, confirmName, preview, check, submit, children }: RenderableProps<Props>) {
+export function FormDialog({
+  title,
+  action,
+  danger,
+  disabled,
+  confirmName,
+  preview,
+  check,
+  submit,
+  children,
+}: RenderableProps<Props>) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<Error>();
   const [previewed, setPreviewed] = useState<{ values: FormValues; effect: ComponentChildren }>();
@@ -87,6 +99,7 @@ export function FormDialog({ title, action, danger, confirmName, preview, check,
             </button>
             <button
               class={danger && !needsPreview ? "primary danger" : "primary"}
+              disabled={disabled}
               aria-disabled={busy}
               onClick={ignoreDoubleClick}
             >

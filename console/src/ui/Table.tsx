@@ -21,6 +21,7 @@ interface Props<T> {
   empty?: ComponentChildren;
   /** Makes rows expandable. */
   details?: (row: T) => ComponentChildren;
+  startsOpen?: (row: T) => boolean;
   /** For rows that the broker pages. Otherwise the table pages them itself. */
   paging?: Paging;
 }
@@ -36,7 +37,7 @@ export const numberColumn = <T,>(title: string, value: (row: T) => number, forma
   class: `number ${extraClass}`,
 });
 
-export function Table<T>({ rows, rowKey, columns, empty, details, paging }: Props<T>) {
+export function Table<T>({ rows, rowKey, columns, empty, details, startsOpen, paging }: Props<T>) {
   const [sort, setSort] = useState({ title: "", direction: 1 });
   const [wantedPage, setPage] = useState(0);
   if (!rows.length)
@@ -81,7 +82,7 @@ export function Table<T>({ rows, rowKey, columns, empty, details, paging }: Prop
           </thead>
           <tbody>
             {shown.map((row) => (
-              <Row key={rowKey(row)} row={row} columns={columns} details={details} />
+              <Row key={rowKey(row)} row={row} columns={columns} details={details} startsOpen={startsOpen} />
             ))}
           </tbody>
         </table>
@@ -99,8 +100,8 @@ export function Table<T>({ rows, rowKey, columns, empty, details, paging }: Prop
   );
 }
 
-function Row<T>({ row, columns, details }: { row: T } & Pick<Props<T>, "columns" | "details">) {
-  const [open, setOpen] = useState(false);
+function Row<T>({ row, columns, details, startsOpen }: { row: T } & Pick<Props<T>, "columns" | "details" | "startsOpen">) {
+  const [open, setOpen] = useState(!!startsOpen?.(row));
   const cells = columns.map((column) => (
     <td key={column.title} class={column.class}>
       {column.cell(row)}

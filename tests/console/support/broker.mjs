@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -50,6 +50,20 @@ export class Broker {
     await this.#exited;
     await this.#client?.dispose();
     rmSync(this.#directory, { recursive: true, force: true });
+  }
+
+  /** Connects the command line or an SDK, as the administrator. */
+  get environment() {
+    const security = this.tokens.admin && { HQUEUE_TOKEN: this.tokens.admin, HQUEUE_TLS_CA: join(this.#security, "ca.pem") };
+    return { ...process.env, HQUEUE_CONNECT: this.address, ...security };
+  }
+
+  command(...args) {
+    return new Promise((resolve) => {
+      execFile(process.env.HQUEUE_BIN, args, { env: this.environment }, (error, stdout) =>
+        resolve({ code: error ? error.code : 0, stdout }),
+      );
+    });
   }
 
   revoke(name) {

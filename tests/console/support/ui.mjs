@@ -31,6 +31,11 @@ export class Ui {
     }
   }
 
+  async signIn(token) {
+    await this.fill({ Token: token }, this.#page);
+    await this.click("Sign in");
+  }
+
   async findJob(text) {
     const field = this.#page.getByRole("searchbox", { name: "Find a job" });
     await field.fill(text);

@@ -1,0 +1,21 @@
+// What a problem is about, and the page that shows it.
+import type { StatusProblem } from "../api/types";
+import { unescapeTopic } from "../lib/escapes";
+import { messagePath, queryString, queuePath, subscriberPath } from "../lib/paths";
+
+/** Any other kind leads to its subject's first tab. */
+const TABS = new Map([
+  ["dead_letters", "/dead-letters"],
+  ["workers_full", "/jobs"],
+  ["offline", "/partitions"],
+]);
+
+export const subjectOf = ({ broker, queue, subscriber, topic }: StatusProblem): string =>
+  queue ? [queue, subscriber, topic].filter(Boolean).join(" / ") : (broker ?? "Cluster");
+
+export function pathOf({ kind, broker, queue, subscriber, topic, partition, message_id }: StatusProblem): string | undefined {
+  if (!queue) return broker ? "/brokers" : undefined;
+  if (subscriber && topic) return `${subscriberPath(queue, subscriber)}/tasks${queryString({ topic: unescapeTopic(topic) })}`;
+  if (message_id && partition != null) return messagePath(queue, { partition, id: message_id });
+  return (subscriber ? subscriberPath(queue, subscriber) : queuePath(queue)) + (TABS.get(kind) ?? "");
+}

@@ -1,0 +1,116 @@
+import assert from "node:assert/strict";
+import { consoleTest } from "./support/browser.mjs";
+import { numbered } from "./support/ui.mjs";
+import { eventually } from "./support/wait.mjs";
+import { startWorker } from "./support/worker.mjs";
+
+const SUBSCRIBER = "/queues/jobs/subscribers/tasks";
+/** The status doubles the backslash, and a request must not. */
+const CHORES = numbered("chore\\", 19);
+const ARGUMENTS = '{"customer": "confidential"}';
+
+/** Runs three jobs of each of 20 tasks. Those of `send_invoice` become dead letters. */
+async function deployBadly(t, broker) {
+  await broker.createQueue("jobs", 2);
+  const worker = await startWorker(t, broker, "shop.py");
+  await eventually(async () => assert.equal((await broker.get(SUBSCRIBER)).workers.length, 1));
+  for (const topic of [...CHORES, "send_invoice"])
+    await broker.publish("jobs", Array(3).fill(ARGUMENTS), { topic, key: `confidential-${topic}` });
+  await eventually(async () => {
+    const { delivered, dead_letters } = await broker.get(SUBSCRIBER);
+    assert.deepEqual([delivered, dead_letters], [57, 3]);
+  });
+  return worker;
+}
+
+consoleTest("one failing task of 20 is named, traced, paused and redriven", async ({ t, broker, page, ui }) => {
+  const worker = await deployBadly(t, broker);
+  const task = (name) => page.locator("tr.expandable").filter({ hasText: name });
+  const figures = async (name) => (await task(name).locator(".number").allTextContents()).slice(0, 3);
+  const pausedTopics = async () => (await broker.get(SUBSCRIBER)).paused_topics;
+
+  await ui.open("/");
+  await ui.sees("jobs / tasks / send_invoice");
+  assert.doesNotMatch(await page.content(), /chore/);
+  await ui.follow(/task failing.*send_invoice.*KeyError/);
+  await ui.sees(/in look_up_vat/, page.locator("pre"));
+  assert.equal(await task("").count(), 20);
+  assert.deepEqual(await figures("send_invoice"), ["0", "6", "3"]);
+  assert.deepEqual(await figures("\\07"), ["3", "0", "0"]);
+
+  await ui.click("Pause", task("send_invoice"));
+  await ui.sees("paused", task("send_invoice"));
+  assert.deepEqual(await pausedTopics(), ["send_invoice"]);
+  await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice" });
+  await ui.seesStat("Waiting", "1");
+  await ui.seesStat("Ready", "0");
+
+  // Another task's dead letter is neither counted nor redriven.
+  await ui.click("Pause", task("\\07"));
+  await ui.sees("paused", task("\\07"));
+  const { partition, ids } = await broker.publish("jobs", [ARGUMENTS], { topic: CHORES[7] });
+  await ui.seesStat("Waiting", "2");
+  await broker.post(`${SUBSCRIBER}/interrupt`, { partition, id: ids[0] });
+  await ui.seesStat("Dead letters", "4");
+
+  worker.proceed();
+  await ui.click("Unpause", task("\\07"));
+  await eventually(async () => assert.deepEqual(await pausedTopics(), ["send_invoice"]));
+  await ui.click("Redrive", task("send_invoice"));
+  await ui.sees("Redrive 3 dead letters of send_invoice?", ui.dialog);
+  await ui.submit("Unpause and redrive");
+  await ui.sees("tasks accepted 3 dead letters.");
+  await ui.seesStat("Dead letters", "1");
+  await ui.seesStat("Lag", "0");
+  await task("send_invoice")
+    .getByRole("img", { name: /, 6 failed/ })
+    .waitFor();
+
+  await ui.follow("Show dead letters");
+  await ui.sees("No dead letter matches");
+  await ui.follow("Workers 1");
+  await ui.click("Details", ui.row(/200 of 4/));
+  await ui.sees("send_invoice", page.getByRole("region", { name: "Workers" }));
+  await ui.open(SUBSCRIBER);
+  await page.getByLabel("Filter tasks").fill("INVOICE");
+  await ui.seesNames(["send_invoice"]);
+});
+
+consoleTest(
+  "a task's keys, arguments and traces need the grant to consume",
+  async ({ t, broker, page, ui }) => {
+    await deployBadly(t, broker);
+    await broker.post(`${SUBSCRIBER}/pause-topics`, { topics: ["send_invoice"] });
+    const { ids } = await broker.publish("jobs", [ARGUMENTS], { topic: "send_invoice", key: "confidential-key" });
+    const offersNothing = async () => assert.equal(await ui.button(/^(Pause|Unpause|Redrive|Stop|Run now)/).count(), 0);
+    const bodies = [];
+    page.on("response", (response) => bodies.push(response.text().catch(String)));
+
+    await ui.open("/");
+    await ui.signIn(broker.tokens.viewer);
+    await ui.follow(/task failing.*send_invoice/);
+    await ui.sees("Stack traces need the grant");
+    await offersNothing();
+    for (const [link, text] of [
+      ["Show jobs", ids[0]],
+      ["Show failed attempts", "Endpoint or error"],
+      ["Show dead letters", "Message content is hidden"],
+      [/^\d+:\d+$/, "Delivery to tasks"],
+    ]) {
+      await ui.follow(link);
+      await ui.sees(text);
+      await offersNothing();
+      await page.goBack();
+      await ui.sees("Stack traces need the grant");
+    }
+    for (const body of await Promise.all(bodies)) assert.doesNotMatch(body, /confidential|look_up_vat/);
+
+    await ui.click("Sign out");
+    await ui.signIn(broker.tokens.developer);
+    await ui.sees(/in look_up_vat/, page.locator("pre"));
+    await ui.follow("Show jobs");
+    await ui.sees(ARGUMENTS, ui.row("confidential-key"));
+    await offersNothing();
+  },
+  { principals: { viewer: "monitor:jobs", developer: "consume:jobs" } },
+);
