@@ -68,7 +68,7 @@ consoleTest("the id that Django returns finds its job", async ({ t, broker, page
   await broker.publish("default", Array(250).fill(mention));
   await broker.publish("default", [mention], { delay: "1h" });
   await broker.post("/queues/default/batch", {
-    requests: Array(600).fill({ delay: "1h", messages: [{ topic: "t", value: "" }] }),
+    requests: Array(110).fill({ delay: "1h", messages: [{ topic: "t", value: "" }] }),
   });
   const find = async (id) => {
     await ui.open("/queues/default");

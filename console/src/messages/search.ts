@@ -1,14 +1,14 @@
 // Finds a job by the id that its SDK invented. There is no index, so the broker scans, one page for each request.
 import { get, hasStatus, toError } from "../api/client";
 import type { Content, MessageRef } from "../api/parts";
-import type { DelayedPage, Message, MessagePage } from "../api/types";
+import type { DelayedPage, DelayedPut, Message, MessagePage } from "../api/types";
 import { queuePath, type Query } from "../lib/paths";
 import { delayedPath, readPut } from "../queue/delayedPuts";
 
 /** Django's id is also the key, unless the application gives one. */
 const ID_HEADERS = ["django-task-id", "hq-key"];
-/** The broker reads each put of a page, and has to answer within the request's timeout. */
-const DELAYED_PAGE = 500;
+/** A browser opens six connections to a host. The two scans and the page's polling need the others. */
+const CONCURRENT_READS = 3;
 
 type Place = MessageRef | { handle: string };
 
@@ -44,15 +44,24 @@ class Search {
     return id ? { partition: Number(letter.headers?.["hq-partition"]), id } : undefined;
   }
 
+  /** The list has no headers, so each put takes a request. */
   async delayed(): Promise<Place | undefined> {
     let page: DelayedPage | undefined;
     do {
-      page = await get<DelayedPage>(delayedPath(this.queue), { contains: this.id, limit: DELAYED_PAGE, cursor: page?.cursor });
-      for (const put of page.delayed) {
-        const content = await readPut(this.queue, put, 1).catch(ignoreMissing);
-        if (content?.messages.some(this.hasId)) return put;
-      }
+      page = await get<DelayedPage>(delayedPath(this.queue), { cursor: page?.cursor });
+      const puts = page.delayed.values();
+      const found = (await Promise.all(Array.from({ length: CONCURRENT_READS }, () => this.readUntilFound(puts)))).find(Boolean);
+      if (found) return found;
     } while (page.more && !this.signal.aborted);
+    return undefined;
+  }
+
+  private async readUntilFound(puts: Iterable<DelayedPut>): Promise<DelayedPut | undefined> {
+    for (const put of puts) {
+      if (this.signal.aborted) break;
+      const content = await readPut(this.queue, put, 1).catch(ignoreMissing);
+      if (content?.messages.some(this.hasId)) return put;
+    }
     return undefined;
   }
 
