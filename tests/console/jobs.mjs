@@ -116,7 +116,7 @@ consoleTest("a running job is stopped, and a waiting one is run now", async ({ t
   await ui.click("Search");
   await ui.seesNames(["refund"]);
   await ui.follow(/^\d+:\d+$/);
-  await ui.seesValue("refund this");
+  await ui.sees("Delivery to s");
   await ui.click("Run now");
   await eventually(async () => assert.equal(await attempts("refund"), 2));
   await ui.click("Stop");

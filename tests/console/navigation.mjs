@@ -47,7 +47,7 @@ consoleTest("the theme persists, and long names fit a phone", async ({ broker, p
   await broker.publish(name, [name], { topic: name });
   await page.setViewportSize({ width: 375, height: 700 });
   for (const [path, text] of [
-    ["/", "Needs attention"],
+    ["/", "paused, 1 message waits"],
     ["/subscribers", "paused"],
     [`/queues/${name}/messages`, "Value"],
     [`/queues/${name}/subscribers/${name}`, "Routing"],

@@ -44,7 +44,7 @@ consoleTest("the overview has the problems of `hqueue status`, and its verdict",
 
   await ui.click("and 10 more");
   await eventually(async () => {
-    const { problems } = JSON.parse((await broker.command("status", "--json")).stdout);
+    const { problems } = JSON.parse((await broker.command("status", "--format", "json")).stdout);
     const expected = problems.map(({ severity, kind, queue, subscriber, text }) => [
       TONES[severity],
       kind.replaceAll("_", " "),

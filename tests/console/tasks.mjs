@@ -63,7 +63,7 @@ consoleTest("one failing task of 20 is named, traced, paused and redriven", asyn
   await ui.seesStat("Dead letters", "1");
   await ui.seesStat("Lag", "0");
   await task("send_invoice")
-    .getByRole("img", { name: /, 6 failed/ })
+    .getByRole("img", { name: /^[1-9]\d*% of the attempts failed/ })
     .waitFor();
 
   await ui.follow("Show dead letters");

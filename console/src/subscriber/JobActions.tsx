@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import { send, toError } from "../api/client";
 import type { MessageRef } from "../api/parts";
 import { refresh } from "../api/resource";
-import type { Interrupted, ResumedKey } from "../api/types";
+import type { Interrupted, ResumedMessage } from "../api/types";
 import { subscriberPath } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
 import { openDialog, toast } from "../ui/overlays";
@@ -29,7 +29,7 @@ export function StopButton({ queue, name, partition, id }: Props): VNode {
 export function RunNowButton({ queue, name, partition, id }: Props): VNode {
   const run = async (): Promise<void> => {
     try {
-      const { waits } = await send<ResumedKey>("POST", `${subscriberPath(queue, name)}/resume-message`, { partition, id });
+      const { waits } = await send<ResumedMessage>("POST", `${subscriberPath(queue, name)}/resume-message`, { partition, id });
       if (waits) toast(`Job ${id} is due now.`);
       else toast(`Job ${id} has no wait of its own to end.`, "warn");
     } catch (error) {

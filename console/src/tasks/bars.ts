@@ -3,7 +3,7 @@ import type { TaskHistory } from "../api/types";
 /** Three pixels each in a table cell. */
 export const BARS = 30;
 
-/** Numbers of attempts. */
+/** Numbers of attempts, estimated from their rates. */
 export interface Bar {
   finished: number;
   failed: number;
