@@ -1,7 +1,10 @@
 //! While an old snapshot is open, statements do not revisit the rows that it keeps. The cost is counted in pages, not in time.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use hqueue_storage::delayed::{Change, DelayTable};
+use hqueue_storage::conformance::{START_MS, batch};
+use hqueue_storage::delayed::{Change, DelayTable, NewPut, PutName, Schedule};
 use hqueue_storage::store::MessageStore;
 use hqueue_tests::postgres::Postgres;
 
@@ -79,4 +82,41 @@ async fn retention_continues_after_the_rows_that_it_has_deleted() {
     fill_and_expire(560).await;
     let visited = pages(&server, fill_and_expire(1)).await;
     assert!(visited < 140, "{visited} pages, and the dead rows fill 140");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn releases_do_not_cross_the_rows_of_replaced_puts_again() {
+    let server = server_with_snapshot();
+    let queues = Queues::open(&server.url(), 1).await;
+    let store = &queues.all[0].store;
+    let mut schedule = Schedule::new(store.delay_table().unwrap(), Arc::clone(store), 0);
+    schedule.load().await.unwrap();
+    let later_ms = START_MS + 1_200_000;
+    let put = |due_ms| NewPut::new(due_ms, batch("t", &[&"v".repeat(200)]), None);
+    let mut costs = Vec::new();
+    for rounds in [1, 50] {
+        for _ in 0..rounds {
+            let debounces = (0..100).map(|n| put(later_ms).named(PutName::new(format!("doc{n}"), Vec::new()).unwrap()));
+            schedule.put(debounces.collect(), START_MS, |_| true).await.unwrap();
+        }
+        for release in 0..11 {
+            if release == 1 {
+                server.sql("SELECT pg_stat_statements_reset()");
+            }
+            schedule.put(vec![put(START_MS)], START_MS, |_| true).await.unwrap();
+            assert_eq!(schedule.release(START_MS + 1, usize::MAX).await.unwrap(), 1);
+            assert_eq!(schedule.next_due_ms(), Some(later_ms));
+        }
+        let scans = "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query ~ '^SELECT key, value'";
+        costs.push(server.sql(scans).parse::<u64>().unwrap());
+    }
+    assert!(costs[1] < 2 * costs[0], "{costs:?}");
+
+    // More puts than are remembered, in descending order. None may be skipped.
+    schedule.put((0..80).rev().map(|n| put(START_MS + n)).collect(), START_MS, |_| true).await.unwrap();
+    for n in 0..80 {
+        assert_eq!(schedule.next_due_ms(), Some(START_MS + n));
+        assert_eq!(schedule.release(START_MS + n + 1, usize::MAX).await.unwrap(), 1);
+    }
+    assert_eq!(schedule.release(later_ms + 1, usize::MAX).await.unwrap(), 100);
 }

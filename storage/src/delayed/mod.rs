@@ -23,6 +23,7 @@ mod rows;
 mod schedule;
 mod stamp;
 mod table;
+mod upcoming;
 mod waiting;
 mod zones;
 

@@ -25,6 +25,7 @@ use super::review::Review;
 use super::rows::{Intent, NEVER, Rows, State, Totals, Update};
 use super::stamp::{Appended, HEADER};
 use super::table::DelayTable;
+use super::upcoming::Upcoming;
 use crate::store::{IdRuns, QueueStore, StoreError};
 
 /// The most puts that are written together.
@@ -53,6 +54,7 @@ pub struct Schedule {
     order: ReleaseOrder,
     renewals: Renewals,
     review: Review,
+    upcoming: Upcoming,
 }
 
 impl Schedule {
@@ -71,6 +73,7 @@ impl Schedule {
             order: ReleaseOrder::default(),
             renewals: Renewals::default(),
             review: Review::default(),
+            upcoming: Upcoming::default(),
         }
     }
 
@@ -122,6 +125,7 @@ impl Schedule {
         if !self.is_loaded {
             self.state = rebuild::load(&mut self.rows, &*self.store).await?;
             (self.origins, self.order) = (Origins::read(&self.rows).await?, ReleaseOrder::default());
+            self.upcoming = Upcoming::default();
             self.review = Review::new(&self.state);
             self.is_loaded = true;
         }
@@ -194,6 +198,7 @@ impl Schedule {
         update.changes.extend(has_new_origin.then(|| self.origins.row()));
         if !update.changes.is_empty() {
             self.is_loaded = false;
+            self.upcoming.apply(&update.changes);
             self.state = self.rows.write_puts(update, self.state.totals).await?;
             self.is_loaded = true;
         }
@@ -292,6 +297,7 @@ impl Schedule {
         if update.state.totals.messages > 0 {
             update.state.head = self.head_without(&puts).await?;
         }
+        let first_left = update.state.head;
         for (put, body) in recurring {
             self.renew(&mut update, put, body, now_ms)?;
             // A thousand renewals take many milliseconds, for which other queues should not wait.
@@ -300,6 +306,7 @@ impl Schedule {
         if self.next_key_sweep_ms() < now_ms {
             idempotency::expire(&self.rows, self.key_time_ms(now_ms), &mut update).await?;
         }
+        self.upcoming.advance(first_left);
         self.commit(update).await.map(|()| messages)
     }
 
@@ -354,7 +361,8 @@ impl Schedule {
     async fn head_without(&self, puts: &[DelayedPut]) -> Result<Handle, StoreError> {
         let keeps_first = self.order.is_shifted() && self.list(None, 1).await?.first() != puts.first();
         let after = puts.last().filter(|_| !keeps_first).map(|put| put.handle);
-        Ok(self.list(after, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle)
+        let start = self.upcoming.skip(self.start_after(after));
+        Ok(self.rows.puts(start, NEVER, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle)
     }
 
     /// The time with which the stored expiry of a key is compared.
@@ -398,6 +406,7 @@ impl Schedule {
 
     async fn commit(&mut self, update: Update) -> Result<(), StoreError> {
         self.is_loaded = false;
+        self.upcoming.apply(&update.changes);
         self.state = self.rows.write(update).await?;
         self.is_loaded = true;
         Ok(())
