@@ -11,6 +11,7 @@ mod descriptors;
 mod explain;
 mod gateway;
 mod http;
+mod lookups;
 mod memory;
 #[cfg(feature = "postgres")]
 mod migrate;

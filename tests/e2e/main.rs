@@ -50,6 +50,7 @@ mod import;
 mod isolation;
 mod jobs;
 mod key_ordering;
+mod lookups;
 mod many_endpoints;
 mod many_queues;
 mod memory_limit;

@@ -28,6 +28,7 @@ pub use self::plan::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryPlan};
 pub use self::releases::ReleaseBudget;
 pub use self::replies::{ReplyBudget, ReplyMemory};
 pub use self::retained::{ConsumerMemory, Retained};
+pub use self::system::thread_limit;
 pub use self::table::{Use, cost};
 
 /// The limit that applies to a broker with these settings, in bytes.

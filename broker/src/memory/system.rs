@@ -1,30 +1,40 @@
-//! How much memory the operating system gives this process.
+//! How much memory and how many threads the operating system gives this process.
 
 use std::fs;
 use std::path::Path;
+
+use rustix::process::{Resource, getrlimit};
 
 /// The smaller of the cgroup limit and physical memory, in bytes. `None` where neither can be read, as on systems other than Linux.
 pub fn available() -> Option<usize> {
     available_under(Path::new("/"))
 }
 
+/// The smaller of the cgroup's and the user's limit on threads.
+pub fn thread_limit() -> usize {
+    let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
+    cgroup_limit(Path::new("/"), "pids", &["pids.max"]).into_iter().chain(of_user).min().unwrap_or(usize::MAX)
+}
+
 fn available_under(root: &Path) -> Option<usize> {
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    groups.lines().filter_map(|line| cgroup_limit(root, line)).chain(physical(root)).min()
+    // Above `memory.high`, the kernel throttles the process almost to a stop.
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    cgroup_limit(root, "memory", &files).into_iter().chain(physical(root)).min()
+}
+
+/// The lowest number in these files of a controller.
+fn cgroup_limit(root: &Path, controller: &str, files: &[&str]) -> Option<usize> {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
+    groups.lines().filter_map(|line| limit_of_group(root, line, controller, files)).min()
 }
 
 /// The limit for one line of `/proc/self/cgroup`, which is `id:controllers:path`. Version 2 lists no controllers.
-fn cgroup_limit(root: &Path, line: &str) -> Option<usize> {
+fn limit_of_group(root: &Path, line: &str, controller: &str, files: &[&str]) -> Option<usize> {
     let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-    // Above `memory.high`, the kernel throttles the process almost to a stop.
-    let (mount, files): (_, &[&str]) = match controllers {
-        "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
-        _ if controllers.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
-        _ => return None,
-    };
+    let folder = controllers.split(',').find(|name| name.is_empty() || *name == controller)?;
+    let mount = &root.join("sys/fs/cgroup").join(folder);
     // Every ancestor's limit applies. A container may see the host's path while its own group is mounted at the top.
-    let paths =
-        Path::new(group).ancestors().flat_map(|group| files.iter().map(move |file| root.join(mount).join(group).join(file)));
+    let paths = Path::new(group).ancestors().flat_map(|group| files.iter().map(move |file| mount.join(group).join(file)));
     paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok()).min()
 }
 

@@ -177,6 +177,8 @@ table! {
     Lookahead: elastic(2, 8).pool("deliveries");
     /// Connections to an endpoint after the first. Fewer are opened.
     PushConnections: elastic(1, 4).pool("deliveries");
+    /// Threads that look up the names of subscribers. Lookups wait.
+    Lookups: elastic(0, 32).at_most(2048 * cost::LOOKUP).pool("lookups");
     /// Dead letters that are being stored. Queues take turns.
     DeadLetters: elastic(1, 8).at_least(4 * MIB).share(Half).pool("dead_letters");
     /// Running redrives. A call waits 5 s, then returns where to resume.
@@ -225,6 +227,8 @@ pub mod cost {
     pub const HTTP_REQUEST: usize = 32 << 10;
     /// The largest batch that passes those that wait for memory.
     pub const SMALL_PUSH: usize = 64 << 10;
+    /// A thread in the system's resolver, with its stack in the kernel.
+    pub const LOOKUP: usize = 64 << 10;
     /// A few copies of one page of dead letters.
     pub const REDRIVE: usize = 8 << 20;
 }

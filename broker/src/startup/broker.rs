@@ -24,7 +24,8 @@ use super::stores::Stores;
 use crate::api::{BrokerIdentity, holdups};
 use crate::cluster::SessionBook;
 use crate::http::{self, Guard, MetricsSource};
-use crate::memory::MemoryBudgets;
+use crate::lookups::Lookups;
+use crate::memory::{MemoryBudgets, Use};
 use crate::options::{Options, ProcessOptions};
 use crate::placement::Placement;
 use crate::subscription::FailureFile;
@@ -184,7 +185,8 @@ async fn start_services(
         coordinator.create(&paths::broker(&identity.name), &record.to_payload(), NodeKind::Ephemeral).await?;
         Placement::Standalone
     };
-    let push = config.push_dial([Some(address), http_address, identity.address.parse().ok()]);
+    let lookups = Lookups::new(memory.budget(Use::Lookups), scope.clone());
+    let push = config.push_dial([Some(address), http_address, identity.address.parse().ok()], lookups);
     let foundation =
         Foundation { identity, access, metadata, store, placement, push, hold_delivery: config.hold_delivery, scope };
     let services = Services::start(foundation, memory).await?;

@@ -17,7 +17,7 @@ const LAYERS: &[&str] = &[
     "subscription delayed placement",
     "cluster",
     "partition",
-    "webhook wire",
+    "lookups webhook wire",
     "options",
     "memory",
     "descriptors no_postgres origin refusal tasks time trace",
