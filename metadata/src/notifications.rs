@@ -28,7 +28,7 @@ pub struct Notifications {
     pub unsent: Vec<Notification>,
 }
 
-/// A time in which messages have waited for a failing endpoint, and none was accepted.
+/// The time since a message was tried, in which none was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outage {

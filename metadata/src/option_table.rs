@@ -192,7 +192,7 @@ table! {
         "Put an event into this queue when the subscriber is failing, has recovered, or is paused by its webhook. There is one \
          event of each kind per outage. It needs the grant to put into that queue. An empty name turns the events off.";
     "notify-after" D: NOTIFY_AFTER,
-        "With --notify, report the subscriber as failing once messages have waited this long and none was accepted. A shorter \
+        "With --notify, report the subscriber as failing this long after a message was tried, if none was accepted since. A shorter \
          time also reports outages that would have ended by themselves.";
 }
 

@@ -50,3 +50,23 @@ fn an_outage_needs_every_broker_to_fail_and_is_announced_once() {
     assert_eq!(topics("partly"), ["subscriber.failing", "subscriber.recovered"]);
     assert_eq!(topics("never"), ["subscriber.failing"]);
 }
+
+#[test]
+fn a_message_that_another_broker_delivers_ends_the_outage_of_a_dead_letter() {
+    let cluster = Cluster::start(2);
+    let broker = &cluster.brokers[0];
+    for queue in ["q", "ops"] {
+        broker.create(queue, 2);
+        cluster.wait_until_even(queue, 2, &[0, 1]);
+    }
+    let partly = Receiver::start(|_, request| status(if request.body == "good" { "204" } else { "500" }));
+    let never = Receiver::start(|_, _| status("500"));
+    for (name, receiver, after) in [("partly", &partly, "4s"), ("never", &never, "6s")] {
+        broker.subscribe("q", name, &receiver.url(), &[("notify", "ops"), ("notify-after", after), ("max-attempts", "1")]);
+    }
+    broker.put("q", 0, &["bad"]);
+    broker.wait_for_no_lag("q", "partly");
+    broker.put("q", 1, &["good"]);
+    wait("an outage is announced", PATIENCE, || !cluster.scan_all("ops", 2).is_empty());
+    assert!(cluster.scan_all("ops", 2).iter().all(|event| event.headers["hq-key"] == b"q/never"));
+}

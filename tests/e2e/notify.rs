@@ -68,13 +68,13 @@ fn an_outage_has_one_event_of_each_kind_across_a_crash() {
 }
 
 #[test]
-fn an_endpoint_that_comes_late_and_is_busy_is_not_failing() {
+fn an_endpoint_that_comes_late_and_defers_is_not_failing() {
     let broker = start();
-    let busy = Receiver::start(|_, _| status("429"));
+    let deferring = Receiver::start(|_, _| status("429\r\nwebhook-delivery: defer-message"));
     let (failing, _) = endpoint();
     // The messages wait from the start, before the reconciler has set the endpoints.
     broker.put("q", 0, &["v"]);
-    for (name, url, after) in [("busy", busy.url(), "2s"), ("failing", failing.url(), "3s")] {
+    for (name, url, after) in [("deferring", deferring.url(), "2s"), ("failing", failing.url(), "3s")] {
         let options = ["--from", "earliest", "--notify", "Ops", "--notify-after", after];
         broker.run(&[&["add_subscriber", "q", name, "--address", &url][..], &options].concat()).text();
     }
@@ -95,10 +95,30 @@ fn only_subscribers_in_trouble_are_announced() {
     broker.run(&["pause", "q", "held"]).text();
     (0..2).for_each(|partition| _ = broker.put("q", partition, &["v"]));
     // Any wrong event would be due before that of `absent`.
-    let events = events(&broker, 3);
+    let events = events(&broker, 4);
     let mut found: Vec<_> = field(&events, "subscriber").into_iter().zip(field(&events, "topic")).collect();
     found.sort_unstable();
-    assert_eq!(found, [("absent", FAILING), ("down", FAILING), ("gone", "subscriber.paused")]);
+    assert_eq!(found, [("absent", FAILING), ("busy", FAILING), ("down", FAILING), ("gone", "subscriber.paused")]);
+}
+
+#[test]
+fn one_answer_begins_an_outage_whatever_becomes_of_its_message() {
+    let broker = start();
+    let answers =
+        [("dead", "500"), ("rejected", "400\r\nwebhook-delivery: abort-message"), ("waiting", "503\r\nretry-after: 3600")];
+    let receivers = answers.map(|(name, answer)| {
+        let receiver = Receiver::start(move |_, _| status(answer));
+        broker.subscribe("q", name, &receiver.url(), &[&OPTIONS[..], &[("max-attempts", "1")]].concat());
+        receiver
+    });
+    broker.put("q", 0, &["v"]);
+    let mut events = events(&broker, 3);
+    events.sort_by_key(|event| event["subscriber"].to_string());
+    assert_eq!(field(&events, "subscriber"), ["dead", "rejected", "waiting"]);
+    assert_eq!(field(&events, "topic"), [FAILING; 3]);
+    assert!(field(&events, "error")[2].contains("503"));
+    broker.wait_for_no_lag("q", "dead");
+    assert_eq!(receivers.map(|receiver| receiver.requests().len()), [1; 3]);
 }
 
 #[test]

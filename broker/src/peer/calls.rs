@@ -256,9 +256,15 @@ pub struct ReadSighting {
 pub struct Sighting {
     /// The time since a message was last accepted.
     pub accepted_ago: Option<Duration>,
-    pub has_waiting: bool,
-    /// The number of the queue's partitions that this answer covers.
-    pub partitions: usize,
+    /// Only version 0.1.3 reads this and `partitions`. It forgets an outage unless some broker says that messages wait.
+    has_waiting: bool,
+    partitions: usize,
+}
+
+impl Sighting {
+    pub const fn new(accepted_ago: Option<Duration>) -> Self {
+        Self { accepted_ago, has_waiting: true, partitions: 0 }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

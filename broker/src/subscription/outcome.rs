@@ -75,11 +75,6 @@ impl Outcome {
         !matches!(self, Self::Consumed(_) | Self::Deferred { .. } | Self::GivenBack | Self::Moved)
     }
 
-    /// Whether it counts towards an outage. An endpoint that is busy, or that defers or rejects a message, is working.
-    pub const fn is_trouble(&self) -> bool {
-        matches!(self, Self::Failed(_) | Self::Overrun(_) | Self::Lost(_) | Self::Doubtful { .. } | Self::Unsent(_))
-    }
-
     /// Whether the consumer's process may have died during the call.
     pub const fn is_crash(&self) -> bool {
         matches!(self, Self::Lost(_) | Self::Doubtful { doubt: Doubt { can_ping: true, has_timed_out: false, .. }, .. })

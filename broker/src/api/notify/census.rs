@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::rule::Census;
 use crate::api::status::subscription_status::lag;
 use crate::api::{Context, RequestContext};
 use crate::catalog::Queue;
@@ -17,7 +16,7 @@ use crate::peer::calls::{ReadSighting, Sighting};
 use crate::refusal::Refusal;
 use crate::subscription::Subscription;
 
-/// An answer counts a backlog, which may read from the store.
+/// Counting a backlog may read from the store. A broker of version 0.1.3 does that for each answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A broker that has timed out is left out for this long, so that hundreds of subscribers do not each wait for it.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -37,27 +36,18 @@ impl Censuses {
     pub async fn sighting_local(&self, _: RequestContext, question: ReadSighting) -> Result<Sighting, Refusal> {
         let queue = self.broker.registry.get_opening(question.queue.as_bytes());
         let queue = queue.ok_or_else(|| Refusal::no_queue(&question.queue))?;
-        sighting(&queue, &*queue.subscription(&question.subscriber)?).await
+        let subscription = queue.subscription(&question.subscriber)?;
+        Ok(Sighting::new(accepted_ago(&subscription)))
     }
 
-    /// Without a stored outage, the other brokers are asked only if messages wait here.
+    /// The time since any of the owners had a message accepted.
     ///
     /// A broker that does not answer cannot prevent an event, because it may be down for good. If it is delivering, it ends the outage
     /// itself once it reads the record.
-    pub(super) async fn take(&self, queue: &Queue, subscription: &Subscription, has_outage: bool) -> Result<Census, Refusal> {
-        let own = sighting(queue, subscription).await?;
-        let mut sightings = vec![own];
-        if has_outage || own.has_waiting {
-            let question = ReadSighting { queue: queue.name.to_string(), subscriber: subscription.reporter().name.clone() };
-            let answers = join_all(self.other_owners(queue).into_iter().map(|broker| self.ask(broker, question.clone()))).await;
-            sightings.extend(answers.into_iter().flatten());
-        }
-        let partitions: usize = sightings.iter().map(|sighting| sighting.partitions).sum();
-        Ok(Census {
-            accepted_ago: sightings.iter().filter_map(|sighting| sighting.accepted_ago).chain(accepted_ago(subscription)).min(),
-            has_waiting: sightings.iter().any(|sighting| sighting.has_waiting),
-            is_complete: partitions >= usize::from(queue.partitions().unsigned_abs()),
-        })
+    pub(super) async fn take(&self, queue: &Queue, subscription: &Subscription) -> Option<Duration> {
+        let question = ReadSighting { queue: queue.name.to_string(), subscriber: subscription.reporter().name.clone() };
+        let answers = join_all(self.other_owners(queue).into_iter().map(|broker| self.ask(broker, question.clone()))).await;
+        answers.into_iter().filter_map(|sighting| sighting?.accepted_ago).chain(accepted_ago(subscription)).min()
     }
 
     fn other_owners(&self, queue: &Queue) -> BTreeSet<Arc<str>> {
@@ -78,14 +68,10 @@ impl Censuses {
     }
 }
 
-/// What this broker has seen.
-pub(super) async fn sighting(queue: &Queue, subscription: &Subscription) -> Result<Sighting, Refusal> {
-    // A worker that awaits a survey does not know yet whether messages wait for it.
-    let is_served = queue.has_all_workers(subscription) && !subscription.workers().iter().any(|worker| worker.awaits_survey());
-    let partitions = (0..queue.partitions()).filter(|partition| is_served && queue.owns(*partition)).count();
+/// Whether messages wait for the subscriber on this broker.
+pub(super) async fn has_waiting(queue: &Queue, subscription: &Subscription) -> Result<bool, Refusal> {
     let counted = timeout(ANSWER_TIMEOUT, lag(queue, subscription)).await;
-    let has_waiting = counted.map_err(|_| Refusal::busy("the store did not answer in time"))??.messages > 0;
-    Ok(Sighting { accepted_ago: accepted_ago(subscription), has_waiting, partitions })
+    Ok(counted.map_err(|_| Refusal::busy("the store did not answer in time"))??.messages > 0)
 }
 
 fn accepted_ago(subscription: &Subscription) -> Option<Duration> {

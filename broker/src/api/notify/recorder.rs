@@ -7,7 +7,7 @@ use futures_util::stream::{self, StreamExt};
 use hqueue_metadata::{Notifications, SubscriberRecord, paths};
 use tokio::time::Instant;
 
-use super::census::{Censuses, sighting};
+use super::census::{Censuses, has_waiting};
 use super::rounds::{CONCURRENT_VISITS, Visitor, find};
 use super::rule::{self, Action, Facts, StoredOutage};
 use crate::api::Context;
@@ -31,7 +31,7 @@ struct Case {
 }
 
 impl Visitor for Recorder {
-    /// After a visit that has failed or could not decide, the time before which nobody is asked again.
+    /// After a visit that has failed, the time before which nobody is asked again.
     type Memo = Option<Instant>;
 
     async fn visit(&self, key: &SubscriberKey, not_before: Self::Memo) -> Option<Self::Memo> {
@@ -42,24 +42,20 @@ impl Visitor for Recorder {
             Action::Wait => return Some(not_before),
             Action::Confirm | Action::Ask if not_before.is_some_and(|time| time > Instant::now()) => return Some(not_before),
             Action::Confirm => {
-                let own = sighting(&case.queue, &case.subscription).await;
-                own.map(|own| if own.has_waiting { Action::Confirm } else { Action::Dismiss })
+                let waits = has_waiting(&case.queue, &case.subscription).await;
+                waits.map(|waits| if waits { Action::Confirm } else { Action::Dismiss })
             }
-            Action::Ask => {
-                let census = self.censuses.take(&case.queue, &case.subscription, case.seen.stored.outage.is_some()).await;
-                census.map(|census| rule::after_census(case.facts, census))
-            }
+            Action::Ask => Ok(rule::after_census(case.facts, self.censuses.take(&case.queue, &case.subscription).await)),
             action => Ok(action),
         };
-        let is_done = match action {
-            Ok(Action::Wait) => Ok(false),
-            Ok(action) => self.carry_out(&case, action).await.map(|()| true),
+        let done = match action {
+            Ok(action) => self.carry_out(&case, action).await,
             Err(refusal) => Err(refusal),
         };
-        if let Err(refusal) = &is_done {
+        if let Err(refusal) = &done {
             tracing::debug!(queue = &*key.queue, subscriber = &*key.subscriber, "its outage is recorded later: {refusal}");
         }
-        Some((is_done != Ok(true)).then(|| Instant::now() + rule::first_step(case.facts.notify_after)))
+        Some(done.is_err().then(|| Instant::now() + rule::first_step(case.facts.notify_after)))
     }
 }
 
@@ -91,7 +87,9 @@ impl Recorder {
         match action {
             Action::Rest | Action::Wait | Action::Ask => Ok(()),
             Action::Confirm => {
-                trouble.confirm();
+                if let Some(streak) = streak {
+                    trouble.confirm(streak);
+                }
                 Ok(())
             }
             Action::Shorten(ago) => {

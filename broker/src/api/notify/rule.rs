@@ -1,4 +1,6 @@
 //! Decides when an outage begins, is announced and ends. It does no I/O and reads no clock.
+//!
+//! An outage is that a message was tried and none has been accepted since. What has become of that message does not matter.
 
 use std::time::Duration;
 
@@ -23,7 +25,7 @@ pub(super) struct Facts {
     pub(super) outage: Option<StoredOutage>,
     /// The time since the first failure that no accepted message has followed.
     pub(super) failing_for: Option<Duration>,
-    /// Messages were found to be waiting since that failure.
+    /// Since then, a call has failed or messages were found to be waiting.
     pub(super) is_confirmed: bool,
     pub(super) accepted_ago: Option<Duration>,
 }
@@ -36,15 +38,6 @@ pub(super) struct StoredOutage {
     pub(super) is_announced: bool,
 }
 
-/// What the owners of the queue's partitions have seen together.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Census {
-    pub(super) accepted_ago: Option<Duration>,
-    pub(super) has_waiting: bool,
-    /// Every partition is covered.
-    pub(super) is_complete: bool,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Nothing changes until a call fails, a message is accepted or the record changes.
@@ -53,11 +46,11 @@ pub(super) enum Action {
     Wait,
     /// The failures count if messages wait on this broker, and are dismissed otherwise.
     Confirm,
-    /// The decision needs a [`Census`].
+    /// The decision depends on when any broker last had a message accepted.
     Ask,
     /// A message was accepted during the stored outage.
     Recover,
-    /// The failures do not count, because no message waits for the endpoint.
+    /// The failures do not count, because delivery is suspended or there was nothing to send.
     Dismiss,
     /// The failures count only from the message that was accepted this long ago.
     Shorten(Duration),
@@ -89,25 +82,20 @@ pub(super) fn alone(facts: Facts) -> Action {
         // Marking an event as sent changes the record.
         _ if !facts.has_room => Action::Rest,
         (Some(outage), _) if outage.read_ago >= step || outage.age() >= facts.notify_after => Action::Ask,
-        (None, Some(failing_for)) if failing_for >= first_step(facts.notify_after) => Action::Ask,
+        (None, Some(failing_for)) if facts.is_confirmed && failing_for >= first_step(facts.notify_after) => Action::Ask,
         (None, Some(failing_for)) if failing_for >= CONFIRM_AFTER && !facts.is_confirmed => Action::Confirm,
         _ => Action::Wait,
     }
 }
 
 /// The decision after [`Action::Ask`]. The census must be taken after the facts, so that its times are not too short for them.
-pub(super) fn after_census(facts: Facts, census: Census) -> Action {
+pub(super) fn after_census(facts: Facts, accepted_ago: Option<Duration>) -> Action {
     let store = |lasted| Action::Store { lasted, is_due: lasted >= facts.notify_after };
     match (facts.outage, facts.failing_for) {
-        (Some(outage), _) if outage.includes(census.accepted_ago) => Action::Recover,
-        (Some(outage), _) if census.has_waiting => store(outage.age()),
-        // The waiting messages may be in a partition that is between owners.
-        (Some(_), _) if !census.is_complete => Action::Wait,
-        (None, Some(failing_for)) if census.has_waiting => match census.accepted_ago {
-            Some(ago) if ago < first_step(facts.notify_after) => Action::Shorten(ago),
-            ago => store(ago.map_or(failing_for, |ago| ago.min(failing_for))),
-        },
-        _ => Action::Dismiss,
+        (Some(outage), _) if outage.includes(accepted_ago) => Action::Recover,
+        (Some(outage), _) => store(outage.age()),
+        (None, Some(failing_for)) => accepted_ago.filter(|ago| *ago < failing_for).map_or(store(failing_for), Action::Shorten),
+        (None, None) => Action::Rest,
     }
 }
 
@@ -129,7 +117,6 @@ mod tests {
         is_confirmed: true,
         accepted_ago: None,
     };
-    const WAITING: Census = Census { accepted_ago: None, has_waiting: true, is_complete: true };
 
     const fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -143,10 +130,6 @@ mod tests {
         Facts { outage: Some(StoredOutage { lasted: secs(lasted), read_ago: secs(read_ago), is_announced }), ..IDLE }
     }
 
-    fn accepted(seconds: u64) -> Census {
-        Census { accepted_ago: Some(secs(seconds)), ..WAITING }
-    }
-
     #[test]
     fn nobody_is_asked_about_short_or_announced_outages() {
         assert_eq!([IDLE, failing(9), failing(10), stored(400, 9000, true)].map(alone), [Rest, Wait, Ask, Rest]);
@@ -154,22 +137,22 @@ mod tests {
 
     #[test]
     fn a_failure_that_lasts_is_soon_checked_for_waiting_messages() {
-        assert_eq!([0, 1].map(|seconds| alone(Facts { is_confirmed: false, ..failing(seconds) })), [Wait, Confirm]);
+        assert_eq!([0, 1, 500].map(|seconds| alone(Facts { is_confirmed: false, ..failing(seconds) })), [Wait, Confirm, Confirm]);
     }
 
     #[test]
     fn a_stored_outage_continues_without_further_failures() {
         assert_eq!([stored(10, 99, false), stored(10, 100, false), stored(310, 90, false)].map(alone), [Wait, Ask, Ask]);
-        assert_eq!(after_census(stored(10, 100, false), WAITING), Store { lasted: secs(110), is_due: false });
-        assert_eq!(after_census(stored(310, 90, false), WAITING), Store { lasted: secs(400), is_due: true });
+        assert_eq!(after_census(stored(10, 100, false), None), Store { lasted: secs(110), is_due: false });
+        assert_eq!(after_census(stored(310, 90, false), None), Store { lasted: secs(400), is_due: true });
     }
 
     #[test]
     fn a_message_that_any_broker_delivers_restarts_the_time() {
-        assert_eq!(after_census(failing(500), accepted(3)), Shorten(secs(3)));
-        assert_eq!(after_census(failing(500), accepted(50)), Store { lasted: secs(50), is_due: false });
-        assert_eq!(after_census(failing(20), accepted(50)), Store { lasted: secs(20), is_due: false });
-        assert_eq!(after_census(stored(310, 90, false), accepted(300)), Recover);
+        assert_eq!(after_census(failing(500), Some(secs(3))), Shorten(secs(3)));
+        assert_eq!(after_census(failing(500), Some(secs(50))), Shorten(secs(50)));
+        assert_eq!(after_census(failing(20), Some(secs(50))), Store { lasted: secs(20), is_due: false });
+        assert_eq!(after_census(stored(310, 90, false), Some(secs(300))), Recover);
     }
 
     #[test]
@@ -182,13 +165,6 @@ mod tests {
     fn a_pause_dismisses_only_what_is_not_announced() {
         let paused = |facts| alone(Facts { is_suspended: true, ..facts });
         assert_eq!([failing(500), stored(310, 90, false), stored(400, 1, true)].map(paused), [Dismiss, Dismiss, Rest]);
-    }
-
-    #[test]
-    fn an_outage_needs_waiting_messages_and_outlasts_a_failover() {
-        let empty = Census { has_waiting: false, ..WAITING };
-        assert_eq!([failing(500), stored(310, 90, false)].map(|facts| after_census(facts, empty)), [Dismiss, Dismiss]);
-        assert_eq!(after_census(stored(310, 90, false), Census { is_complete: false, ..empty }), Wait);
     }
 
     #[test]

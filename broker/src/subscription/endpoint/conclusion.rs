@@ -34,12 +34,10 @@ pub async fn conclude(
     if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
         context.reporter.trouble.on_accepted();
     }
-    if outcome.is_trouble()
-        && let Some(error) = outcome.error()
-    {
-        context.reporter.trouble.on_call_failed(error);
-    } else if matches!(outcome, Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Rejected(_)) {
-        context.reporter.trouble.on_answered();
+    if outcome.is_failure() {
+        context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"));
+    } else if matches!(outcome, Outcome::Deferred { .. }) {
+        context.reporter.trouble.on_deferred();
     }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
     if matches!(outcome, Outcome::Consumed(_)) {

@@ -45,12 +45,21 @@ pub struct Observed {
 pub struct Streak {
     pub since: Instant,
     pub failures: u64,
-    /// A call has failed during it, as opposed to there being no endpoint to call.
-    has_failed_call: bool,
-    /// Messages were found to be waiting during it.
+    /// When a call last failed during it, as opposed to there being no endpoint to call.
+    call_failed_at: Option<Instant>,
+    /// A message was at stake: a call has failed, or messages were found to be waiting.
     pub is_confirmed: bool,
     /// The latest error, without a response body.
     pub error: String,
+}
+
+impl Streak {
+    /// Forgets what happened up to `at`. Without a later call, it continues only if messages still wait.
+    fn restart(&mut self, at: Instant) {
+        self.since = self.since.max(at);
+        self.call_failed_at.take_if(|failed_at| *failed_at <= at);
+        self.is_confirmed = self.call_failed_at.is_some();
+    }
 }
 
 impl Trouble {
@@ -68,7 +77,7 @@ impl Trouble {
         // Another broker may have ended the outage, and the earlier failures must not begin a second one.
         let has_ended = seen.stored.outage.as_ref().is_some_and(|old| stored.outage.as_ref().is_none_or(|new| new.id != old.id));
         if has_ended && let Some(streak) = &mut seen.streak {
-            streak.since = now;
+            streak.restart(now);
         }
         if stored.outage.is_some() || seen.streak.is_some() {
             lists.troubled.add(key);
@@ -99,10 +108,10 @@ impl Trouble {
         self.extend_streak(error, false);
     }
 
-    /// The endpoint was busy, or has deferred or rejected a message. That shows only that it can be reached.
-    pub fn on_answered(&self) {
+    /// The endpoint has deferred a message. That shows only that it can be reached.
+    pub fn on_deferred(&self) {
         if let Some(state) = &mut *self.0.lock() {
-            state.seen.streak.take_if(|streak| !streak.has_failed_call);
+            state.seen.streak.take_if(|streak| streak.call_failed_at.is_none());
         }
     }
 
@@ -114,12 +123,15 @@ impl Trouble {
         let streak = state.seen.streak.get_or_insert_with(|| Streak {
             since: Instant::now(),
             failures: 0,
-            has_failed_call: false,
+            call_failed_at: None,
             is_confirmed: false,
             error: String::new(),
         });
         streak.failures += 1;
-        streak.has_failed_call |= is_call;
+        if is_call {
+            streak.call_failed_at = Some(Instant::now());
+            streak.is_confirmed = true;
+        }
         streak.error = sanitized(without_excerpt(error), MAX_ERROR_BYTES);
     }
 
@@ -135,13 +147,14 @@ impl Trouble {
     /// Another broker had a message accepted at this time.
     pub fn on_accepted_elsewhere(&self, at: Instant) {
         if let Some(streak) = self.0.lock().as_mut().and_then(|state| state.seen.streak.as_mut()) {
-            streak.since = streak.since.max(at);
+            streak.restart(at);
         }
     }
 
-    pub fn confirm(&self) {
+    /// Does nothing if a message has been accepted since the streak was seen.
+    pub fn confirm(&self, seen: &Streak) {
         if let Some(streak) = self.0.lock().as_mut().and_then(|state| state.seen.streak.as_mut()) {
-            streak.is_confirmed = true;
+            streak.is_confirmed |= streak.since == seen.since;
         }
     }
 
