@@ -75,6 +75,17 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
     /// The names of the children, sorted; `None`: there is no such node.
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, CoordinationError>>;
 
+    /// The sorted names of the children that start with `prefix`, which must itself be a valid name. A missing node has none. The default
+    /// lists all children.
+    fn children_with_prefix<'a>(
+        &'a self,
+        path: &'a str,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, CoordinationError>> {
+        let all = self.children(path);
+        Box::pin(async move { Ok(all.await?.into_iter().flatten().filter(|name| name.starts_with(prefix)).collect()) })
+    }
+
     /// Snapshots of a node, from now on, while the receiver is held; there need be no node yet. Dropping the receiver ends the watch.
     /// A path that is not valid is watched as one that is never there. Not for `/`: below a root of its own ZooKeeper loses it.
     fn watch_node(&self, path: &str) -> watch::Receiver<Observed<Option<Node>>>;

@@ -78,6 +78,11 @@ pub fn subscriber_secrets(queue: &str, subscriber: &str, id: uuid::Uuid) -> Stri
     format!("{QUEUES}/{queue}/secrets/{subscriber}@{id}")
 }
 
+/// How the subscriber's children of [`secrets`] start.
+pub fn secrets_prefix(subscriber: &str) -> String {
+    format!("{subscriber}@")
+}
+
 /// The id of this child of [`secrets`], if it belongs to the subscriber.
 pub fn secrets_id(child: &str, subscriber: &str) -> Option<uuid::Uuid> {
     child.strip_prefix(subscriber)?.strip_prefix('@')?.parse().ok()

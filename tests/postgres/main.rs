@@ -11,6 +11,7 @@ mod fencing;
 mod history;
 mod holdups;
 mod identity;
+mod listings;
 mod manual;
 mod migrate;
 mod operating;

@@ -74,6 +74,10 @@ pub async fn children_are_names_in_order<H: Harness>() {
     let names = ["10", "2", "B", "a", "a b", "a-b", "b"].map(str::to_owned).to_vec();
     assert_eq!(c.children("/p").await.unwrap(), Some(names));
     assert_eq!(c.children("/").await.unwrap(), Some(vec!["p".to_owned(), "p-sibling".to_owned()]));
+    assert_eq!(c.children_with_prefix("/p", "a").await.unwrap(), ["a", "a b", "a-b"]);
+    assert_eq!(c.children_with_prefix("/", "p").await.unwrap(), ["p", "p-sibling"]);
+    assert_eq!(c.children_with_prefix("/p", "%").await, Ok(Vec::new()));
+    assert_eq!(c.children_with_prefix("/missing", "a").await, Ok(Vec::new()));
 }
 
 pub async fn a_node_with_children_is_not_deleted<H: Harness>() {

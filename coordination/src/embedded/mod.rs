@@ -203,6 +203,17 @@ impl Coordinator for EmbeddedCoordinator {
         })
     }
 
+    fn children_with_prefix<'a>(
+        &'a self,
+        path: &'a str,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, CoordinationError>> {
+        Box::pin(async move {
+            self.check(path)?;
+            Ok(self.inner.tree().children_with_prefix(path, prefix))
+        })
+    }
+
     fn watch_node(&self, path: &str) -> watch::Receiver<Observed<Option<Node>>> {
         self.session.watches.watch_node(path, &self.inner.tree)
     }

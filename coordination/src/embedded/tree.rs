@@ -48,6 +48,12 @@ impl Tree {
         Some(entry.children.iter().map(|name| name.clone().into_string()).collect())
     }
 
+    pub(super) fn children_with_prefix(&self, path: &str, prefix: &str) -> Vec<String> {
+        let Some(entry) = self.nodes.get(path) else { return Vec::new() };
+        let from_prefix = entry.children.range(Box::<str>::from(prefix)..);
+        from_prefix.take_while(|name| name.starts_with(prefix)).map(|name| name.clone().into_string()).collect()
+    }
+
     pub(super) fn brief(&self, path: &str) -> Option<Brief> {
         let Entry { version, owner, children, next_number, .. } = self.nodes.get(path)?;
         Some(Brief { version: *version, owner: *owner, children: children.len(), next_number: *next_number })

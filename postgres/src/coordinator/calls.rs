@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use futures_util::future::join3;
+use futures_util::future::{join, join3};
 use hqueue_coordination::{CoordinationError, Node};
 use tokio::sync::{mpsc, oneshot};
 
@@ -24,6 +24,7 @@ pub(super) enum Call {
     Write(Write, Reply<Written>),
     Get(String, Reply<Option<Node>>),
     Children(String, Reply<Option<Vec<String>>>),
+    Completions(String, Reply<Option<Vec<String>>>),
 }
 
 #[derive(Debug)]
@@ -50,30 +51,49 @@ impl Calls<'_> {
     /// Sends the writes, and behind them the reads for calls and for stale watches. Results are published in the same order.
     async fn round_trip(&self, calls: Vec<Call>) -> Result<(), Error> {
         let (mut writes, mut gets, mut lists) = <((Vec<_>, Vec<_>), (Vec<_>, Vec<_>), (Vec<_>, Vec<_>))>::default();
+        let mut prefixes = <(Vec<_>, Vec<_>)>::default();
         for call in calls {
             match call {
                 Call::Write(write, reply) => writes.extend([(write, reply)]),
                 Call::Get(path, reply) => gets.extend([(path, reply)]),
                 Call::Children(path, reply) => lists.extend([(path, reply)]),
+                Call::Completions(path, reply) => prefixes.extend([(path, reply)]),
             }
         }
-        let Watches { nodes, children } = self.watches;
+        let Watches { nodes, children, .. } = self.watches;
+        let stale_entries = self.watches.take_stale_entries();
         let (stale_nodes, stale_lists) = (nodes.take_stale(GROUP), children.take_stale(GROUP));
         gets.0.extend_from_slice(&stale_nodes);
+        gets.0.extend_from_slice(&stale_entries);
         lists.0.extend_from_slice(&stale_lists);
-        let (read_nodes, read_lists) = (|| tree::nodes(self.connection, &gets.0), || tree::children(self.connection, &lists.0));
-        let (mut outcomes, mut found, mut listed) = join3(self.commit(&writes.0), read_nodes(), read_lists()).await;
+        let connection = self.connection;
+        let read = || {
+            join3(
+                tree::nodes(connection, &gets.0),
+                tree::children(connection, &lists.0),
+                tree::completions(connection, &prefixes.0),
+            )
+        };
+        let (mut outcomes, mut results) = join(self.commit(&writes.0), read()).await;
         // One large write must not fail the small ones that would free the disk.
         if outcomes.len() > 1 && matches!(outcomes.first(), Some(Err(CoordinationError::NoSpace(_)))) {
             outcomes.clear();
             for write in writes.0.chunks(1) {
                 outcomes.extend(self.commit(write).await);
             }
-            (found, listed) = (read_nodes().await, read_lists().await);
+            results = read().await;
         }
+        let (found, listed, completed) = results;
         self.reply_to_writes(writes.0, writes.1, outcomes);
         reply_to_reads(&found, &gets.0, gets.1);
         reply_to_reads(&listed, &lists.0, lists.1);
+        reply_to_reads(&completed, &prefixes.0, prefixes.1);
+        for path in &stale_entries {
+            match &found {
+                Ok(found) => children.publish_entry(path, found.contains_key(path)),
+                Err(_) => children.invalidate_parent(path),
+            }
+        }
         refresh(nodes, &stale_nodes, found)?;
         refresh(children, &stale_lists, listed)
     }

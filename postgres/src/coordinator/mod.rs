@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use hqueue_coordination::{
     BoxFuture, CoordinationError, Coordinator, Created, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, ROOT, SessionState,
-    check_path, with_number,
+    check_path, child_of, with_number,
 };
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -133,6 +133,14 @@ impl Coordinator for PostgresCoordinator {
 
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, CoordinationError>> {
         Box::pin(self.call(path, Call::Children))
+    }
+
+    fn children_with_prefix<'a>(
+        &'a self,
+        path: &'a str,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, CoordinationError>> {
+        Box::pin(async move { Ok(self.call(&child_of(path, prefix), Call::Completions).await?.unwrap_or_default()) })
     }
 
     fn watch_node(&self, path: &str) -> watch::Receiver<Observed<Option<Node>>> {

@@ -13,6 +13,12 @@ const NODES: &str = "SELECT path, payload, version, session FROM nodes WHERE pat
 const CHILDREN: &str = "
     SELECT path, ARRAY(SELECT child.path FROM nodes child WHERE child.parent = nodes.path ORDER BY 1)
     FROM nodes WHERE path = ANY($1)";
+/// Paths are printable ASCII, so this is a range of the primary key. A condition on `parent` could make the plan read all siblings.
+const COMPLETIONS: &str = "
+    SELECT prefix, ARRAY(
+        SELECT path FROM nodes
+        WHERE path >= prefix AND path < prefix || chr(127) AND strpos(substr(path, length(prefix) + 1), '/') = 0 ORDER BY 1)
+    FROM unnest($1::text[]) prefix";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -39,7 +45,13 @@ pub(super) struct Written {
 
 /// After this, the server runs concurrent calls in the order in which they were first polled.
 pub(super) async fn prepare(connection: &Connection) -> Result<(), Error> {
-    tokio::try_join!(connection.prepare(WRITE), connection.prepare(NODES), connection.prepare(CHILDREN)).map(drop)
+    tokio::try_join!(
+        connection.prepare(WRITE),
+        connection.prepare(NODES),
+        connection.prepare(CHILDREN),
+        connection.prepare(COMPLETIONS)
+    )
+    .map(drop)
 }
 
 /// Commits the writes together. One that is rejected does not affect the others.
@@ -67,8 +79,16 @@ pub(super) async fn nodes(connection: &Connection, paths: &[String]) -> Result<H
 
 /// The sorted names of the children of each node that exists among `paths`.
 pub(super) async fn children(connection: &Connection, paths: &[String]) -> Result<HashMap<String, Vec<String>>, Error> {
-    read(connection, CHILDREN, paths, |row| row.get::<_, Vec<&str>>(1).into_iter().map(|path| name_of(path).to_owned()).collect())
-        .await
+    read(connection, CHILDREN, paths, names).await
+}
+
+/// For each of `paths`, the sorted names that have its parent and start with its last name.
+pub(super) async fn completions(connection: &Connection, paths: &[String]) -> Result<HashMap<String, Vec<String>>, Error> {
+    read(connection, COMPLETIONS, paths, names).await
+}
+
+fn names(row: &Row) -> Vec<String> {
+    row.get::<_, Vec<&str>>(1).into_iter().map(|path| name_of(path).to_owned()).collect()
 }
 
 async fn read<T>(connection: &Connection, sql: &str, paths: &[String], of: fn(&Row) -> T) -> Result<HashMap<String, T>, Error> {

@@ -1,11 +1,18 @@
 //! The watched paths, and which of them have to be read again.
+//!
+//! When a child is created or deleted, a short listing is read again. Of a long one only that *entry* is, so the cost of adding a
+//! subscriber does not grow with their number.
 
 use std::collections::{HashMap, HashSet};
 
-use hqueue_coordination::{Node, Observed, check_path, parent_of};
+use hqueue_coordination::{Node, Observed, check_path, name_of, parent_of};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::calls::GROUP;
+
+/// A shorter listing costs little more to read than one entry.
+const LONG_LISTING: usize = 64;
 /// Below this many paths, those without receivers are not looked for.
 const MIN_SWEEP: usize = 64;
 
@@ -13,6 +20,8 @@ const MIN_SWEEP: usize = 64;
 pub(super) struct Watches {
     pub(super) nodes: Paths<Node>,
     pub(super) children: Paths<Vec<String>>,
+    /// The paths that were created or deleted in long listings, oldest first. Beyond [`GROUP`], their listings are read instead.
+    stale_entries: Mutex<Vec<String>>,
 }
 
 impl Watches {
@@ -21,11 +30,28 @@ impl Watches {
         match payload.split_once(' ') {
             Some(("*", path)) => {
                 self.nodes.invalidate(path);
-                parent_of(path).into_iter().chain([path]).for_each(|path| self.children.invalidate(path));
+                self.children.invalidate(path);
+                self.invalidate_entry(path);
             }
             Some((writer, path)) if writer.parse() != Ok(own_session) => self.nodes.invalidate(path),
             _ => {}
         }
+    }
+
+    fn invalidate_entry(&self, path: &str) {
+        let is_long = parent_of(path).is_some_and(|parent| self.children.is_long(parent));
+        let mut entries = self.stale_entries.lock();
+        if is_long && entries.len() < GROUP {
+            entries.push(path.to_owned());
+            self.children.any_stale.notify_one();
+        } else {
+            self.children.invalidate_parent(path);
+        }
+    }
+
+    /// The caller must read and publish them, before any listing that it reads later.
+    pub(super) fn take_stale_entries(&self) -> Vec<String> {
+        std::mem::take(&mut *self.stale_entries.lock())
     }
 
     pub(super) fn invalidate_all(&self) {
@@ -114,6 +140,38 @@ impl<T: PartialEq> Paths<T> {
         state.sweep();
         state.stale = state.senders.keys().filter(|path| check_path(path).is_ok()).cloned().collect();
         self.any_stale.notify_one();
+    }
+}
+
+impl Paths<Vec<String>> {
+    /// Adds a node to the listing of its parent, or removes it.
+    pub(super) fn publish_entry(&self, path: &str, exists: bool) {
+        let state = self.state.lock();
+        // A stale listing may lack earlier changes.
+        let parent = parent_of(path).filter(|parent| !state.stale.contains(*parent));
+        let Some(sender) = parent.and_then(|parent| state.senders.get(parent)) else { return };
+        let name = name_of(path);
+        sender.send_if_modified(|snapshot| {
+            let Observed::Seen(Some(names)) = snapshot else { return false };
+            match names.binary_search_by(|listed| listed.as_str().cmp(name)) {
+                Ok(index) if !exists => drop(names.remove(index)),
+                Err(index) if exists => names.insert(index, name.to_owned()),
+                _ => return false,
+            }
+            true
+        });
+    }
+
+    pub(super) fn invalidate_parent(&self, path: &str) {
+        if let Some(parent) = parent_of(path) {
+            self.invalidate(parent);
+        }
+    }
+
+    fn is_long(&self, path: &str) -> bool {
+        let state = self.state.lock();
+        let sender = state.senders.get(path).filter(|sender| !sender.is_closed());
+        sender.is_some_and(|sender| matches!(&*sender.borrow(), Observed::Seen(Some(names)) if names.len() >= LONG_LISTING))
     }
 }
 

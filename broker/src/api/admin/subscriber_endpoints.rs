@@ -101,7 +101,11 @@ impl SubscriberEndpoints {
     /// Deletes the secrets that the stored record does not name. After a failure, the next command does it.
     pub async fn prune(&self, queue: &str, name: &str) {
         let pruned = async {
-            let Some(children) = self.metadata.coordinator().children(&paths::secrets(queue)).await? else { return Ok(()) };
+            let prefix = paths::secrets_prefix(name);
+            let children = self.metadata.coordinator().children_with_prefix(&paths::secrets(queue), &prefix).await?;
+            if children.is_empty() {
+                return Ok(());
+            }
             let current = self.metadata.subscription(queue, name).await?.and_then(|record| record.secrets);
             for child in children {
                 if let Some(id) = paths::secrets_id(&child, name).filter(|id| Some(*id) != current) {

@@ -93,7 +93,7 @@ impl SubscriptionAdmin {
             SubscriberRecord::from_operator(record)
         };
         let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
-        // Pruning lists the secrets of all subscribers. Any that an interrupted command has left go with the next change.
+        // On ZooKeeper, pruning lists the secrets of all subscribers. Any that an interrupted command has left go with the next change.
         if record.secrets.is_some() && added.is_err() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
