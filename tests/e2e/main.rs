@@ -51,6 +51,7 @@ mod interrupt;
 mod isolation;
 mod jobs;
 mod key_ordering;
+mod lookups;
 mod many_endpoints;
 mod many_queues;
 mod memory_limit;

@@ -12,6 +12,7 @@ mod fencing;
 mod history;
 mod holdups;
 mod identity;
+mod listings;
 mod manual;
 mod migrate;
 mod operating;
