@@ -158,7 +158,6 @@ pub struct Overview {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outbox: Vec<OutboxBacklog>,
     /// The worst first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<StatusProblem>,
     /// At least this many more were left out.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -17,7 +17,8 @@ pub(crate) fn has_fields(object: &Value, wanted: &[&str]) {
     assert_eq!(fields(object), wanted.iter().copied().collect(), "{object}");
 }
 
-const SUBSCRIPTION: [&str; 17] = [
+const SUBSCRIPTION: [&str; 18] = [
+    "problems",
     "workload",
     "connections",
     "name",
@@ -149,7 +150,7 @@ fn the_shapes_of_the_json_objects() {
     broker.run(&["put", "q", "--topic", "t", "--partition", "1", "a", "b"]).text();
     wait("the failure is seen", PATIENCE, || broker.subscription("q", "s").attempts() > 0);
     let status = broker.run(&["status", "q", "--format", "json"]).json();
-    has_fields(&status, &["name", "state", "partitions", "subscriptions"]);
+    has_fields(&status, &["name", "state", "partitions", "subscriptions", "problems"]);
     assert_eq!((&status["name"], &status["state"]), (&json!("q"), &json!("enabled")));
     let partitions = status["partitions"].as_array().unwrap();
     assert_eq!(partitions.len(), 2);
@@ -174,7 +175,7 @@ fn the_shapes_of_the_json_objects() {
     has_fields(&subscribers["subscribers"][0], &SUBSCRIPTION);
 
     let cluster = broker.run(&["status", "--format", "json"]).json();
-    has_fields(&cluster, &["brokers", "queues"]);
+    has_fields(&cluster, &["brokers", "queues", "problems"]);
     has_fields(&cluster["brokers"][0], &["name", "address", "state", "version"]);
     assert_eq!(cluster["brokers"][0]["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(cluster["brokers"][0]["address"], json!(address));

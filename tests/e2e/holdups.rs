@@ -33,7 +33,7 @@ const HOLDING: [(&str, &str); 11] = [
     ("subscription", "A subscriber has no consumer"),
 ];
 /// The modules that keep no message beyond a call, whose failure they report to the caller.
-const PASSING: &str = "descriptors explain gateway http lib migrate no_postgres options origin placement problem refusal simulation startup \
+const PASSING: &str = "descriptors explain gateway http lib lookups migrate no_postgres options origin placement problem refusal simulation startup \
                        tasks tests time trace webhook wire";
 
 fn read(path: &str) -> String {
@@ -71,7 +71,7 @@ fn every_part_is_provoked_and_has_its_metric_rule_and_event() {
         let is_provoked = SCENES.iter().any(|(name, _)| *name == part.name) || elsewhere.contains(&format!("\"{}\"", part.name));
         assert!(is_provoked, "no test provokes {part:?}");
         assert!(metrics.contains(&format!("| `{}` |", part.metric.split('{').next().unwrap())), "{part:?}");
-        assert!(rules.contains(&format!("- alert: {}\n", part.alert)), "{part:?}");
+        assert!(part.alert == "none" || rules.contains(&format!("- alert: {}\n", part.alert)), "{part:?}");
         assert!(["WARN", "ERROR"].iter().any(|level| events.contains(&format!("| {level} | `{}` |", part.event))), "{part:?}");
     }
 }

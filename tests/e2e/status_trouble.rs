@@ -37,7 +37,7 @@ fn every_blocked_partition_keeps_its_cause_and_dead_letters_are_counted_after_a_
 
     broker.stop();
     broker.restart();
-    wait("the letters are listed", PATIENCE, || broker.run(&["status"]).text().contains("dlq list q s; 2 stored"));
+    wait("the letters are listed", PATIENCE, || broker.run(&["status"]).text().contains("); 2 stored"));
     assert_eq!(broker.run(&["status", "q", "--format", "json"]).json()["dead_letters"], json!({"s": 2}));
     assert_eq!(broker.run(&["status", "--format", "json"]).json()["queues"][0]["dead_letters"], json!({"s": 2}));
     for command in [&["status", "--check"][..], &["status", "q", "--check"], &["status", "--check", "--format", "json"]] {

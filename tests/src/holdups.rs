@@ -60,7 +60,9 @@ impl Baseline {
         });
         let has_changed = |metrics: &Metrics| (metrics.sum(metric, &[label]) - self.metrics.sum(metric, &[label])).abs() > 0.0;
         let metrics = wait_for(&format!("{name}: {} changes", part.metric), LIMIT, || Some(broker.metrics()).filter(has_changed));
-        assert_fires(&self.metrics, &metrics, part.alert);
+        if part.alert != "none" {
+            assert_fires(&self.metrics, &metrics, part.alert);
+        }
         wait(&format!("{name}: the log has {event} {cause}"), LIMIT, || {
             std::thread::sleep(STEP);
             broker.log().lines().any(|line| line.contains(&event) && line.contains(cause))

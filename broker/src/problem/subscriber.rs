@@ -59,6 +59,7 @@ fn of_state(status: &TSubscriptionStatus, is_disabled: bool, known: &[TProblem])
             let detail = Some("; use resume to retry".to_owned());
             TProblem { detail, ..holds(Kind::Blocked, &format!("blocked by a message{after}")) }
         }
+        "failing" if attempts == 0 => holds(Kind::Failing, "failing on every message"),
         "failing" => holds(Kind::Failing, &format!("failing on every message, attempt {attempts}")),
         "broken" => {
             Kind::Broken.problem("broken: its registration, checkpoint or record of waiting messages is missing or invalid")

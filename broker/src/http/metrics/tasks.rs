@@ -1,10 +1,9 @@
 //! Metrics of the subscribers that run tasks. The memory for figures by task bounds the number of series.
 
-use hqueue_protocol::text::escaped;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::registry::Registry;
 
-use super::series::{Count, Level, SubscriptionLabels};
+use super::series::{Count, Level, SubscriptionLabels, label};
 use crate::subscription::Subscription;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -42,7 +41,7 @@ impl TaskMetrics {
             return;
         }
         for row in reporter.tasks.rows() {
-            let topic = label_value(row.name().unwrap_or_default());
+            let topic = label(row.name().unwrap_or_default());
             let labels = TaskLabels { queue: reporter.queue.clone(), subscriber: reporter.name.clone(), topic };
             self.finished.get_or_create(&labels).inc_by(row.counts.finished);
             self.failed.get_or_create(&labels).inc_by(row.counts.failed);
@@ -61,9 +60,4 @@ impl TaskMetrics {
         self.slots.get_or_create(&labels).set(all);
         self.used_slots.get_or_create(&labels).set(used);
     }
-}
-
-/// The topic as JSON shows it, which has no line break. The encoder writes label values as they are, so they are quoted here.
-fn label_value(topic: &[u8]) -> String {
-    escaped(topic).replace('\\', "\\\\").replace('"', "\\\"")
 }

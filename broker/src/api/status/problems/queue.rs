@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_json::rfc3339;
 use hqueue_protocol::generated::TProblem;
+use hqueue_protocol::text::escaped;
 
 use super::{full_queue, no_subscriber};
 use crate::api::context::Context;
@@ -69,9 +70,18 @@ pub fn of_letters(context: &Context, queue: &Queue, subscriber: Option<&str>) ->
             let expiry = oldest.timestamp.saturating_add(queue.record().0.ttl_seconds.saturating_mul(1000));
             details += &format!("; the oldest since {} (expires {})", rfc3339(oldest.timestamp), rfc3339(expiry));
         }
-        all.push(rules::of_letters(queue.name.as_str(), &letters.subscriber, to_i64(letters.stored), &details));
+        let mut problem = rules::of_letters(queue.name.as_str(), &letters.subscriber, to_i64(letters.stored), &details);
+        if let Some((count, topic)) = task_with_most_letters(queue, &letters.subscriber) {
+            problem.detail = Some(format!(", {count} of them from task {}", escaped(&topic)));
+        }
+        all.push(problem);
     }
     all
+}
+
+fn task_with_most_letters(queue: &Queue, subscriber: &str) -> Option<(u64, Vec<u8>)> {
+    let counts = queue.subscription(subscriber).ok()?.letters_by_task();
+    counts.into_values().filter_map(|count| Some((count.letters, count.topic?.name.to_vec()))).max()
 }
 
 fn of_delayed(queue: &Queue, broker: &str) -> Option<TProblem> {
