@@ -474,6 +474,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/dead-letter-count": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Count the dead letters that a redrive with this filter would take */
+        get: operations["count_dead_letters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/dead-letters": {
         parameters: {
             query?: never;
@@ -519,6 +536,23 @@ export interface paths {
         put?: never;
         /** Deliver dead letters again, and remove those that the subscriber accepts */
         post: operations["redrive"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/interrupt": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Dead-letter one unfinished message or all of a key, and cancel their handlers */
+        post: operations["interrupt"];
         delete?: never;
         options?: never;
         head?: never;
@@ -644,6 +678,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/resume-message": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End the wait of one message, but not a pause */
+        post: operations["resume_message"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/subscribers/{subscriber}/seek": {
         parameters: {
             query?: never;
@@ -690,6 +741,23 @@ export interface paths {
         put?: never;
         /** Dead-letter all unfinished messages of a key */
         post: operations["skip_key"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/subscribers/{subscriber}/task-history": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Show the last hour's rates of each task */
+        get: operations["task_history"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -955,10 +1023,17 @@ export interface components {
         };
         ClusterStatus: {
             brokers: components["schemas"]["Broker"][];
+            /**
+             * Format: int64
+             * @description At least this many more were left out.
+             */
+            omitted_problems?: number | null;
             /** @description The queues that have waiting or failed rows in an outbox. */
             outbox?: components["schemas"]["OutboxBacklog"][];
             /** @description Present if the caller lacks the grant `monitor:*`, so that only some queues and their warnings are included. */
             partial?: boolean | null;
+            /** @description The worst first. */
+            problems?: components["schemas"]["StatusProblem"][];
             queues: components["schemas"]["QueueSummary"][];
             /** @description Why this status may be incomplete or stale. */
             trouble?: string | null;
@@ -980,6 +1055,12 @@ export interface components {
             since: string;
             /** @description The stack trace of the last failure, if the consumer sent one. */
             trace?: string | null;
+        };
+        DeadLetterCount: {
+            /** Format: int64 */
+            count: number;
+            /** @description False if the search took too long, so that there may be more. */
+            exact: boolean;
         };
         /** @description A dead letter has to match every field that is given. */
         DeadLetterFilter: {
@@ -1137,6 +1218,31 @@ export interface components {
             /** @description Brokers that did not answer. */
             warnings: string[];
         };
+        /** @description Either `partition` and `id`, or `key`. */
+        Interrupt: {
+            id?: string | null;
+            /** @description An empty key selects the messages that have none. */
+            key?: string | null;
+            /** Format: int32 */
+            partition?: number | null;
+        };
+        Interrupted: {
+            /**
+             * Format: int64
+             * @description The messages that become dead letters. It is 0 if they finished first.
+             */
+            messages: number;
+            /**
+             * Format: int64
+             * @description How many of them are not stored as dead letters yet.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description How many of them were running.
+             */
+            running: number;
+        };
         InvalidSetting: {
             reason: string;
             /** @description The position in `schedules`, from 0. */
@@ -1147,6 +1253,8 @@ export interface components {
         };
         /** @description A message that a subscriber is working on, or that waits for its next attempt. */
         Job: {
+            /** @description The first 256 bytes of its value, for display. It needs the `consume` grant, like the key. */
+            arguments?: string | null;
             /**
              * Format: int32
              * @description The attempt that is running or comes next.
@@ -1416,10 +1524,17 @@ export interface components {
         };
         Overview: {
             brokers: components["schemas"]["Broker"][];
+            /**
+             * Format: int64
+             * @description At least this many more were left out.
+             */
+            omitted_problems?: number | null;
             /** @description The queues that have waiting or failed rows in an outbox. */
             outbox?: components["schemas"]["OutboxBacklog"][];
             /** @description Present if the caller lacks the grant `monitor:*`, so that only some queues and their warnings are included. */
             partial?: boolean | null;
+            /** @description The worst first. */
+            problems: components["schemas"]["StatusProblem"][];
             /** @description A dead-letter queue is listed only if it is offline or has subscribers. */
             queues: components["schemas"]["QueueOverview"][];
             /**
@@ -1599,7 +1714,14 @@ export interface components {
             /** Format: int64 */
             delayed_messages?: number | null;
             name: string;
+            /**
+             * Format: int64
+             * @description At least this many more were left out.
+             */
+            omitted_problems?: number | null;
             partitions: components["schemas"]["Partition"][];
+            /** @description The worst first. */
+            problems?: components["schemas"]["StatusProblem"][];
             /**
              * Format: int64
              * @description How many of the delayed messages are schedules.
@@ -1659,10 +1781,22 @@ export interface components {
             /** @description An empty key selects the messages that have none. */
             key: string;
         };
+        ResumeMessage: {
+            id: string;
+            /** Format: int32 */
+            partition: number;
+        };
         ResumedKey: {
             /**
              * Format: int64
              * @description The number of partitions in which the key was waiting.
+             */
+            waits: number;
+        };
+        ResumedMessage: {
+            /**
+             * Format: int64
+             * @description 1, or 0 if the message had no wait of its own.
              */
             waits: number;
         };
@@ -1771,6 +1905,37 @@ export interface components {
             /** @description How to get them back, if there may be any. */
             warning?: string | null;
         };
+        /** @description Something that an operator should know. */
+        StatusProblem: {
+            /**
+             * Format: int64
+             * @description The number of messages that wait because of it.
+             */
+            backlog?: number | null;
+            /** @description The subject. Without a queue, it is a broker or the cluster. */
+            broker?: string | null;
+            endpoint?: string | null;
+            error?: string | null;
+            error_time?: string | null;
+            /** @description Without a `consume` grant, each is `(hidden)`. */
+            keys?: string[] | null;
+            /** @description New kinds may be added. */
+            kind: string;
+            /** @description A message in that partition which shows the problem. */
+            message_id?: string | null;
+            /** Format: int32 */
+            partition?: number | null;
+            queue?: string | null;
+            /** @description The start of a webhook's response. It needs a `consume` grant. */
+            response_body?: string | null;
+            /** @description `critical`, `warning` or `notice`. A notice does not fail `status --check`. */
+            severity: string;
+            subscriber?: string | null;
+            /** @description A sentence, which does not name the subscriber. */
+            text: string;
+            /** @description Backslashes and unprintable bytes are escaped, also in the keys. */
+            topic?: string | null;
+        };
         /** @description Absent fields and options keep their values. A list replaces the old one. */
         SubscriberChanges: {
             addresses?: string[];
@@ -1864,8 +2029,12 @@ export interface components {
             name: string;
             /** @description Topics whose messages are not pushed, escaped like `topics`. */
             paused_topics?: string[];
+            /** @description The worst first. */
+            problems?: components["schemas"]["StatusProblem"][];
             /** @description `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused`, `held` or `broken` */
             state: string;
+            /** @description The worst first. Only a subscriber that runs tasks has them. */
+            tasks?: components["schemas"]["TaskStatus"][];
             topic_prefixes?: string[];
             /** @description Empty means all, unless there are `topic_prefixes`. Backslashes and unprintable bytes are escaped. */
             topics: string[];
@@ -1880,6 +2049,81 @@ export interface components {
              */
             total_skipped?: number | null;
             warnings?: string[];
+            workers?: components["schemas"]["WorkerStatus"][];
+            workload?: null | components["schemas"]["Workload"];
+        };
+        TaskHistory: {
+            /** Format: int64 */
+            interval_ms: number;
+            /** @description Up to 100 tasks, those that failed most often first. Tasks that were idle for the whole hour are absent. */
+            tasks: components["schemas"]["TaskSeries"][];
+            /** @description Brokers that did not answer. */
+            warnings: string[];
+        };
+        TaskSample: {
+            /**
+             * Format: float
+             * @description Attempts per second.
+             */
+            failed: number;
+            /**
+             * Format: float
+             * @description Jobs per second.
+             */
+            finished: number;
+            /**
+             * Format: int64
+             * @description The end of the interval.
+             */
+            time_ms: number;
+        };
+        TaskSeries: {
+            /** @description Oldest first. Intervals whose figures are unknown are absent. */
+            samples: components["schemas"]["TaskSample"][];
+            /** @description As in the subscriber's `tasks`. */
+            topic?: string | null;
+        };
+        /** @description The figures of one task. The counters start at zero when a broker starts. */
+        TaskStatus: {
+            /**
+             * Format: int64
+             * @description Jobs that became dead letters.
+             */
+            dead: number;
+            /**
+             * Format: int64
+             * @description The dead letters that are stored now.
+             */
+            dead_letters: number;
+            /**
+             * Format: int64
+             * @description Attempts that failed or timed out.
+             */
+            failed: number;
+            /** Format: int64 */
+            finished: number;
+            last_error?: string | null;
+            last_error_id?: string | null;
+            /** Format: int32 */
+            last_error_partition?: number | null;
+            last_error_time?: string | null;
+            /**
+             * Format: int64
+             * @description In the last five minutes.
+             */
+            recent_failed: number;
+            /**
+             * Format: int64
+             * @description In the last five minutes.
+             */
+            recent_finished: number;
+            /**
+             * Format: double
+             * @description The time that all attempts ran.
+             */
+            run_seconds: number;
+            /** @description Backslashes and unprintable bytes are escaped. Absent for the sum of the tasks that have no entry of their own. */
+            topic?: string | null;
         };
         TopicList: {
             /** @description At least one. */
@@ -1889,6 +2133,47 @@ export interface components {
             brokers: components["schemas"]["BrokerUsage"][];
             /** @description Brokers that did not answer. */
             warnings: string[];
+        };
+        WorkerStatus: {
+            /**
+             * Format: double
+             * @description How long it has had no free slot and finished nothing. Absent while it has a free slot.
+             */
+            full_seconds?: number | null;
+            /** @description As in `endpoints`. */
+            name: string;
+            /**
+             * Format: int32
+             * @description The slots that are in use.
+             */
+            running: number;
+            /** Format: int32 */
+            slots: number;
+            /** @description Absent if it takes every topic. */
+            tasks?: string[] | null;
+        };
+        /** @description A subscriber's unfinished messages. The three counts add up to its lag. */
+        Workload: {
+            /**
+             * Format: int64
+             * @description They are due, and wait only for a consumer or for their turn.
+             */
+            ready: number;
+            /**
+             * Format: double
+             * @description How long the oldest ready message has been due.
+             */
+            ready_seconds: number;
+            /**
+             * Format: int64
+             * @description They are in calls.
+             */
+            running: number;
+            /**
+             * Format: int64
+             * @description They wait for a time or an operator, or are ordered after a message that does.
+             */
+            waiting: number;
         };
     };
     responses: never;
@@ -1911,6 +2196,7 @@ export type Checkpoint = components['schemas']['Checkpoint'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
 export type Commit = components['schemas']['Commit'];
 export type DeadLetter = components['schemas']['DeadLetter'];
+export type DeadLetterCount = components['schemas']['DeadLetterCount'];
 export type DeadLetterFilter = components['schemas']['DeadLetterFilter'];
 export type DeadLetterId = components['schemas']['DeadLetterId'];
 export type DeadLetterPage = components['schemas']['DeadLetterPage'];
@@ -1925,6 +2211,8 @@ export type Dropped = components['schemas']['Dropped'];
 export type Explanation = components['schemas']['Explanation'];
 export type Fetched = components['schemas']['Fetched'];
 export type History = components['schemas']['History'];
+export type Interrupt = components['schemas']['Interrupt'];
+export type Interrupted = components['schemas']['Interrupted'];
 export type InvalidSetting = components['schemas']['InvalidSetting'];
 export type Job = components['schemas']['Job'];
 export type Jobs = components['schemas']['Jobs'];
@@ -1964,7 +2252,9 @@ export type Redriven = components['schemas']['Redriven'];
 export type Resend = components['schemas']['Resend'];
 export type Resent = components['schemas']['Resent'];
 export type ResumeKey = components['schemas']['ResumeKey'];
+export type ResumeMessage = components['schemas']['ResumeMessage'];
 export type ResumedKey = components['schemas']['ResumedKey'];
+export type ResumedMessage = components['schemas']['ResumedMessage'];
 export type Sample = components['schemas']['Sample'];
 export type ScheduleName = components['schemas']['ScheduleName'];
 export type Seek = components['schemas']['Seek'];
@@ -1976,13 +2266,20 @@ export type SkipKey = components['schemas']['SkipKey'];
 export type Skipped = components['schemas']['Skipped'];
 export type SkippedKey = components['schemas']['SkippedKey'];
 export type SkippedMessages = components['schemas']['SkippedMessages'];
+export type StatusProblem = components['schemas']['StatusProblem'];
 export type SubscriberChanges = components['schemas']['SubscriberChanges'];
 export type SubscriberDetails = components['schemas']['SubscriberDetails'];
 export type SubscriberList = components['schemas']['SubscriberList'];
 export type SubscriberTotals = components['schemas']['SubscriberTotals'];
 export type Subscription = components['schemas']['Subscription'];
+export type TaskHistory = components['schemas']['TaskHistory'];
+export type TaskSample = components['schemas']['TaskSample'];
+export type TaskSeries = components['schemas']['TaskSeries'];
+export type TaskStatus = components['schemas']['TaskStatus'];
 export type TopicList = components['schemas']['TopicList'];
 export type Usage = components['schemas']['Usage'];
+export type WorkerStatus = components['schemas']['WorkerStatus'];
+export type Workload = components['schemas']['Workload'];
 export type $defs = Record<string, never>;
 export interface operations {
     backup: {
@@ -3277,6 +3574,48 @@ export interface operations {
             };
         };
     };
+    count_dead_letters: {
+        parameters: {
+            query?: {
+                /** @description Dead-lettered at or after this time: milliseconds since 1970, an RFC 3339 time or `-10m`. */
+                from?: string;
+                /** @description Dead-lettered before this time. */
+                to?: string;
+                /** @description The topic of the original message. */
+                topic?: string;
+                /** @description The value of the `hq-key` header. */
+                key?: string;
+                /** @description Text in the last error. Letter case matters. */
+                error?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadLetterCount"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     list_dead_letters: {
         parameters: {
             query?: {
@@ -3396,11 +3735,51 @@ export interface operations {
             };
         };
     };
+    interrupt: {
+        parameters: {
+            query?: {
+                /** @description Report the consequences, and change nothing. */
+                dry_run?: boolean;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Interrupt"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Interrupted"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     list_jobs: {
         parameters: {
             query?: {
                 /** @description The length of each list. */
                 limit?: number;
+                /** @description List only the jobs of this topic or task. */
+                topic?: string;
             };
             header?: never;
             path: {
@@ -3632,6 +4011,41 @@ export interface operations {
             };
         };
     };
+    resume_message: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ResumeMessage"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ResumedMessage"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     preview_seek: {
         parameters: {
             query: {
@@ -3769,6 +4183,37 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SkippedKey"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    task_history: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                queue: string;
+                subscriber: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TaskHistory"];
                 };
             };
             /** @description An error */

@@ -17,7 +17,8 @@ export const OverviewPage = () => (
     <Loaded from={useCluster()}>
       {(cluster) => (
         <>
-          {!cluster.problems?.some(needsAttention) && (
+          {/* During an upgrade, an older broker may answer, which does not list problems. */}
+          {cluster.problems?.some(needsAttention) === false && (
             <Notice tone="good">
               <strong>{cluster.partial ? "No problems in the queues that you may monitor." : "No problems."}</strong>
             </Notice>
