@@ -226,3 +226,23 @@ fn a_deferred_job_and_a_queue_for_scanners_pass_the_check() {
     });
     run(&broker, "status --check").text();
 }
+
+#[test]
+fn a_task_whose_job_waits_for_a_retry_is_named_after_a_restart() {
+    let mut broker = Broker::start();
+    let runtime = Runtime::new().unwrap();
+    runtime.block_on(async {
+        let tasks = Tasks::with_client("q", &HQueue::connect(&broker.url()).await.unwrap());
+        tasks.enqueue(&MAIL, &()).await.unwrap();
+        let worker = tasks.worker().option("retry-min", "1h").option("retry-max", "1h");
+        tokio::spawn(worker.handle(&MAIL, |()| async { Err("no route".into()) }).unwrap().run(pending::<()>()));
+    });
+    let named = |broker: &Broker| problems(broker).into_iter().find(|problem| problem["kind"] == "task_failing");
+    let before = wait_for("it is named", PATIENCE, || named(&broker));
+    broker.stop();
+    broker.restart();
+    let after = wait_for("it is named again", PATIENCE, || named(&broker));
+    for field in ["topic", "partition", "message_id", "error"] {
+        assert_eq!(after[field], before[field]);
+    }
+}

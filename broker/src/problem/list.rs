@@ -22,7 +22,7 @@ fn identity(problem: &TProblem) -> impl Ord {
     // The other sentences describe a subscriber's state, with figures that differ between brokers.
     let is_distinct = subscriber.is_none() && problem.backlog.is_none() || released::is_warning(problem);
     let words = is_distinct.then_some((&problem.summary, &problem.detail));
-    (rank(problem), kind, queue, subscriber, topic, endpoint, partition, broker, words)
+    (kind, queue, subscriber, topic, endpoint, partition, broker, words)
 }
 
 /// Sorts the problems, joins those that several brokers have reported, and writes their sentences.
@@ -35,15 +35,18 @@ pub fn arrange(problems: &mut Vec<TProblem>) {
         }
         is_same
     });
+    problems.sort_by_key(rank);
     for problem in problems {
         sentence::write(problem);
     }
 }
 
 fn join(kept: &mut TProblem, other: &mut TProblem) {
+    let severity = Severity::of(kept).min(Severity::of(other));
     if (other.backlog.is_some(), &other.error_time) > (kept.backlog.is_some(), &kept.error_time) {
         std::mem::swap(kept, other);
     }
+    kept.severity = Some(severity.name().to_owned());
     kept.backlog = kept.backlog.into_iter().chain(other.backlog).reduce(i64::saturating_add);
     if let Some(keys) = other.keys.take() {
         let all: BTreeSet<_> = kept.keys.take().into_iter().flatten().chain(keys).collect();

@@ -1,14 +1,15 @@
 //! The problems that follow from a subscriber's figures.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hqueue_protocol::duration;
-use hqueue_protocol::generated::{TBlockedPartition, TProblem, TSubscriptionStatus, TTaskStatus};
+use hqueue_protocol::generated::{TBlockedPartition, TProblem, TSubscriptionStatus, TTaskStatus, TWorkerStatus};
 use hqueue_protocol::text::escaped;
 
 use super::sentence::{and_more, with_error};
-use super::{Kind, list, released};
+use super::{Kind, Severity, list, released};
 
 /// More tasks with the same kind of problem would push the other problems off the screen.
 pub const LISTED_TASKS: usize = 20;
@@ -21,6 +22,10 @@ const LATE: Duration = Duration::from_secs(60);
 pub fn decide(status: &mut TSubscriptionStatus, queue: &str, is_disabled: bool) {
     let mut problems = status.problems.take().unwrap_or_default();
     let failing_tasks = of_failing_tasks(status);
+    // The task that the stored failures name only stands in when no failure is recent.
+    if !failing_tasks.is_empty() || !has_retries(status) {
+        problems.retain(|problem| Kind::of(problem) != Kind::TaskFailing);
+    }
     // A worker that is at fault would fail on the other tasks too.
     let works = |task: &TTaskStatus| task.recent_finished > Some(0) && task.recent_failed == Some(0);
     if !failing_tasks.is_empty() && status.tasks.iter().flatten().any(works) {
@@ -70,6 +75,8 @@ fn of_state(status: &TSubscriptionStatus, is_disabled: bool, known: &[TProblem])
         "retrying" if known.iter().any(|problem| problem.endpoint.is_some()) => return None,
         "retrying" => Kind::Retrying.problem("an endpoint does not answer"),
         _ if lag == 0 => return None,
+        // Workers may be scaled to zero while no job is ready.
+        "waiting" if status.workload.as_ref().is_some_and(|workload| workload.waiting == Some(lag)) => return None,
         "waiting" if status.endpoints.as_ref().is_none_or(Vec::is_empty) => return Some(holds(Kind::Waiting, "no endpoint")),
         "waiting" => return Some(holds(Kind::Waiting, "no endpoint for some partitions")),
         "paused" if is_disabled => return Some(holds(Kind::Disabled, "its queue is disabled")),
@@ -99,9 +106,12 @@ fn of_keys(status: &TSubscriptionStatus) -> Vec<TProblem> {
     problems
 }
 
-/// Names the tasks behind a subscriber's retries and new dead letters. The problem ends when those are gone.
+fn has_retries(status: &TSubscriptionStatus) -> bool {
+    matches!(status.state.as_deref(), Some("retrying" | "failing" | "blocked"))
+}
+
+/// Names the tasks behind a subscriber's retries and new dead letters.
 fn of_failing_tasks(status: &TSubscriptionStatus) -> Vec<TProblem> {
-    let has_retries = matches!(status.state.as_deref(), Some("retrying" | "failing" | "blocked"));
     let mut tasks: Vec<_> = status.tasks.iter().flatten().filter(|task| task.recent_failed > Some(0)).collect();
     tasks.sort_by_key(|task| Reverse(task.recent_failed));
     let all_failed: i64 = tasks.iter().filter_map(|task| task.recent_failed).sum();
@@ -111,12 +121,18 @@ fn of_failing_tasks(status: &TSubscriptionStatus) -> Vec<TProblem> {
         let percent = 100 * failed / (failed + task.recent_finished.unwrap_or_default());
         // Right after a bad deployment, a task's share is still small, but most failures are its own.
         let stands_out = percent >= FAILING_PERCENT || 2 * failed > all_failed;
-        if !(stands_out && (has_retries || task.dead_letters > Some(0))) {
+        let severity = if stands_out && (has_retries(status) || task.dead_letters > Some(0)) {
+            Severity::Warning
+        } else if percent >= FAILING_PERCENT && task.dead > Some(0) {
+            // Its letters have been dealt with, or another broker stores and reports them.
+            Severity::Notice
+        } else {
             return None;
-        }
+        };
         let share = if percent == 0 { "under 1".to_owned() } else { percent.to_string() };
         let summary = format!("task {} has failed in {share}% of its recent attempts", escaped(&topic));
         let problem = TProblem {
+            severity: Some(severity.name().to_owned()),
             topic: Some(topic),
             partition: task.last_error_partition,
             message_i_d: task.last_error_i_d.clone(),
@@ -133,16 +149,32 @@ fn of_ready_messages(status: &TSubscriptionStatus) -> Option<TProblem> {
         return None;
     }
     let age = Duration::try_from_secs_f64(workload.ready_seconds?.floor()).ok()?;
-    let least_full_ms = status.workers.iter().flatten().map(|worker| worker.full_ms.unwrap_or_default()).min();
+    let is_full = |worker: &&TWorkerStatus| worker.full_ms.is_some_and(|ms| Duration::from_millis(ms.unsigned_abs()) >= LATE);
+    let (full, others): (Vec<_>, Vec<_>) = status.workers.iter().flatten().partition(is_full);
     let late = duration::format(LATE);
-    let problem = if least_full_ms.is_some_and(|ms| Duration::from_millis(ms.unsigned_abs()) >= LATE) {
-        let summary = format!("every worker is full and has finished nothing for over {late}");
-        let detail = Some("; `jobs` lists what they run, and `skip --interrupt` stops a job".to_owned());
-        TProblem { detail, ..Kind::WorkersFull.problem(summary) }
+    let whose = match others.as_slice() {
+        _ if full.is_empty() => None,
+        [] => Some(String::new()),
+        _ if age >= LATE => exclusive_task(&full, &others).map(|topic| format!(" for task {}", escaped(topic))),
+        _ => None,
+    };
+    let problem = if let Some(whose) = whose {
+        let summary = format!("every worker{whose} is full and has finished nothing for over {late}");
+        let advice = "; stop their jobs with `skip --interrupt`, or restart them if `jobs` lists none";
+        TProblem { detail: Some(advice.to_owned()), ..Kind::WorkersFull.problem(summary) }
     } else if age >= LATE && matches!(status.state.as_deref(), Some("active" | "retrying")) {
         Kind::Lagging.problem(format!("over {late} behind"))
     } else {
         return None;
     };
     Some(TProblem { backlog: workload.ready, ..problem })
+}
+
+/// A task of these workers that none of the others takes.
+fn exclusive_task<'a>(workers: &[&'a TWorkerStatus], others: &[&TWorkerStatus]) -> Option<&'a Vec<u8>> {
+    let mut served = BTreeSet::new();
+    for other in others {
+        served.extend(other.tasks.as_ref()?);
+    }
+    workers.iter().flat_map(|worker| worker.tasks.iter().flatten()).find(|topic| !served.contains(topic))
 }

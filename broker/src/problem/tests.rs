@@ -153,3 +153,33 @@ fn offline_partitions_are_grouped_by_broker() {
     list::arrange(&mut problems);
     assert_eq!(texts(&problems), ["partitions 0-1, 4: offline, with broker a", "partition 3: offline, no broker owns it yet"]);
 }
+
+#[test]
+fn an_idle_pool_does_not_hide_a_full_one() {
+    let worker = |task: &str, full_ms| TWorkerStatus { tasks: Some(vec![task.into()]), full_ms, ..Default::default() };
+    let problems = decide(TSubscriptionStatus {
+        workload: Some(TWorkload { ready: Some(5), ready_seconds: Some(90.0.into()), ..Default::default() }),
+        workers: Some(vec![worker("mail", None), worker("export", Some(90_000))]),
+        ..status("s", "active", 5)
+    });
+    assert!(texts(&problems)[0].starts_with("every worker for task export is full"));
+}
+
+#[test]
+fn no_worker_is_needed_while_every_job_waits() {
+    let workload = Some(TWorkload { waiting: Some(5), ..Default::default() });
+    assert_eq!(kinds(TSubscriptionStatus { workload: workload.clone(), ..status("s", "waiting", 5) }), []);
+    assert_eq!(kinds(TSubscriptionStatus { workload, ..status("s", "waiting", 6) }), [Kind::Waiting]);
+}
+
+#[test]
+fn a_task_is_named_once_wherever_its_letters_are() {
+    let report = |letters| {
+        let task = TTaskStatus { dead: Some(3), dead_letters: Some(letters), ..task("mail", 0, 3) };
+        decide(TSubscriptionStatus { tasks: Some(vec![task]), ..status("s", "active", 0) })
+    };
+    assert_eq!(report(0)[0].severity.as_deref(), Some("notice"));
+    let mut problems = [report(0), report(6)].concat();
+    list::arrange(&mut problems);
+    assert_eq!(problems, report(6));
+}

@@ -1,6 +1,6 @@
 //! The problems of a subscription that its figures do not show.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use hqueue_delivery::{MessageState, Obstacle, Unserved};
 use hqueue_metadata::{GiveUpAfter, SubscriptionConfig};
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::TProblem;
-use hqueue_protocol::text::trim;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::text::{escaped, trim};
 
 use super::endpoint::Endpoint;
 use super::health::State;
@@ -117,10 +118,42 @@ pub fn of_partitions(reporter: &Reporter, options: &SubscriptionConfig, partitio
             &format!("and its span of {max_span} messages is full (--max-span)"),
         ),
         if options.give_up_after() == GiveUpAfter::Never { of_outlasting(reporter, partitions) } else { None },
+        of_failed_jobs(reporter, partitions),
         of_records(partitions),
         of_expired(partitions),
     ];
     lines.into_iter().flatten().chain(of_unknown_tasks(partitions)).chain(of_damage(reporter, partitions)).collect()
+}
+
+/// The task with the most jobs that wait after a failure. Unlike the figures by task, the attempts outlast a restart and a long backoff.
+fn of_failed_jobs(reporter: &Reporter, partitions: &[(i16, Summary)]) -> Option<TProblem> {
+    if !reporter.tasks.is_enabled() {
+        return None;
+    }
+    let mut jobs = BTreeSet::new();
+    for (partition, summary) in partitions {
+        let failed = summary.obstacles.iter().filter(|job| job.attempts + job.uncounted > 0 && !job.is_deferred);
+        jobs.extend(failed.map(|job| (*partition, job.id)));
+    }
+    if jobs.is_empty() {
+        return None;
+    }
+    let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+    for attempt in reporter.calls.last_failures(&jobs).into_values() {
+        if let Some(topic) = attempt.topic.clone() {
+            by_topic.entry(topic).or_default().push(attempt);
+        }
+    }
+    let (topic, attempts) = by_topic.into_iter().max_by_key(|(_, attempts)| attempts.len())?;
+    let latest = attempts.into_iter().max_by_key(|attempt| attempt.ended_ms)?;
+    let summary = format!("task {} has jobs that wait after a failure", escaped(topic.as_bytes()));
+    let problem = TProblem {
+        topic: Some(topic.into()),
+        partition: Some(latest.partition),
+        message_i_d: Some(MessageId::from(latest.first).to_string()),
+        ..Kind::TaskFailing.problem(summary)
+    };
+    Some(with_error(problem, latest.error.as_deref(), Some(Moment(latest.ended_ms).to_string())))
 }
 
 fn of_unknown_tasks(partitions: &[(i16, Summary)]) -> impl Iterator<Item = TProblem> {

@@ -191,7 +191,13 @@ impl Calls {
     /// The error of the latest failed call that each of these messages has led, if it is still known.
     #[must_use]
     pub fn last_errors(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), String> {
-        self.log.failures.last_errors(&self.subscriber, messages)
+        self.last_failures(messages).into_iter().filter_map(|(message, attempt)| Some((message, attempt.error?))).collect()
+    }
+
+    /// Those calls themselves, without their stack traces.
+    #[must_use]
+    pub fn last_failures(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), Attempt> {
+        self.log.failures.last_failures(&self.subscriber, messages)
     }
 
     /// The stack trace of a message's last failure, if it is still known.

@@ -141,22 +141,20 @@ impl Failures {
         matches.take(limit).map(|failure| failure.attempt()).collect()
     }
 
-    pub(super) fn last_errors(
+    pub(super) fn last_failures(
         &self,
         key: &SubscriberKey,
         messages: &BTreeSet<(i16, MessageId)>,
-    ) -> BTreeMap<(i16, MessageId), String> {
-        let mut errors = BTreeMap::new();
+    ) -> BTreeMap<(i16, MessageId), Attempt> {
+        let mut found = BTreeMap::new();
         for failure in self.state.lock().log.newest_first(key) {
-            let Attempt { partition, first, error, .. } = &failure.call.attempt;
-            let message = (*partition, (*first).into());
-            if let Some(error) = error
-                && messages.contains(&message)
-            {
-                errors.entry(message).or_insert_with(|| error.clone());
+            let attempt = &failure.call.attempt;
+            let message = (attempt.partition, attempt.first.into());
+            if attempt.error.is_some() && messages.contains(&message) {
+                found.entry(message).or_insert_with(|| attempt.clone());
             }
         }
-        errors
+        found
     }
 
     /// The trace of the latest failed call that this message has led.
