@@ -51,7 +51,8 @@ fn exported(broker: &Broker) -> Families {
     broker.put("q", 0, &["a dead letter"]);
     broker.wait_for_no_lag("q", "s");
     broker.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
-    broker.run(&["add_subscriber", "q", "absent", "--from", "earliest"]).text();
+    broker.create("outages", 1);
+    broker.run(&["add_subscriber", "q", "absent", "--from", "earliest", "--notify", "outages"]).text();
     let _worker = Stream::worker(broker, "tasks", 1, &["mail"]);
     wait("the task has a series", PATIENCE, || broker.metrics().samples.keys().any(|key| key.contains("topic=")));
     let metrics = broker.metrics();

@@ -3,7 +3,9 @@
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use hqueue_tests::alerts::{DIRECTORY, assert_alerts};
+use hqueue::HQueue;
+use hqueue::tasks::{Task, Tasks};
+use hqueue_tests::alerts::{DIRECTORY, assert_alerts, assert_fires};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::http::Http;
 use hqueue_tests::message::to_put;
@@ -11,6 +13,7 @@ use hqueue_tests::security::{Security, reload};
 use hqueue_tests::zookeeper::ZooKeeper;
 use hqueue_tests::{Answer, Broker, Cluster, Consumer, Metrics, PATIENCE, Setup, wait_for};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use tokio::runtime::Runtime;
 
 /// Scrapes until all these metrics are above 0.
 fn scrape_with(broker: &Broker, names: &[&str]) -> Metrics {
@@ -48,6 +51,46 @@ fn consumers_fail() {
     wait_for("it blocks", PATIENCE, || (broker.subscription("q", "blocks").state() == "blocked").then_some(()));
     let after = scrape_with(&broker, &["dead_lettered_messages_total", "dead_letters", "lag_seconds"]);
     assert_alerts(&before, &after, &["MessagesDeadLettered", "DeadLettersExpiring", "SubscriptionStuck"]);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn customers_endpoints_raise_one_alert() {
+    let broker = Broker::start();
+    let consumer = Consumer::answering(|_| Answer::Value(-1));
+    broker.create("q", 1);
+    broker.create("outages", 1);
+    let before = broker.metrics();
+    for (name, on_poison) in [("a", "block"), ("b", "dead-letter")] {
+        broker.subscribe(
+            "q",
+            name,
+            &consumer.address(),
+            &[("max-attempts", "1"), ("on-poison", on_poison), ("notify", "outages")],
+        );
+    }
+    broker.put("q", 0, &["poison"]);
+    wait_for("it blocks", PATIENCE, || (broker.subscription("q", "a").state() == "blocked").then_some(()));
+    assert_alerts(&before, &scrape_with(&broker, &["dead_letters"]), &["EndpointsFailing"]);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn a_task_has_no_worker_and_then_fails() {
+    const MAIL: Task<()> = Task::new("mail");
+    let broker = Broker::start();
+    let before = broker.metrics();
+    let runtime = Runtime::new().unwrap();
+    let tasks = runtime.block_on(async {
+        let tasks = Tasks::with_client("q", &HQueue::connect(&broker.url()).await.unwrap());
+        tasks.enqueue(&MAIL, &()).await.unwrap();
+        tasks
+    });
+    assert_alerts(&before, &scrape_with(&broker, &["problem"]), &["JobsNotRunning"]);
+    let worker = tasks.worker().handle(&MAIL, |()| async { Err("no route".into()) }).unwrap();
+    runtime.spawn(worker.run(std::future::pending::<()>()));
+    let is_named = |metrics: &Metrics| metrics.sum("hqueue_problem", &["topic=\"mail\"", "kind=\"task_failing\""]) > 0.0;
+    assert_fires(&before, &wait_for("it is named", PATIENCE, || Some(broker.metrics()).filter(is_named)), "HQueueTaskFailing");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn fails_at_everything(answer: &Answer, ordering: &str) {
     assert_eq!(letters(&broker, "q", "s").len(), MOST);
     let text = broker.run(&["status", "q"]);
     let row = text.text().lines().find(|line| line.starts_with("s ")).unwrap();
-    assert_eq!(row.split_whitespace().nth_back(1), Some(&*MOST.to_string()), "how many were dead-lettered: {text}");
+    assert_eq!(row.split_whitespace().nth(11), Some(&*MOST.to_string()), "how many were dead-lettered: {text}");
     assert!(text.text().contains("in trouble:\n  subscriber s: failing on every message, "), "{text}");
     assert!(text.text().contains("; last error "), "{text}");
     assert!(text.text().contains("  subscriber s: has dead letters, see dlq list q s; the oldest since 20"), "{text}");

@@ -206,7 +206,8 @@ fn an_invented_key_is_not_listed() {
     wait("the job waits", PATIENCE, || run(&broker, "jobs q s").text().contains("retrying"));
     let http = Http::new(&broker);
     for report in ["queues/q/subscribers/s", "queues/q/subscribers/s/jobs"].map(|path| http.get(path)) {
-        assert!(!report.to_string().contains("hq-any-"), "{report}");
+        // Each message has its key as its value.
+        assert!(!report.to_string().replace("\"arguments\":\"hq-any-", "").contains("hq-any-"), "{report}");
     }
 }
 

@@ -100,7 +100,7 @@ fn other_subscribers_have_no_figures() {
     work(&mut worker, 2);
     broker.wait_for_no_lag("q", "s");
     assert_eq!(list(&broker, "tasks", &COUNTS), json!([]));
-    assert!(!http_get(broker.http_port(), "/metrics").1.contains("topic="));
+    assert!(!http_get(broker.http_port(), "/metrics").1.contains("\nhqueue_task_"));
 }
 
 #[test]

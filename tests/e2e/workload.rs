@@ -61,7 +61,7 @@ fn a_partition_waits_with_its_first_message_and_is_young_afterwards() {
     let (answer, answers) = mpsc::channel();
     let answers = Mutex::new(answers);
     let receiver = Receiver::start(move |_, _| status(answers.lock().unwrap().recv().ok()?));
-    let broker = start(&format!("--ordering partition --address {}", receiver.url()));
+    let broker = start(&format!("--ordering partition --batch-messages 1 --address {}", receiver.url()));
     broker.put("q", 0, &["first"]);
     assert_eq!(expect(&broker, [0, 1, 0]), 0.0);
     broker.put("q", 0, &["second", "third"]);
