@@ -1,6 +1,5 @@
 //! Messages and metadata in a real PostgreSQL.
 
-mod alter;
 mod clock;
 mod cluster;
 mod compat;

@@ -17,4 +17,3 @@ mod worker;
 
 pub use mailbox::{Listed, NameAction};
 pub use scheduler::Scheduler;
-pub use worker::partitions_added;
