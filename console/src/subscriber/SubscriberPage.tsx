@@ -56,7 +56,9 @@ const Deleted = ({ queue, name, total }: { queue: string; name: string; total: n
 );
 
 function Content({ queue, subscriber, tab, topic }: Props & View) {
-  const { name, state, dead_letters, workload, workers, call_latency_ms } = subscriber;
+  const { name, state, dead_letters, workers, call_latency_ms } = subscriber;
+  // The broker leaves it out while there is no lag.
+  const workload = subscriber.lag_messages ? subscriber.workload : { ready: 0, running: 0, waiting: 0, ready_seconds: 0 };
   const samples = useDeliveryHistory(subscriber);
   const tasks = subscriber.tasks?.length ? taskRows(subscriber).flatMap((task) => task.topic ?? []) : undefined;
   const list = { queue, name, topic, tasks };
