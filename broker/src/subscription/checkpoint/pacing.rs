@@ -7,8 +7,12 @@ use tokio::time::Instant;
 
 /// The minimum time between rounds.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-/// The most writes per round to a metadata store that other brokers share.
+/// The usual limit of writes per round to a metadata store that other brokers share.
 pub(super) const SHARED_WRITES: usize = 250;
+/// A prompt change that has waited this long is written beyond that limit. With the wait for its round, a crash repeats under 5 s.
+const OVERDUE: Duration = Duration::from_secs(2);
+/// Two such rounds cover the most subscribers that a queue can have, and each leaves the store alone for an [`INTERVAL`].
+const MAX_OVERDUE_WRITES: usize = 5000;
 /// How long a [`Urgency::Lazy`] change waits at least.
 const LAZY_DELAY: Duration = Duration::from_secs(10);
 /// The lazy writes of a round while few wait, which keeps their nodes watched.
@@ -30,7 +34,8 @@ pub enum Urgency {
 #[derive(Debug)]
 pub(super) struct Pacing<T> {
     max_writes: usize,
-    prompt: VecDeque<T>,
+    /// Each with the time at which it is overdue.
+    prompt: VecDeque<(Instant, T)>,
     lazy: VecDeque<(Instant, T)>,
     /// The start of the current interval and its writes.
     interval: (Instant, usize),
@@ -48,7 +53,7 @@ impl<T> Pacing<T> {
 
     pub(super) fn push(&mut self, item: T, urgency: Urgency, now: Instant) {
         match urgency {
-            Urgency::Prompt => self.prompt.push_back(item),
+            Urgency::Prompt => self.prompt.push_back((now + OVERDUE, item)),
             Urgency::Lazy => self.lazy.push_back((now + LAZY_DELAY, item)),
         }
     }
@@ -58,7 +63,8 @@ impl<T> Pacing<T> {
         // Prompt writes keep at least half of a round.
         let most = (self.lazy.len() / LAZY_ROUNDS).clamp(LAZY_WRITES, self.max_writes / 2);
         let lazy = self.lazy.iter().take(most).take_while(|(due, _)| *due <= now).count();
-        self.take(self.prompt.len().min(self.max_writes - lazy), lazy)
+        let overdue = self.prompt.partition_point(|(overdue, _)| *overdue <= now).min(MAX_OVERDUE_WRITES);
+        self.take(self.prompt.len().min(self.max_writes - lazy).max(overdue), lazy)
     }
 
     pub(super) fn take_all(&mut self) -> Vec<(T, Urgency)> {
@@ -72,13 +78,13 @@ impl<T> Pacing<T> {
         if writes >= WATCHED_WRITES {
             self.busy_until = now + 2 * INTERVAL;
         }
-        let rounds = u32::try_from(self.prompt.len() / self.max_writes).unwrap_or(u32::MAX);
+        let rounds = u32::try_from(self.prompt.len() / self.max_writes.max(MAX_OVERDUE_WRITES)).unwrap_or(u32::MAX);
         (now < self.busy_until).then(|| UNWATCHED + 2 * INTERVAL * rounds)
     }
 
     fn take(&mut self, prompt: usize, lazy: usize) -> Vec<(T, Urgency)> {
         let lazy = self.lazy.drain(..lazy).map(|(_, item)| (item, Urgency::Lazy));
-        self.prompt.drain(..prompt).map(|item| (item, Urgency::Prompt)).chain(lazy).collect()
+        self.prompt.drain(..prompt).map(|(_, item)| (item, Urgency::Prompt)).chain(lazy).collect()
     }
 }
 
@@ -95,9 +101,27 @@ mod tests {
         }
         let mut round = |at| pacing.take_round(at).into_iter().map(|(n, _)| n).collect::<Vec<_>>();
         assert_eq!(round(now), Vec::from_iter(0..250));
-        assert_eq!(round(now + LAZY_DELAY), Vec::from_iter((250..475).chain(900..925)));
-        assert_eq!(pacing.take_all().len(), 500);
+        assert_eq!(round(now + INTERVAL), Vec::from_iter(250..500));
+        assert_eq!(round(now + LAZY_DELAY), Vec::from_iter(500..925));
+        assert_eq!(pacing.take_all().len(), 75);
         assert!(pacing.is_empty());
+    }
+
+    #[test]
+    fn ten_thousand_busy_checkpoints_are_each_written_within_four_rounds() {
+        let start = Instant::now();
+        let mut pacing = Pacing::new(SHARED_WRITES, start);
+        for _ in 0..10_000 {
+            pacing.push(start, Urgency::Prompt, start);
+        }
+        for now in (1..100).map(|round| start + INTERVAL * round) {
+            let round = pacing.take_round(now);
+            assert!((SHARED_WRITES..=MAX_OVERDUE_WRITES).contains(&round.len()));
+            for (changed, _) in round {
+                assert!(now - changed < 4 * INTERVAL);
+                pacing.push(now, Urgency::Prompt, now);
+            }
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::tasks::TaskScope;
 
 /// A full disk or an outage fails the writes of all partitions at once.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-/// The ZooKeeper client allows 48 requests in flight.
+/// The ZooKeeper client allows 48 requests in flight. A coordinator that groups its calls gets a whole group.
 const CONCURRENT_WRITES: usize = 32;
 /// The largest node that a release has written. Only progress that was taken over from such a node comes close.
 const MAX_NODE_BYTES: usize = 60_000;
@@ -68,6 +68,7 @@ pub struct CheckpointUpdater {
     is_running: AtomicBool,
     /// When the last flush ended. Locked during a flush.
     last_flush: tokio::sync::Mutex<Option<Instant>>,
+    concurrency: usize,
     writes: Semaphore,
     warnings: LogGate,
     /// Of the last write.
@@ -78,14 +79,15 @@ impl CheckpointUpdater {
     /// `is_shared`: other brokers use the metadata store too, so the rate of periodic writes is limited.
     #[must_use]
     pub fn new(coordinator: SharedCoordinator, is_shared: bool, scope: TaskScope) -> Self {
-        let writes = Semaphore::new(CONCURRENT_WRITES);
+        let concurrency = CONCURRENT_WRITES.max(coordinator.batch_size());
         Self {
             coordinator,
             scope,
             queue: Mutex::new(Pacing::new(if is_shared { SHARED_WRITES } else { usize::MAX }, Instant::now())),
             is_running: false.into(),
             last_flush: None.into(),
-            writes,
+            concurrency,
+            writes: Semaphore::new(concurrency),
             warnings: LogGate::new(WARNING_INTERVAL),
             last_error: None.into(),
         }
@@ -112,7 +114,7 @@ impl CheckpointUpdater {
             _ = worker.checkpoint_state().set_queued(*urgency, false);
         }
         let writes: Vec<_> = workers.into_iter().map(|(worker, _)| self.store(worker)).collect();
-        stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).count().await;
+        stream::iter(writes).buffer_unordered(self.concurrency).count().await;
         *last_flush = Some(Instant::now());
     }
 
