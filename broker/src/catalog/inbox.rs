@@ -60,6 +60,10 @@ impl Inbox {
         std::mem::take(&mut self.changes.lock())
     }
 
+    pub fn has(&self, change: &Change) -> bool {
+        self.changes.lock().contains(change)
+    }
+
     /// Waits until there is a change to take. Cancel safe.
     pub async fn changed(&self) {
         while self.changes.lock().is_empty() {

@@ -19,7 +19,8 @@ use crate::time::Moment;
 const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 /// The years 2001 to 2286 in seconds, which are early 1970 in milliseconds.
 const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
-const CONCURRENT_READS: usize = 16;
+/// Puts wait for these reads, so they may take all 48 requests of the ZooKeeper client.
+const CONCURRENT_READS: usize = 48;
 
 /// The subscription that a checkpoint belongs to.
 pub(super) struct Target<'a> {
@@ -171,7 +172,8 @@ pub(super) async fn resolve_new(metadata: &MetadataStore, queue: &Queue, partiti
         }
         Ok(())
     };
-    let results: Vec<Result<(), Refusal>> = stream::iter(names).map(resolve).buffer_unordered(CONCURRENT_READS).collect().await;
+    let concurrency = CONCURRENT_READS.max(coordinator.batch_size());
+    let results: Vec<Result<(), Refusal>> = stream::iter(names).map(resolve).buffer_unordered(concurrency).collect().await;
     // A fault of one node stops only its own subscription, when that is reconciled.
     results.into_iter().filter_map(Result::err).find(|error| error.code == TErrorCode::BUSY).map_or(Ok(()), Err)
 }

@@ -25,6 +25,8 @@ use crate::subscription::CheckpointUpdater;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// The same while the store is unreachable, so that puts in flight are unlikely to finish.
 const OUTAGE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for checkpoints that only spare the next owner some reading.
+const LAZY_TIME: Duration = Duration::from_millis(300);
 const CONCURRENT_HANDOVERS: usize = 32;
 
 /// Partitions, each with its owner node.
@@ -261,8 +263,9 @@ impl<'a> Partitions<'a> {
             for worker in &workers {
                 // The next owner has to wait only if jobs are still running.
                 worker.set_has_workers(false);
-                self.checkpoints.write_now(worker).await;
             }
+            self.checkpoints.write_progress(&workers).await;
+            self.checkpoints.write_lazy(&workers, tokio::time::Instant::now() + LAZY_TIME).await;
         }
         self.queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
         if let Err(error) = self.queue.store.release(partition).await {

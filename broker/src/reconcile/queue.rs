@@ -64,6 +64,10 @@ impl<'a> QueueReconciler<'a> {
                 // A remote store may hang. Unfinished work ends with our session, or is completed by the next owner.
                 () = scope.stop.cancelled(), if store.capabilities().may_hang => break,
             };
+            if self.open.as_ref().is_some_and(|(_, subscribers)| subscribers.is_interrupted()) && result.is_ok() {
+                registry.notify();
+                continue;
+            }
             registry.end_pass(&self.name, result.clone().err());
             // A failure is retried by a full pass, and only a full pass cancels the retry.
             if is_full || (result.is_err() && retry_at.is_none()) {

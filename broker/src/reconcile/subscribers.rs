@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_coordination::Watched;
 use hqueue_metadata::paths;
 
@@ -19,6 +19,8 @@ use crate::tasks::TaskScope;
 
 /// Subscribers reconciled at once, so that their metadata requests are pipelined.
 const CONCURRENCY: usize = 16;
+/// The same if the coordinator groups its calls. A claim has to wait for this many.
+const GROUPED_CONCURRENCY: usize = 128;
 /// From this length on, comparing each partition's listing would cost more than the rest of adding a subscriber.
 const LONG_LISTING: usize = 1000;
 /// So a long one is compared at most this often. That delays only a subscriber without a record, since the others are found by theirs.
@@ -52,6 +54,10 @@ pub(super) struct Subscribers<'a> {
     by_name: BTreeMap<Arc<str>, Box<Subscriber<'a>>>,
     /// See [`Listed::is_inherited`]. A name stays here while it is suspended.
     inherited: BTreeSet<String>,
+    /// The first name that an interrupted pass has not reached. The next begins there, so that every subscriber has its turn.
+    interrupted_at: Option<Arc<str>>,
+    /// The subscribers that it has left out.
+    postponed: BTreeSet<Arc<str>>,
     /// Set once the queue has had `keep_unread`.
     tracks_unread: bool,
 }
@@ -66,6 +72,8 @@ impl<'a> Subscribers<'a> {
             listings: BTreeMap::new(),
             by_name: BTreeMap::new(),
             inherited: BTreeSet::new(),
+            interrupted_at: None,
+            postponed: BTreeSet::new(),
             tracks_unread: false,
         }
     }
@@ -81,6 +89,11 @@ impl<'a> Subscribers<'a> {
     pub(super) fn remove(&mut self, name: &str) -> Option<Arc<Subscription>> {
         self.by_name.remove(name);
         self.queue.remove_subscription(name)
+    }
+
+    /// Whether the last pass has made way for a [`Change::Queue`], which is still in the inbox.
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.interrupted_at.is_some() && self.queue.inbox.has(&Change::Queue)
     }
 
     /// Applies the changes. A failing subscriber does not hold up the others; one of the errors is returned.
@@ -106,17 +119,36 @@ impl<'a> Subscribers<'a> {
         }
         if is_full || !changed.is_empty() {
             result = result.and(self.reconcile_subscribers(changed).await);
-            if let (Some(stamp), Ok(())) = (stamp, &result) {
+            if let (Some(stamp), Ok(()), None) = (stamp, &result, &self.interrupted_at) {
                 self.queue.unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
             }
         }
         result
     }
 
-    async fn reconcile_subscribers(&mut self, names: BTreeSet<Arc<str>>) -> Result<(), Refusal> {
+    async fn reconcile_subscribers(&mut self, mut names: BTreeSet<Arc<str>>) -> Result<(), Refusal> {
+        names.append(&mut self.postponed);
         let _survey = JointStart::new(&self.queue.waiters, &self.queue.store, &self.partitions, names.len());
-        let mut passes = Vec::new();
-        for name in names {
+        let concurrency = self.parent.metadata.coordinator().batch_size().clamp(CONCURRENCY, GROUPED_CONCURRENCY);
+        let first = self.interrupted_at.take().map(|name| names.split_off(&name)).unwrap_or_default();
+        let mut passes = FuturesUnordered::new();
+        let mut result = Ok(());
+        for name in first.into_iter().chain(names) {
+            if passes.len() >= concurrency
+                && let Some((done, outcome, subscriber)) = passes.next().await
+            {
+                self.by_name.insert(done, subscriber);
+                tokio::task::coop::consume_budget().await;
+                result = result.and(outcome);
+                // A partition may be free to claim, and its puts must not wait for thousands of subscribers.
+                if self.parent.placement.partitions_move() && self.queue.inbox.has(&Change::Queue) {
+                    self.interrupted_at = Some(Arc::clone(&name));
+                }
+            }
+            if self.interrupted_at.is_some() {
+                self.postponed.insert(name);
+                continue;
+            }
             if self.queue.inbox.is_suspended(&name) {
                 continue;
             }
@@ -131,7 +163,6 @@ impl<'a> Subscribers<'a> {
                 self.parent.scope.spawn(drain(subscription));
             }
         }
-        let (mut passes, mut result) = (stream::iter(passes).buffer_unordered(CONCURRENCY), Ok(()));
         while let Some((name, outcome, subscriber)) = passes.next().await {
             self.by_name.insert(name, subscriber);
             tokio::task::coop::consume_budget().await;

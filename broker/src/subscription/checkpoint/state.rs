@@ -86,6 +86,15 @@ impl CheckpointState {
         self.change = self.change.and(Some(Urgency::Prompt));
     }
 
+    pub(super) const fn is_changed(&self) -> bool {
+        self.change.is_some()
+    }
+
+    /// Whether the only change that is not stored is a lazy one.
+    pub(super) fn is_lazy(&self) -> bool {
+        self.change == Some(Urgency::Lazy)
+    }
+
     /// Returns the previous value.
     pub(super) const fn set_queued(&mut self, urgency: Urgency, is_queued: bool) -> bool {
         let [prompt, lazy] = &mut self.is_queued;

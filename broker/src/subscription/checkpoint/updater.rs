@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use hqueue_coordination::{BoxFuture, CoordinationError, Node, SharedCoordinator};
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::generated::TErrorCode;
@@ -124,6 +124,39 @@ impl CheckpointUpdater {
         self.store(Arc::clone(worker) as _).await;
     }
 
+    /// Writes the records and checkpoints without which messages would be repeated. Returns false if a checkpoint has to be retried.
+    pub async fn write_progress(self: &Arc<Self>, workers: &[Arc<impl Checkpointed>]) -> bool {
+        let mut writes = FuturesUnordered::new();
+        let mut is_stored = true;
+        for worker in workers {
+            writes.push(async move {
+                Arc::clone(worker).flush_record().await;
+                self.store_if(Arc::clone(worker) as _, |state| !state.is_lazy()).await
+            });
+            if writes.len() >= self.concurrency {
+                is_stored &= writes.next().await != Some(false);
+            }
+        }
+        while let Some(is_settled) = writes.next().await {
+            is_stored &= is_settled;
+        }
+        is_stored
+    }
+
+    /// Writes the checkpoints that have only passed unwanted messages, but begins no write after `deadline`.
+    pub async fn write_lazy(self: &Arc<Self>, workers: &[Arc<impl Checkpointed>], deadline: Instant) {
+        let mut writes = FuturesUnordered::new();
+        for worker in workers {
+            if Instant::now() < deadline && worker.checkpoint_state().is_lazy() {
+                writes.push(self.store_if(Arc::clone(worker) as _, move |_| Instant::now() < deadline));
+            }
+            if writes.len() >= self.concurrency {
+                writes.next().await;
+            }
+        }
+        writes.count().await;
+    }
+
     /// The error for a command whose checkpoint is not stored, if a full disk is the cause.
     pub fn disk_full(&self, what: &str) -> Option<Refusal> {
         let error = self.last_error.lock().clone().filter(|error| matches!(error, CoordinationError::NoSpace(_)))?;
@@ -131,13 +164,29 @@ impl CheckpointUpdater {
     }
 
     async fn store(self: &Arc<Self>, worker: Arc<dyn Checkpointed>) {
+        self.store_if(worker, |_| true).await;
+    }
+
+    /// Returns false if the write has to be retried.
+    async fn store_if(self: &Arc<Self>, worker: Arc<dyn Checkpointed>, is_wanted: impl Fn(&CheckpointState) -> bool) -> bool {
         let _in_order = worker.write_lock().lock().await;
+        let is_needed = {
+            let state = worker.checkpoint_state();
+            state.is_changed() && is_wanted(&state)
+        };
+        if !is_needed {
+            return true;
+        }
         let _permit = self.writes.acquire().await;
-        let Some(write) = worker.begin_write() else { return };
+        if !is_wanted(&worker.checkpoint_state()) {
+            return true;
+        }
+        let Some(write) = worker.begin_write() else { return true };
         let is_settled = write.is_owned && self.write(&worker, write).await;
         if !is_settled && worker.checkpoint_state().mark_dirty() {
             self.enqueue(Arc::clone(&worker), Urgency::Prompt);
         }
+        is_settled
     }
 
     async fn run(self: &Arc<Self>) {
@@ -196,5 +245,79 @@ impl CheckpointUpdater {
         tracing::info!(path, "the checkpoint was recreated by hand, at {}", node.id);
         Arc::clone(worker).moved(node);
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hqueue_coordination::NodeKind;
+    use hqueue_coordination::embedded::EmbeddedCoordinator;
+    use hqueue_protocol::id::MessageId;
+    use hqueue_storage::disk::RealDisk;
+    use parking_lot::MutexGuard;
+    use tokio::sync::Barrier;
+
+    use super::*;
+
+    /// Its record is written only together with those of all others.
+    #[derive(Debug)]
+    struct Worker {
+        path: String,
+        state: Mutex<CheckpointState>,
+        writing: tokio::sync::Mutex<()>,
+        together: Arc<Barrier>,
+    }
+
+    impl Checkpointed for Worker {
+        fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
+            MutexGuard::map(self.state.lock(), |state| state)
+        }
+
+        fn write_lock(&self) -> &tokio::sync::Mutex<()> {
+            &self.writing
+        }
+
+        fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {
+            Box::pin(async move {
+                self.together.wait().await;
+            })
+        }
+
+        fn begin_write(&self) -> Option<Write> {
+            let checkpoint = self.state.lock().begin_write(true)?;
+            Some(Write { path: self.path.clone(), checkpoint, progress: Progress::default(), is_owned: true })
+        }
+
+        fn recognise(&self, _: Checkpoint, _: &[u8]) {}
+
+        fn seen(self: Arc<Self>, node: Checkpoint) -> bool {
+            self.state.lock().observe(node, drop)
+        }
+
+        fn moved(self: Arc<Self>, _: Checkpoint) {}
+    }
+
+    #[tokio::test]
+    async fn a_handover_writes_progress_together_and_lazy_changes_while_it_has_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let coordinator: SharedCoordinator = Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap());
+        let updater = Arc::new(CheckpointUpdater::new(Arc::clone(&coordinator), true, TaskScope::current()));
+        let together = Arc::new(Barrier::new(2));
+        let mut workers = Vec::new();
+        for (path, urgency) in [("/prompt", Urgency::Prompt), ("/lazy", Urgency::Lazy)] {
+            coordinator.create(path, &[], NodeKind::Persistent).await.unwrap();
+            let mut state = CheckpointState::new(Checkpoint::at(MessageId::MIN), None);
+            state.advance(Checkpoint::at(MessageId::new(1, 0)), None, urgency);
+            let together = Arc::clone(&together);
+            workers.push(Arc::new(Worker { path: path.to_owned(), state: Mutex::new(state), writing: ().into(), together }));
+        }
+        let versions = || workers.iter().map(|worker| worker.state.lock().current().version).collect::<Vec<_>>();
+        let patience = Duration::from_secs(60);
+
+        assert!(tokio::time::timeout(patience, updater.write_progress(&workers)).await.unwrap());
+        updater.write_lazy(&workers, Instant::now()).await;
+        assert_eq!(versions(), [1, 0]);
+        updater.write_lazy(&workers, Instant::now() + patience).await;
+        assert_eq!(versions(), [1, 1]);
     }
 }

@@ -243,6 +243,10 @@ impl SubscriptionWorker {
 
     /// Starts no more calls.
     pub fn close(self: &Arc<Self>) {
+        if let Some(mut resting) = self.state.resting() {
+            resting.is_closed = true;
+            return;
+        }
         self.update(|state| {
             state.is_closed = true;
             state.letters.skip = None;
@@ -274,7 +278,9 @@ impl SubscriptionWorker {
 
     /// While a consumer is a worker, the checkpoint tells the next owner to wait for running jobs.
     pub fn set_has_workers(self: &Arc<Self>, has_workers: bool) {
-        self.update(|state| state.hold.has_workers = has_workers);
+        if has_workers || !self.is_resting() {
+            self.update(|state| state.hold.has_workers = has_workers);
+        }
     }
 
     // The checkpoint.
