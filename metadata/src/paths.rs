@@ -114,6 +114,16 @@ pub fn registration(checkpoint: &str, suffix: &str) -> [String; 2] {
     [format!("{checkpoint}/topics{suffix}"), format!("{checkpoint}/address{suffix}")]
 }
 
+/// Exists under the path of a checkpoint while the partition's former owner has calls in flight.
+pub fn former_calls(checkpoint: &str) -> String {
+    format!("{checkpoint}/calls")
+}
+
+/// How those calls have ended.
+pub fn former_results(checkpoint: &str) -> String {
+    format!("{checkpoint}/results")
+}
+
 /// The registration's suffix, if this child of a checkpoint is an address node. It is empty for a subscriber's first process.
 pub fn address_suffix(child: &str) -> Option<&str> {
     child.strip_prefix("address").filter(|rest| rest.is_empty() || rest.starts_with('-'))

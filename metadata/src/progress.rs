@@ -39,6 +39,9 @@ pub struct Progress {
     pub has_void_record: bool,
     pub discards: Discards,
     pub replayed: Option<Replayed>,
+    /// Set while a former owner may have calls in flight. Their results count only if they have this token, which is never 0.
+    /// Only [`from_node`](Self::from_node) sets it.
+    pub former_calls: Option<u64>,
 }
 
 /// The messages that a subscriber has passed in a partition without finishing them.
@@ -104,6 +107,8 @@ struct Fields {
     discarded: Option<Discards>,
     #[serde(skip_serializing_if = "Option::is_none")]
     replayed: Option<Replayed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    calls: Option<Record>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,6 +116,16 @@ struct Record {
     token: String,
     /// The version that the node has after this write. Any other write invalidates the token, even one of a saved copy.
     version: i32,
+}
+
+impl Record {
+    fn new(token: u64, replaced: Checkpoint) -> Self {
+        Self { token: format!("{token:x}"), version: replaced.version.wrapping_add(1) }
+    }
+
+    fn token_at(&self, checkpoint: Checkpoint) -> Option<u64> {
+        u64::from_str_radix(&self.token, 16).ok().filter(|_| self.version == checkpoint.version)
+    }
 }
 
 /// Ids other than `after` have timestamps relative to it.
@@ -143,9 +158,8 @@ impl Progress {
                     .iter()
                     .map(|(worker, ids)| (format!("{worker:x}"), join(ids.iter().map(MessageId::to_string))))
                     .collect(),
-                record: self
-                    .record
-                    .map(|token| Record { token: format!("{token:x}"), version: checkpoint.version.wrapping_add(1) }),
+                record: self.record.map(|token| Record::new(token, checkpoint)),
+                calls: self.former_calls.map(|token| Record::new(token, checkpoint)),
                 discarded: Some(self.discards).filter(|discards| *discards != Discards::default()),
                 replayed: self.replayed,
                 finished: self.first(ranges, checkpoint.id),
@@ -181,7 +195,8 @@ impl Progress {
         let record = fields.record.filter(|record| record.version == checkpoint.version);
         Self {
             has_void_record: has_record && record.is_none(),
-            record: record.and_then(|record| u64::from_str_radix(&record.token, 16).ok()),
+            record: record.and_then(|record| record.token_at(checkpoint)),
+            former_calls: fields.calls.map(|calls| calls.token_at(checkpoint).unwrap_or(0)),
             ..Self::from_payload(payload, checkpoint.id)
         }
     }
@@ -286,6 +301,14 @@ mod tests {
         let (payload, _) = Progress { record: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
         assert!(payload.ends_with(br#""record":{"token":"abc","version":7}}"#));
         assert_eq!([6, 7, 8].map(|version| Progress::from_node(&payload, at(version)).record), [None, Some(0xabc), None]);
+    }
+
+    #[test]
+    fn an_edit_keeps_the_wait_for_former_calls_but_voids_their_results() {
+        let at = |version| Checkpoint { version, ..Checkpoint::at(id(0)) };
+        let (payload, _) = Progress { former_calls: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
+        assert!(payload.ends_with(br#""calls":{"token":"abc","version":7}}"#));
+        assert_eq!([7, 8].map(|version| Progress::from_node(&payload, at(version)).former_calls), [Some(0xabc), Some(0)]);
     }
 
     #[test]

@@ -64,9 +64,9 @@ fn brokers_are_stopped_in_order() {
     assert_eq!(story.end("stopped in order").pushed_twice, 0, "an orderly stop writes how far it came");
 }
 
-/// A call that takes long holds up the hand-over of its own partition, and of no other.
+/// A call that takes long holds up no hand-over, and its result reaches the next owner.
 #[test]
-fn a_slow_call_holds_up_its_own_partition_only() {
+fn a_slow_call_holds_up_no_partition() {
     // The call ends with `answer_all`.
     let slow = 2 * PATIENCE;
     let mut cluster = Cluster::in_hbase(2, SESSION, HBase::shared().gateway());
@@ -86,11 +86,10 @@ fn a_slow_call_holds_up_its_own_partition_only() {
     cluster.brokers[0].terminate();
     wait("the other partition goes on", PATIENCE, || cluster.owner("q", had[1]) == Some(1));
     println!("handed over after {:?}", began.elapsed());
-    assert_eq!(cluster.owner("q", had[0]), Some(0), "the slow one is still being called");
+    wait("so does the slow one", PATIENCE, || cluster.owner("q", had[0]) == Some(1));
     consumer.answer_all();
     cluster.brokers[1].put("q", had[1], &["second"]);
     wait("and is pushed", PATIENCE, || consumer.has("second"));
-    wait("the slow one follows", PATIENCE, || cluster.owner("q", had[0]) == Some(1));
     assert_eq!(cluster.brokers[0].ended(PATIENCE).code(), Some(0));
     cluster.brokers[1].wait_for_no_lag("q", "s");
     assert_eq!(check_order(&consumer.accepted()), 0, "and is not called twice");
@@ -186,7 +185,7 @@ fn puts_wait_for_a_graceful_handover() {
 
 /// The call outlasts the 8 s that a stopping broker would give it. A move that is taken back lets delivery go on.
 #[test]
-fn a_move_waits_for_a_slow_call_and_puts_do_not() {
+fn neither_a_move_nor_puts_wait_for_a_slow_call() {
     let cluster = Cluster::in_hbase(3, SESSION, HBase::shared().gateway());
     cluster.brokers[0].create("q", 3);
     cluster.wait_until_even("q", 3, &[0, 1, 2]);
@@ -220,7 +219,7 @@ fn a_move_waits_for_a_slow_call_and_puts_do_not() {
             (0..3).for_each(|broker| put(broker, "meanwhile"));
             began.elapsed() > duration
         });
-        assert_eq!(cluster.owner("q", partition), Some(0));
+        wait("it has moved during the call", PATIENCE, || cluster.owner("q", partition) == Some(1));
         assign(owner);
         finish.send(()).unwrap();
         wait("the partition is where it belongs", PATIENCE, || cluster.owner("q", partition) == Some(owner));

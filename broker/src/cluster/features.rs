@@ -91,6 +91,7 @@ impl Feature {
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
     pub const CONCURRENCY_PER_KEY: Self = Self::new("the concurrency-per-key option", Release::V0_1_4);
     pub const KEYLESS: Self = Self::new("the keyless option", Release::V0_1_4);
+    pub const FORMER_CALLS: Self = Self::new("calls that outlast a handover", Release::V0_1_4);
     pub const GIVE_UP_AFTER: Self = Self::new("the give-up-after option", Release::V0_1_4);
     pub const KEEP_WAITING: Self = Self::new("seek --keep-waiting", Release::V0_1_4);
     pub const PAUSED_TOPICS: Self = Self::new("pause --topic", Release::V0_1_4);

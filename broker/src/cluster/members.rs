@@ -110,7 +110,13 @@ impl Members {
         Arc::clone(&self.brokers.borrow())
     }
 
-    /// The same, with its changes.
+    /// Whether another broker could take partitions now.
+    pub fn has_successor(&self) -> bool {
+        let is_able = |info: &BrokerInfo| info.presence == Presence::Serving && info.reaches_store != Some(false);
+        self.brokers().iter().any(|(name, info)| *name != self.name && is_able(info))
+    }
+
+    /// The same as [`brokers`](Self::brokers), with its changes.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Brokers>> {
         self.brokers.subscribe()

@@ -27,8 +27,10 @@ const NONE: i64 = 0;
 pub struct Ownership {
     lease: Lease,
     slots: PerPartition<Slot>,
-    /// Told when the last one leaves a partition that is being given up.
+    /// Told when the last put or the last call leaves a partition that is being given up.
     left: Notify,
+    /// The broker is about to stop, so no partition resumes its calls.
+    is_closing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -40,11 +42,11 @@ struct Slot {
     epoch: AtomicI32,
     /// Nothing new begins in it.
     leaving: AtomicBool,
-    /// Puts and pushes under way.
+    /// Puts and commands under way.
     inside: AtomicU32,
     /// No call to a subscriber begins in it. Puts go on.
     draining: AtomicBool,
-    /// The pushes among `inside`.
+    /// Pushes under way, including those from before an earlier handover.
     calls: AtomicU32,
     /// Woken when the last call of a draining partition ends.
     on_drained: Mutex<Option<Waker>>,
@@ -76,10 +78,15 @@ impl Stay {
 impl Drop for Stay {
     fn drop(&mut self) {
         let Some(slot) = self.ownership.of(self.partition) else { return };
-        if self.is_call && slot.calls.fetch_sub(1, Ordering::SeqCst) == 1 && slot.draining.load(Ordering::SeqCst) {
+        let count = if self.is_call { &slot.calls } else { &slot.inside };
+        if count.fetch_sub(1, Ordering::SeqCst) > 1 {
+            return;
+        }
+        let is_drained = self.is_call && slot.draining.load(Ordering::SeqCst);
+        if is_drained {
             slot.on_drained.lock().take().into_iter().for_each(Waker::wake);
         }
-        if slot.inside.fetch_sub(1, Ordering::SeqCst) == 1 && slot.leaving.load(Ordering::SeqCst) {
+        if is_drained || slot.leaving.load(Ordering::SeqCst) {
             self.ownership.left.notify_waiters();
         }
     }
@@ -88,7 +95,7 @@ impl Drop for Stay {
 impl Ownership {
     #[must_use]
     pub fn new(lease: Lease, partitions: i16) -> Self {
-        Self { lease, slots: (0..partitions).map(|_| Slot::default()).collect(), left: Notify::new() }
+        Self { lease, slots: (0..partitions).map(|_| Slot::default()).collect(), left: Notify::new(), is_closing: false.into() }
     }
 
     fn of(&self, partition: i16) -> Option<&Slot> {
@@ -186,9 +193,10 @@ impl Ownership {
     /// Like [`enter`](Self::enter), for a call to a subscriber.
     #[must_use]
     pub fn enter_call(self: &Arc<Self>, partition: i16) -> Option<Stay> {
-        let (slot, mut stay) = (self.of(partition)?, self.enter(partition)?);
+        let slot = self.of(partition)?;
         slot.calls.fetch_add(1, Ordering::SeqCst);
-        stay.is_call = true;
+        let mut stay = Stay { ownership: Arc::clone(self), partition, held: Held(NONE), is_call: true };
+        stay.held = self.held(partition)?;
         (!slot.draining.load(Ordering::SeqCst)).then_some(stay)
     }
 
@@ -203,7 +211,13 @@ impl Ownership {
 
     /// Allows calls again. Returns true if the partition was draining.
     pub fn resume(&self, partition: i16) -> bool {
-        self.of(partition).is_some_and(|slot| slot.draining.swap(false, Ordering::SeqCst))
+        !self.is_closing.load(Ordering::SeqCst)
+            && self.of(partition).is_some_and(|slot| slot.draining.swap(false, Ordering::SeqCst))
+    }
+
+    /// Makes every later [`drain`](Self::drain) final.
+    pub fn close(&self) {
+        self.is_closing.store(true, Ordering::SeqCst);
     }
 
     #[must_use]
@@ -231,13 +245,22 @@ impl Ownership {
         }
     }
 
-    /// Waits until nothing is under way in a partition that is being given up.
+    /// Waits until no put or command is under way in a partition that is being given up.
     pub async fn left(&self, partition: i16) {
+        self.emptied(partition, |slot| &slot.inside).await;
+    }
+
+    /// Waits until no call is in flight in a partition that is draining or being given up.
+    pub async fn drained(&self, partition: i16) {
+        self.emptied(partition, |slot| &slot.calls).await;
+    }
+
+    async fn emptied(&self, partition: i16, count: fn(&Slot) -> &AtomicU32) {
         loop {
             let told = self.left.notified();
             tokio::pin!(told);
             told.as_mut().enable();
-            if self.of(partition).is_none_or(|slot| slot.inside.load(Ordering::SeqCst) == 0) {
+            if self.of(partition).is_none_or(|slot| count(slot).load(Ordering::SeqCst) == 0) {
                 return;
             }
             told.await;

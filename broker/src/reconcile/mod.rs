@@ -13,6 +13,7 @@
 mod checkpoint;
 mod exclusive;
 mod former_owners;
+mod handover;
 mod letter_expiry;
 mod members;
 mod partitions;
@@ -32,6 +33,7 @@ use std::time::Duration;
 pub use exclusive::truncate_shared;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use handover::Reason;
 use hqueue_coordination::Watched;
 use hqueue_metadata::{MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
@@ -108,10 +110,16 @@ impl Reconciler {
         self.registry.wait_until(timeout, || !self.registry.is_opening()).await;
     }
 
+    /// Ends delivery in the partitions that another broker can take, while they still accept puts.
+    pub async fn prepare_stop(&self) {
+        let queues = self.registry.queues();
+        join_all(queues.iter().map(|queue| async { self.partitions(queue).prepare_stop().await })).await;
+    }
+
     /// Hands over the partitions that can move and drains all subscriptions. Call it after the scope's stop signal.
     pub async fn shut_down(&self, timeout: Duration) {
         let queues = self.registry.queues();
-        let handovers = queues.iter().map(|queue| async { self.partitions(queue).hand_over_all().await });
+        let handovers = queues.iter().map(|queue| async { self.partitions(queue).hand_over_all(Reason::Stop).await });
         // Whatever is left is released when the session closes.
         let _ = tokio::time::timeout(timeout, join_all(handovers)).await;
         let subscriptions: Vec<_> = queues.iter().flat_map(|queue| queue.subscriptions()).collect();

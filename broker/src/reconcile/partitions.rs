@@ -1,12 +1,5 @@
 //! Claims the partitions assigned to this broker, and hands over those that have moved.
-//!
-//! A handover waits for the calls in flight, then stops and drains puts, writes the checkpoints, releases the partition in the store and
-//! only then deletes the owner node. The next owner therefore delivers nothing twice. A worker's long job ends its call early, and is
-//! adopted by the next owner.
 
-use std::time::Duration;
-
-use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
 use hqueue_metadata::{Assignment, Checkpoint, MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
@@ -14,20 +7,13 @@ use std::sync::Arc;
 
 use super::checkpoint::{check_plausible, resolve_new};
 use super::former_owners;
+use super::handover::{Handover, Reason};
 use super::store_health::unless_cut_off;
 use crate::catalog::{Change, Queue, store_spec};
-use crate::cluster::{Claimed, Claims, Feature, Lease, release};
+use crate::cluster::{Claimed, Claims, Cluster, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::CheckpointUpdater;
-
-/// How long work in flight may delay a handover. What is unanswered by then is delivered again by the next owner.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
-/// The same while the store is unreachable, so that puts in flight are unlikely to finish.
-const OUTAGE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time for checkpoints that only spare the next owner some reading.
-const LAZY_TIME: Duration = Duration::from_millis(300);
-const CONCURRENT_HANDOVERS: usize = 32;
 
 /// Partitions, each with its owner node.
 type Owners = Vec<(i16, Option<Node>)>;
@@ -79,16 +65,14 @@ impl<'a> Partitions<'a> {
                 // A partition that its previous owner is still draining is claimed when that owner node disappears.
                 let is_ours = |owner: i64| Some(owner) == session || cluster.claims.book.contains(owner);
                 owners.retain(|(_, node)| !is_locked && node.as_ref().and_then(|node| node.owner_session).is_none_or(is_ours));
-                let (staying, mut leaving): (Vec<i16>, Vec<i16>) =
+                let (staying, leaving): (Vec<i16>, Vec<i16>) =
                     all.clone().partition(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_ok());
                 for partition in staying.into_iter().filter(|p| queue.ownership.resume(*p)) {
                     queue.subscriptions().iter().for_each(|subscription| subscription.wake(partition));
                 }
-                if !is_locked && self.can_wait_for_calls() {
-                    leaving.retain(|p| !queue.owns(*p) || queue.ownership.drain(*p, queue.inbox.waker(Change::Queue)));
-                }
-                let ((), claimed) =
-                    tokio::join!(self.hand_over(&cluster.claims, leaving), self.take_over(&cluster.claims, owners));
+                let handover = self.handover(cluster);
+                let reason = if is_locked { Reason::Close } else { Reason::Move };
+                let ((), claimed) = tokio::join!(handover.run(leaving, reason), self.take_over(&cluster.claims, owners));
                 self.set_share(&assigned);
                 (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
             }
@@ -115,15 +99,20 @@ impl<'a> Partitions<'a> {
         }
     }
 
-    /// Whether a partition that moves accepts puts until its calls have ended. Older brokers would send those puts to the next owner.
-    fn can_wait_for_calls(&self) -> bool {
-        self.store.outage().is_none() && self.placement.require_of_running(Feature::LONG_HANDOVERS).is_ok()
+    const fn handover(&self, cluster: &'a Cluster) -> Handover<'a> {
+        Handover { queue: self.queue, cluster, store: self.store, checkpoints: self.checkpoints }
+    }
+
+    pub(super) async fn prepare_stop(&self) {
+        if let Placement::Shared(cluster) = self.placement {
+            self.handover(cluster).prepare_stop().await;
+        }
     }
 
     /// Hands over every partition, if partitions can move.
-    pub(super) async fn hand_over_all(&self) {
+    pub(super) async fn hand_over_all(&self, reason: Reason) {
         if let Placement::Shared(cluster) = self.placement {
-            self.hand_over(&cluster.claims, self.queue.partitions_or_all(&[])).await;
+            self.handover(cluster).run(self.queue.partitions_or_all(&[]), reason).await;
         }
     }
 
@@ -237,40 +226,5 @@ impl<'a> Partitions<'a> {
             letters.reload(&queue.store).await?;
         }
         resolve_new(&MetadataStore::new(Arc::clone(&claims.coordinator)), queue, partition).await
-    }
-
-    async fn hand_over(&self, claims: &Claims, mut partitions: Vec<i16>) {
-        let ownership = &self.queue.ownership;
-        partitions.retain(|p| ownership.claim_of(*p).or_else(|| ownership.node_of(*p)).is_some());
-        let concurrency = CONCURRENT_HANDOVERS.max(claims.coordinator.batch_size());
-        stream::iter(partitions).for_each_concurrent(concurrency, |p| self.hand_over_one(claims, p)).await;
-    }
-
-    async fn hand_over_one(&self, claims: &Claims, partition: i16) {
-        let (queue, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
-        ownership.leave(partition);
-        if ownership.owned(partition).is_some() {
-            let timeout = if self.store.outage().is_some() { OUTAGE_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
-            if tokio::time::timeout(timeout, ownership.left(partition)).await.is_err() {
-                tracing::warn!(
-                    queue,
-                    partition,
-                    event = "handover_timed_out",
-                    "handed over before all calls and puts under way had ended: expect duplicates"
-                );
-            }
-            let workers: Vec<_> = self.queue.subscriptions().iter().filter_map(|s| s.worker(partition)).collect();
-            for worker in &workers {
-                // The next owner has to wait only if jobs are still running.
-                worker.set_has_workers(false);
-            }
-            self.checkpoints.write_progress(&workers).await;
-            self.checkpoints.write_lazy(&workers, tokio::time::Instant::now() + LAZY_TIME).await;
-        }
-        self.queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
-        if let Err(error) = self.queue.store.release(partition).await {
-            tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
-        }
-        release(claims, queue, ownership, [partition]).await;
     }
 }

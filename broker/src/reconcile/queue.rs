@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use super::handover::Reason;
 use super::subscribers::Subscribers;
 use super::{Reconciler, drain, exclusive};
 use crate::catalog::{Change, Inbox, Loss, Queue, StopRequest, store_spec};
@@ -238,7 +239,7 @@ impl<'a> QueueReconciler<'a> {
         self.memory.set(Size::default());
         self.parent.registry.remove(&self.name);
         queue.delayed.close().await;
-        self.parent.partitions(&queue).hand_over_all().await;
+        self.parent.partitions(&queue).hand_over_all(Reason::Close).await;
         join_all(queue.take_subscriptions().into_iter().map(drain)).await;
         self.parent.store.detach(&self.name, queue.uid).await;
         Some(queue)

@@ -11,6 +11,7 @@ mod concurrency;
 mod delayed;
 mod evidence;
 mod floods;
+mod handovers;
 mod history;
 mod jobs;
 mod leases;

@@ -26,6 +26,8 @@ use crate::tasks::TaskScope;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The part of that time for which the ports may stay open. It covers the release of jobs and a round of checkpoints.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a broker's services are built on.
 pub struct Foundation {
@@ -129,6 +131,10 @@ impl Services {
     /// Leaves the cluster, closes the ports, drains the calls in flight, writes the checkpoints and closes the stores.
     pub async fn stop(&self, listeners: Listeners) {
         let Context { scope, router, checkpoints, store, metadata, .. } = &*self.context;
+        let began = tokio::time::Instant::now();
+        // The handovers do whatever is left.
+        let _ = tokio::time::timeout(PREPARE_TIMEOUT, self.reconciler.prepare_stop()).await;
+        let time_left = DRAIN_TIMEOUT.saturating_sub(began.elapsed());
         scope.stop.cancel();
         if let Some(cluster) = router.placement().cluster() {
             // Leave first, so that other brokers stop forwarding requests before the port closes.
@@ -138,10 +144,10 @@ impl Services {
         listeners.close.cancel();
         let abort = scope.abort.clone();
         let deadline = tokio::spawn(async move {
-            tokio::time::sleep(DRAIN_TIMEOUT).await;
+            tokio::time::sleep(time_left).await;
             abort.cancel();
         });
-        self.reconciler.shut_down(DRAIN_TIMEOUT).await;
+        self.reconciler.shut_down(time_left).await;
         scope.tasks.close();
         scope.tasks.wait().await;
         deadline.abort();

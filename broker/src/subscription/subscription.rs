@@ -161,6 +161,7 @@ impl Subscription {
             self.context.dispatcher.context.watch_owners();
         }
         self.add_worker(&worker);
+        worker.await_former_calls();
     }
 
     fn add_worker(&self, worker: &Arc<SubscriptionWorker>) {

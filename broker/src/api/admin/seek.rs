@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
-use hqueue_metadata::{Checkpoint, SubscriberRecord, paths};
+use hqueue_metadata::{Checkpoint, Progress, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSkippedMessages};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, MoveSubscriberArgs, SeekOwnedArgs, SeekSubscriberArgs};
@@ -260,7 +260,10 @@ impl Seeks {
         let path = paths::checkpoint(queue.name.as_str(), partition, name);
         queue.unread.begins(partition, name, checkpoint.id.successor());
         if !self.broker.metadata.create_node(&path, &checkpoint.to_payload()).await? {
-            self.broker.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
+            let mut progress = Progress::default();
+            // A former owner's calls still have to end first, but their results no longer count.
+            progress.former_calls = self.broker.metadata.exists(&paths::former_calls(&path)).await?.then_some(0);
+            self.broker.metadata.coordinator().set(&path, &progress.to_payload(checkpoint, usize::MAX).0, None).await?;
         }
         // A worker may have started meanwhile, and a standalone broker does not watch the node of one that runs.
         queue.inbox.push(Change::Checkpoint(name.into(), partition));

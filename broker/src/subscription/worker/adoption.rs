@@ -91,7 +91,7 @@ async fn fetch(worker: &impl Host, id: MessageId) -> Result<StoredSlice, Unadopt
     }
 }
 
-async fn start_call(
+pub(super) async fn start_call(
     worker: &Arc<impl Host>,
     ids: &[MessageId],
     attempt: u32,

@@ -2,13 +2,17 @@
 //!
 //! The checkpoint says whether there were workers, and lists their jobs. Once a consumer can reach the next owner, that sends nothing
 //! for [`JOB_GRACE`], which covers the jobs that were too new for the list. After that, only the listed jobs of absent workers wait.
+//! It also sends nothing while a former owner has [calls in flight](super::former_calls).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hqueue_delivery::CallId;
 use hqueue_protocol::id::MessageId;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::call_results::CallResults;
 use crate::subscription::outcome::JOB_GRACE;
 
 /// With a worker for each, this many jobs take 42 KB of the checkpoint's 60. Beyond that, only their workers are listed.
@@ -26,8 +30,26 @@ struct Job {
     message: Option<MessageId>,
 }
 
+/// The calls that were in flight at a handover.
+#[derive(Debug)]
+pub(super) struct FormerCalls {
+    /// 0 once a seek has made their results void.
+    pub(super) token: u64,
+    /// Set while they are in flight on this broker.
+    pub(super) own: Option<Outlasting>,
+}
+
+#[derive(Debug)]
+pub(super) struct Outlasting {
+    pub(super) results: CallResults,
+    pub(super) call_ended: Arc<Notify>,
+    /// The node for which the next owner waits has been created.
+    pub(super) is_announced: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Hold {
+    pub(super) former: Option<Box<FormerCalls>>,
     /// A consumer of the subscription is a worker.
     pub(super) has_workers: bool,
     /// Jobs that are being looked up in the store.
@@ -56,6 +78,14 @@ impl Hold {
             }
         }
         Self { is_stored, has_workers: is_stored, is_due, awaited, ..Self::default() }
+    }
+
+    pub(super) fn outlasting(&mut self) -> Option<&mut Outlasting> {
+        self.former.as_mut()?.own.as_mut()
+    }
+
+    pub(super) fn expects_results(&self, token: u64) -> bool {
+        token != 0 && self.former.as_ref().is_some_and(|former| former.token == token)
     }
 
     pub(super) fn note_job(&mut self, call: CallId, worker: u64, message: Option<MessageId>) {
@@ -106,12 +136,13 @@ impl Hold {
     }
 
     pub(super) fn is_active(&self, now: Instant) -> bool {
-        self.adoptions > 0 || self.searched > 0 || self.until.is_some_and(|until| now < until)
+        self.former.is_some() || self.adoptions > 0 || self.searched > 0 || self.until.is_some_and(|until| now < until)
     }
 
     /// Whether no consumer is a worker, and no job is running or awaited.
     pub(super) fn is_empty(&self) -> bool {
         !(self.has_workers || self.is_stored || self.is_due || self.has_new_jobs)
+            && self.former.is_none()
             && self.adoptions == 0
             && self.until.is_none()
             && self.running.is_empty()

@@ -83,6 +83,9 @@ impl Source for SubscriptionWorker {
                 rest.messages -= count;
                 rest.began = Moment::now();
             }
+            if let Some(results) = state.results_for(call) {
+                results.add(ids, 0, Reply::First(count), "");
+            }
             state.handle(Event::Acknowledged { call, count });
         });
         if batch.is_redelivery {
@@ -139,7 +142,7 @@ impl Source for SubscriptionWorker {
             _ => exchange.topic = batch.first_topic(),
         }
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
-        let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
+        let listed = if reply == Reply::All { 0 } else { batch.free_bodies().len() };
         let time_left = if reply == Reply::All { Duration::MAX } else { self.context.retention.time_left(first) };
         if !is_redelivery && let Some(error) = outcome.error() {
             reporter.note_error(error);
@@ -153,11 +156,18 @@ impl Source for SubscriptionWorker {
         let is_one_by_one = exchange.single_began.is_some() || is_exact;
         // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
-        let is_rest_untried = is_one_by_one && is_blamed && ids.len() > 1;
+        let is_rest_untried = is_one_by_one && is_blamed && listed > 1;
         let (is_dead, is_blocked) = self.update(|state| {
             if is_rest_untried {
                 state.handle(Event::Kept { call, count: 1 });
             }
+            // The next owner does not know the policy by which a task's failure counts.
+            if let Some(results) = state.results_for(call).filter(|_| task.is_none() || !matches!(reply, Reply::Failed(_))) {
+                let attempts = batch.attempts;
+                let ids = if is_rest_untried { std::slice::from_ref(&first) } else { batch.free_bodies() };
+                results.add(ids, attempts, reply, error);
+            }
+            let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
             state.hold.end_call(call, matches!(outcome, Outcome::Moved));
             if let Some(ended) = state.end_call(call) {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));

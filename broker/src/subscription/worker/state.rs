@@ -10,6 +10,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
+use super::call_results::CallResults;
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::keeping::{Keeping, RecordDamage};
@@ -132,6 +133,12 @@ impl WorkerState {
             let expired = std::mem::take(&mut self.reading.expired_ahead);
             self.discard(Discard::Expired, expired);
         }
+        if matches!(event, Event::Seek(_) | Event::Replay(_))
+            && let Some(former) = &mut self.hold.former
+        {
+            former.token = 0;
+            self.checkpoint.touch();
+        }
         self.reading.observe(&event);
         self.letters.cancellations.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
@@ -245,6 +252,7 @@ impl WorkerState {
         progress.replayed = self.checkpoint.past().replayed;
         progress.has_workers = self.hold.is_stored();
         progress.jobs = self.hold.jobs();
+        progress.former_calls = self.hold.former.as_ref().map(|former| former.token);
         progress
     }
 
@@ -369,8 +377,18 @@ impl WorkerState {
         batch
     }
 
+    /// Where to note the result of a call, if the partition's next owner has to apply it.
+    pub(super) fn results_for(&mut self, call: CallId) -> Option<&mut CallResults> {
+        let own = self.hold.outlasting()?;
+        let is_delivery = self.calls.iter().any(|(id, flight)| *id == call && !flight.is_redelivery);
+        (is_delivery && call > self.delivery.report().obsolete_to).then_some(&mut own.results)
+    }
+
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
         let index = self.calls.iter().position(|(id, _)| *id == call)?;
+        if let Some(own) = self.hold.outlasting() {
+            own.call_ended.notify_one();
+        }
         Some(self.calls.swap_remove(index).1)
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
-use super::hold::Hold;
+use super::hold::{FormerCalls, Hold};
 use super::host::{Host, Waits};
 use super::state::{Discard, Summary, Turn, WorkerState};
 use super::{adoption, ahead, dead_letter, expiry, give_up, keeper, record_loss, removal, truncation};
@@ -83,7 +83,8 @@ impl SubscriptionWorker {
         if progress.has_void_record && has_unfinished {
             record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
         }
-        let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
+        let mut hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
+        hold.former = progress.former_calls.map(|token| Box::new(FormerCalls { token, own: None }));
         let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold, last_resume);
         Self {
             partition,
@@ -397,6 +398,7 @@ impl SubscriptionWorker {
         let can_read = last > Some(state.delivery.report().read_position.id) && !state.reading.is_reading;
         let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
             && state.timers.armed.is_none()
+            && state.hold.former.is_none()
             && state.delivery.needs(Need::Call { can_read })
             && self.context.may_call(self.partition);
         std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled

@@ -1,0 +1,160 @@
+//! Hands partitions over to their next owners, which then deliver nothing twice.
+//!
+//! | Step | Puts | Work |
+//! |---|---|---|
+//! | `prepare` | go on | Stop new calls, wait briefly for those in flight, leave the slow ones behind, write records and checkpoints |
+//! | `finish` | wait | Drain puts, write what has changed since, release the partition in the store, delete the owner node |
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hqueue_storage::admin::StoreAdmin;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::catalog::{Change, Queue};
+use crate::cluster::{Cluster, Feature, release};
+use crate::subscription::{CheckpointUpdater, SubscriptionWorker};
+
+/// How long all subscribers of a partition pause for the calls of some. It is also the time for the checkpoints that only spare the
+/// next owner some reading. Most calls end sooner, and most of a pause of 2 s is left for the next owner's start.
+const PATIENCE: Duration = Duration::from_millis(300);
+/// The same for jobs, which their supervisors release within 1.5 s.
+const JOB_PATIENCE: Duration = Duration::from_secs(2);
+/// Small against that, since it adds to the pause.
+const JOB_CHECK: Duration = Duration::from_millis(25);
+/// How long work in flight may keep a partition closed. What is unanswered by then is delivered again by the next owner.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The same while the store is unreachable, so that puts in flight are unlikely to finish.
+const OUTAGE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The partitions that are closed at a time, unless the coordinator can batch more.
+const CONCURRENT_HANDOVERS: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// The partition is assigned to another broker, and can stay until its calls allow it to go.
+    Move,
+    /// The broker stops, after [`Handover::prepare_stop`].
+    Stop,
+    /// The queue is closed or emptied, so no call should be left.
+    Close,
+}
+
+pub(super) struct Handover<'a> {
+    pub(super) queue: &'a Queue,
+    pub(super) cluster: &'a Cluster,
+    pub(super) store: &'a dyn StoreAdmin,
+    pub(super) checkpoints: &'a Arc<CheckpointUpdater>,
+}
+
+impl Handover<'_> {
+    /// Does what it can while the broker still accepts puts.
+    pub(super) async fn prepare_stop(&self) {
+        if self.can_leave_calls() {
+            self.queue.ownership.close();
+            let owned: Vec<i16> = (0..self.queue.partitions()).filter(|p| self.queue.owns(*p)).collect();
+            join_all(owned.into_iter().map(|partition| self.prepare(partition))).await;
+        }
+    }
+
+    pub(super) async fn run(&self, mut partitions: Vec<i16>, reason: Reason) {
+        let ownership = &self.queue.ownership;
+        partitions.retain(|p| ownership.claim_of(*p).or_else(|| ownership.node_of(*p)).is_some());
+        let turns = Semaphore::new(CONCURRENT_HANDOVERS.max(self.cluster.claims.coordinator.batch_size()));
+        // Thousands of workers take a while to free, which must not keep another partition closed.
+        let _workers = join_all(partitions.into_iter().map(|partition| self.hand_over(partition, reason, &turns))).await;
+    }
+
+    /// Returns the workers that it has ended.
+    async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Vec<Arc<SubscriptionWorker>> {
+        let Queue { ownership, inbox, .. } = self.queue;
+        let is_owned = self.queue.owns(partition);
+        let is_prepared = is_owned && reason != Reason::Close && self.can_leave_calls() && self.prepare(partition).await;
+        // Older brokers would send the puts to the next owner during this wait.
+        let can_wait = is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
+        if !is_prepared && can_wait && !ownership.drain(partition, inbox.waker(Change::Queue)) {
+            return Vec::new();
+        }
+        let _turn = turns.acquire().await;
+        Box::pin(self.finish(partition, is_prepared)).await
+    }
+
+    fn can_use(&self, feature: Feature) -> bool {
+        self.store.outage().is_none() && self.cluster.versions.check_running(feature).is_ok()
+    }
+
+    fn can_leave_calls(&self) -> bool {
+        self.can_use(Feature::FORMER_CALLS) && self.cluster.members.has_successor()
+    }
+
+    /// Returns true if the handover need not wait for any call. Repeating it costs no further wait.
+    async fn prepare(&self, partition: i16) -> bool {
+        let ownership = &self.queue.ownership;
+        let workers = self.workers(partition);
+        if !ownership.is_draining(partition) {
+            let began = Instant::now();
+            ownership.drain(partition, Waker::noop().clone());
+            self.checkpoints.write_lazy(&workers, began + PATIENCE).await;
+            let _ = timeout_at(began + PATIENCE, ownership.drained(partition)).await;
+            for worker in &workers {
+                while worker.has_jobs() && began.elapsed() < JOB_PATIENCE {
+                    sleep(JOB_CHECK).await;
+                }
+            }
+        }
+        let slow: Vec<_> = workers.iter().filter(|worker| worker.has_calls()).map(SubscriptionWorker::leave_calls).collect();
+        !join_all(slow).await.contains(&false) && self.checkpoints.write_progress(&workers).await
+    }
+
+    async fn finish(&self, partition: i16, is_prepared: bool) -> Vec<Arc<SubscriptionWorker>> {
+        let queue = self.queue.name.as_str();
+        let ownership = &self.queue.ownership;
+        ownership.leave(partition);
+        let mut workers = Vec::new();
+        if ownership.owned(partition).is_some() {
+            self.drain(partition, is_prepared).await;
+            workers = self.workers(partition);
+            for worker in &workers {
+                // The next owner has to wait only if jobs are still running.
+                worker.set_has_workers(false);
+            }
+            self.checkpoints.write_progress(&workers).await;
+            if !is_prepared {
+                let time = if self.cluster.members.has_successor() { PATIENCE } else { DRAIN_TIMEOUT };
+                self.checkpoints.write_lazy(&workers, Instant::now() + time).await;
+            }
+        }
+        for subscription in self.queue.subscriptions() {
+            subscription.end(partition);
+        }
+        if let Err(error) = self.queue.store.release(partition).await {
+            tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
+        }
+        release(&self.cluster.claims, queue, ownership, [partition]).await;
+        workers
+    }
+
+    async fn drain(&self, partition: i16, is_prepared: bool) {
+        let ended = async {
+            self.queue.ownership.left(partition).await;
+            if !is_prepared {
+                self.queue.ownership.drained(partition).await;
+            }
+        };
+        let limit = if self.store.outage().is_some() { OUTAGE_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
+        if timeout(limit, ended).await.is_err() {
+            tracing::warn!(
+                queue = self.queue.name.as_str(),
+                partition,
+                event = "handover_timed_out",
+                "handed over before all calls and puts under way had ended: expect duplicates"
+            );
+        }
+    }
+
+    fn workers(&self, partition: i16) -> Vec<Arc<SubscriptionWorker>> {
+        self.queue.subscriptions().iter().filter_map(|subscription| subscription.worker(partition)).collect()
+    }
+}

@@ -1,0 +1,208 @@
+//! Lets a slow call outlast a handover, so that only its own subscriber waits for it.
+//!
+//! ```text
+//! former owner                              next owner
+//! creates the ephemeral node `calls`
+//! stores a token in the checkpoint
+//! hands over                                finds the token, and sends nothing
+//! the calls end: stores `results`
+//! deletes `calls`                           applies the results that have the token, and goes on
+//! ```
+//!
+//! So only an owner writes the checkpoint and the record. Without results, as after a crash, the calls are repeated. A worker whose
+//! partition stays after all is its own next owner.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, NodeKind, Purpose};
+use hqueue_delivery::{Event, Reply, TaskPolicy, Unadopted};
+use hqueue_metadata::paths;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::adoption::start_call;
+use super::call_results::{CallEnd, CallResults};
+use super::hold::{FormerCalls, Outlasting};
+use super::host::Host;
+use super::removal;
+use super::subscription_worker::SubscriptionWorker;
+use crate::time::Moment;
+
+/// After an error of a store, or while the partition is not ours to act on.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// After this many tries in all, repeating the messages is better than holding the subscriber any longer.
+const MAX_TRIES: u32 = 20;
+/// How soon a worker that waits notices that it was closed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A shutdown that has cut the calls off still has time to store what they had finished.
+const LAST_WRITES: Duration = Duration::from_secs(1);
+
+impl SubscriptionWorker {
+    pub fn has_calls(&self) -> bool {
+        !self.is_resting() && !self.lock().calls.is_empty()
+    }
+
+    /// Whether it has calls that may be jobs, which their workers take to the next owner themselves.
+    pub fn has_jobs(&self) -> bool {
+        self.has_calls() && self.lock().hold.is_stored()
+    }
+
+    /// Returns true if the next owner is going to wait for the calls in flight, once the checkpoint is stored.
+    pub async fn leave_calls(self: &Arc<Self>) -> bool {
+        let (announce, announced) = oneshot::channel();
+        let known = self.update(|state| match &state.hold.former {
+            _ if state.calls.is_empty() => Some(true),
+            Some(former) => Some(former.own.as_ref().is_some_and(|own| own.is_announced)),
+            None => {
+                let token = fastrand::u64(1..);
+                let call_ended = Arc::new(Notify::new());
+                let results = CallResults { token, calls: Vec::new() };
+                let own = Outlasting { results, call_ended: Arc::clone(&call_ended), is_announced: false };
+                state.hold.former = Some(Box::new(FormerCalls { token, own: Some(own) }));
+                state.checkpoint.touch();
+                self.context.scope.spawn(outlast(Arc::clone(self), token, call_ended, announce));
+                None
+            }
+        });
+        match known {
+            Some(known) => known,
+            None => announced.await == Ok(true),
+        }
+    }
+
+    /// Starts the wait for the calls that the checkpoint names, if there are any.
+    pub fn await_former_calls(self: &Arc<Self>) {
+        if !self.is_resting() && self.lock().hold.former.is_some() {
+            self.context.scope.spawn_until_stop(take_over(Arc::clone(self)));
+        }
+    }
+
+    fn coordinator(&self) -> &dyn Coordinator {
+        &**self.context.dispatcher.context.metadata.coordinator()
+    }
+
+    fn checkpoint_path(&self) -> String {
+        paths::checkpoint(&self.context.reporter.queue, self.partition(), &self.context.reporter.name)
+    }
+}
+
+/// The former owner's part.
+async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<Notify>, announce: oneshot::Sender<bool>) {
+    let work = async {
+        let path = paths::former_calls(&worker.checkpoint_path());
+        let mark = format!("{token:x}").into_bytes();
+        let quota = worker.coordinator().ephemeral_quota().reserve([path.clone()], Purpose::Registration);
+        let is_announced = quota.is_ok() && worker.coordinator().create(&path, &mark, NodeKind::Ephemeral).await.is_ok();
+        if let Some(own) = worker.lock().hold.outlasting() {
+            own.is_announced = is_announced;
+        }
+        // The handover may have been cancelled.
+        let _ = announce.send(is_announced);
+        while worker.has_calls() {
+            call_ended.notified().await;
+        }
+        let own = worker.lock().hold.former.as_mut().and_then(|former| former.own.take());
+        let results = own.map(|own| own.results).filter(|results| !results.calls.is_empty()).map(CallResults::into_payload);
+        removal::flush(&worker).await;
+        while publish(&worker, &mark, results.as_deref()).await.is_err_and(|error| error != CoordinationError::Closed) {
+            sleep(RETRY_DELAY).await;
+        }
+        worker.await_former_calls();
+    };
+    let cut_off = async {
+        worker.context.scope.abort.cancelled().await;
+        sleep(LAST_WRITES).await;
+    };
+    tokio::select! {
+        () = work => {}
+        () = cut_off => {}
+    }
+}
+
+/// Stores the results and deletes `calls`, unless that has gone with the session or the subscriber.
+async fn publish(worker: &SubscriptionWorker, mark: &[u8], results: Option<&[u8]>) -> Result<(), CoordinationError> {
+    let coordinator = worker.coordinator();
+    let calls = paths::former_calls(&worker.checkpoint_path());
+    let Some(node) = coordinator.get(&calls).await?.filter(|node| node.payload == mark) else { return Ok(()) };
+    if let Some(results) = results {
+        let path = paths::former_results(&worker.checkpoint_path());
+        match coordinator.create(&path, results, NodeKind::Persistent).await {
+            Err(CoordinationError::NodeExists(_)) => coordinator.set(&path, results, None).await.map(drop)?,
+            created => created.map(drop)?,
+        }
+    }
+    coordinator.delete(&calls, Some(node.version)).await
+}
+
+/// The next owner's part.
+fn take_over(worker: Arc<SubscriptionWorker>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let path = paths::former_calls(&worker.checkpoint_path());
+        let mut changes = worker.coordinator().watch_node(&path);
+        while !worker.is_closed() {
+            // The watch's snapshot can be older than the node.
+            let node = worker.coordinator().get(&path).await;
+            if matches!(node, Ok(Some(_))) {
+                let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
+            } else if node.is_ok() && conclude(&worker).await.is_some() {
+                return;
+            } else {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    })
+}
+
+/// Applies the results and ends the wait. Returns `None` if that has to be tried again, which counts nothing twice.
+async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
+    let context = &worker.context;
+    if context.gate.is_leaving(worker.partition()) {
+        return None;
+    }
+    let _stay = context.gate.ownership.enter_call(worker.partition())?;
+    let path = paths::former_results(&worker.checkpoint_path());
+    let node = worker.coordinator().get(&path).await.ok()?;
+    let results = node.as_ref().map(|node| CallResults::from_payload(&node.payload)).unwrap_or_default();
+    let mut tries = 0;
+    for call in &results.calls {
+        while apply(worker, results.token, call).await == Err(Unadopted::NotYet) && tries < MAX_TRIES {
+            tries += 1;
+            sleep(RETRY_DELAY).await;
+        }
+    }
+    if context.gate.is_leaving(worker.partition()) {
+        return None;
+    }
+    worker.update(|state| {
+        state.hold.former = None;
+        state.checkpoint.touch();
+        state.timers.review_give_up();
+    });
+    if let Some(node) = node
+        && context.checkpoints.write_progress(std::slice::from_ref(worker)).await
+        && !worker.is_closed()
+    {
+        // A node that stays is ignored, and overwritten the next time.
+        let _ = worker.coordinator().delete(&path, Some(node.version)).await;
+    }
+    Some(())
+}
+
+async fn apply(worker: &Arc<SubscriptionWorker>, token: u64, end: &CallEnd) -> Result<(), Unadopted> {
+    if !worker.lock().hold.expects_results(token) {
+        return Err(Unadopted::Never);
+    }
+    let batch = start_call(worker, &end.ids(), end.attempt, "the former owner".into(), Moment::now()).await?;
+    let time_left = worker.context.retention.time_left(batch.first);
+    worker.update(|state| {
+        // A seek may have come during the search for the messages.
+        let reply = if state.hold.expects_results(token) { end.reply() } else { Reply::Inconclusive };
+        state.end_call(batch.call);
+        state.handle(Event::Completed { call: batch.call, reply, error: &end.error, time_left, task: TaskPolicy::default() });
+    });
+    if !end.error.is_empty() {
+        worker.context.reporter.note_error(&end.error);
+    }
+    Ok(())
+}
