@@ -102,7 +102,7 @@ struct RunOptions {
     /// The folder of an HBase that `scripts/hbase start` has started, for `hbase`
     #[arg(long)]
     hbase: Option<PathBuf>,
-    /// For `postgres`: the URL of a superuser on a server without TLS. The schema `hqueue_bench` is dropped
+    /// For `postgres`, and to run `endpoints` on two brokers: the URL of a superuser on a server without TLS. The schema `hqueue_bench` is dropped
     #[arg(long)]
     postgres: Option<String>,
     /// So many puts in each measurement, whatever time they take

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use hqueue::{Filter, HQueue, SubscriberSpec};
 
 use super::failed;
@@ -12,6 +13,9 @@ use crate::failure::{Failure, Outcome};
 
 /// This allows 30 ms for each of 10,000 subscribers, which is many times the cost of a synced write.
 const ADDING_LIMIT: Duration = Duration::from_secs(300);
+
+/// Where adding is not measured, this many subscribers share the commits of the metadata store.
+const CONCURRENT_ADDITIONS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
@@ -59,17 +63,32 @@ pub(super) async fn add(broker: SocketAddr, receiver: &Receiver, endpoints: u32)
     let deadline = Instant::now() + ADDING_LIMIT;
     let mut times = Vec::new();
     for endpoint in 0..endpoints {
-        let spec = SubscriberSpec { name: key(endpoint), addresses: vec![receiver.url(endpoint)], ..SubscriberSpec::default() };
-        let filter = Filter::default().header("hq-key", key(endpoint));
-        // Any 32 digits are the Base64 form of 24 bytes.
-        let secrets = [format!("whsec_{endpoint:032}")];
         let began = Instant::now();
         if began > deadline {
             return Err(Failure::Invalid(format!("only {endpoint} subscribers were added within {ADDING_LIMIT:?}")));
         }
-        let added = client.admin().add_filtered_subscriber(&queue_name(0), &spec, &filter, &secrets).await;
-        added.map_err(|error| Failure::Side(format!("after {endpoint} subscribers: {error}")))?;
+        add_one(&client, receiver, endpoint).await?;
         times.push(began.elapsed());
     }
     Ok(Additions(times))
+}
+
+pub(super) async fn add_together(broker: SocketAddr, receiver: &Receiver, endpoints: u32) -> Outcome<()> {
+    let add_share = |first| async move {
+        let client = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed)?;
+        for endpoint in (0..endpoints).skip(first).step_by(CONCURRENT_ADDITIONS) {
+            add_one(&client, receiver, endpoint).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    try_join_all((0..CONCURRENT_ADDITIONS).map(add_share)).await.map(drop)
+}
+
+async fn add_one(client: &HQueue, receiver: &Receiver, endpoint: u32) -> Outcome<()> {
+    let spec = SubscriberSpec { name: key(endpoint), addresses: vec![receiver.url(endpoint)], ..SubscriberSpec::default() };
+    let filter = Filter::default().header("hq-key", key(endpoint));
+    // Any 32 digits are the Base64 form of 24 bytes.
+    let secrets = [format!("whsec_{endpoint:032}")];
+    let added = client.admin().add_filtered_subscriber(&queue_name(0), &spec, &filter, &secrets).await;
+    added.map(drop).map_err(|error| Failure::Side(format!("after {endpoint} subscribers: {error}")))
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
+use hqueue::{HQueue, NewMessage, PendingPut, Producer, ProducerOptions, Target};
 
 use super::{failed, fleet};
 use crate::driver::{Clock, Ticker, queue_name};
@@ -53,9 +53,18 @@ impl Load {
 
     /// Each call has a new producer, so that no backoff from before a restart hides the first moments after it.
     async fn put_on_schedule(&self, broker: SocketAddr, stamps: &[Stamp]) -> Outcome<()> {
-        let client = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed)?;
-        let producer =
-            client.queue(&queue_name(0)).and_then(|queue| queue.producer(ProducerOptions::default())).map_err(failed)?;
+        let producer = producer(&[broker]).await?;
+        self.enqueue_on_schedule(&producer, stamps, |_, _| true).await?;
+        producer.flush_checked(PATIENCE).await.map_err(failed)
+    }
+
+    /// Enqueues each message at its time, for as long as `goes_on` returns true.
+    pub(super) async fn enqueue_on_schedule(
+        &self,
+        producer: &Producer,
+        stamps: &[Stamp],
+        mut goes_on: impl FnMut(&Stamp, PendingPut) -> bool,
+    ) -> Outcome<()> {
         let period = Duration::from_nanos(PERIOD_NS);
         let ticker = Ticker::every(period, period).doing(|| "creating a timer".to_owned())?;
         for stamp in stamps {
@@ -65,10 +74,18 @@ impl Load {
             let mut value = stamp.to_bytes().to_vec();
             value.resize(VALUE_BYTES, b'x');
             let key = Target::Key(fleet::key(stamp.producer).into());
-            producer.enqueue(key, NewMessage::new("t", value)).await.map(drop).map_err(failed)?;
+            if !goes_on(stamp, producer.enqueue(key, NewMessage::new("t", value)).await.map_err(failed)?) {
+                break;
+            }
         }
-        producer.flush_checked(PATIENCE).await.map_err(failed)
+        Ok(())
     }
+}
+
+pub(super) async fn producer(brokers: &[SocketAddr]) -> Outcome<Producer> {
+    let addresses: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+    let client = HQueue::connect(&format!("hqueue://{}", addresses.join(","))).await.map_err(failed)?;
+    client.queue(&queue_name(0)).and_then(|queue| queue.producer(ProducerOptions::default())).map_err(failed)
 }
 
 /// How long the schedule of these messages lasts.

@@ -110,7 +110,7 @@ async fn kill_and_go_on(bench: &Bench, running: &mut Running, load: &mut Load) -
 }
 
 /// Waits for at most [`PATIENCE`]. What has not arrived by then is missing.
-async fn wait_for_arrivals(receiver: &Receiver, expected: usize) {
+pub(super) async fn wait_for_arrivals(receiver: &Receiver, expected: usize) {
     let deadline = Instant::now() + PATIENCE;
     while receiver.tally.lock().arrived() < expected && Instant::now() < deadline {
         tokio::time::sleep(POLL).await;

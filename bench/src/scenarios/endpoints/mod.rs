@@ -1,8 +1,10 @@
 //! What thousands of webhook subscribers on one queue cost, while some of their endpoints are dead and after a kill of the broker.
 
+mod deployment;
 mod fleet;
 mod load;
 mod measure;
+mod pair;
 mod receiver;
 mod status;
 mod tally;
@@ -24,6 +26,9 @@ const GOALS: [(&str, f64); 5] =
 
 /// `--case` gives another number of endpoints, and `--puts` the number of messages before and after the kill.
 pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
+    if let Some(url) = &bench.postgres {
+        return run_on_postgres(bench, url).await;
+    }
     let goals = GOALS.map(|(figure, most)| Goal { side: Side::Sdk.name(), figure, over: None, bound: Bound::AtMost(most) });
     let mut reports = Vec::new();
     for endpoints in sizes(&bench.case)? {
@@ -35,6 +40,24 @@ pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
             }
         }
         let settings = json!({"endpoints": endpoints, "partitions": PARTITIONS, "rate": RATE, "value_bytes": VALUE_BYTES});
+        reports.push(ScenarioReport::new(&name, settings, rounds.rounds, rounds.failures, &goals));
+    }
+    Ok(reports)
+}
+
+async fn run_on_postgres(bench: &Bench, url: &str) -> Outcome<Vec<ScenarioReport>> {
+    let side = Side::Sdk.name();
+    let goals = deployment::GOALS.map(|(figure, most)| Goal { side, figure, over: None, bound: Bound::AtMost(most) });
+    let mut reports = Vec::new();
+    for endpoints in sizes(&bench.case)? {
+        let name = format!("endpoints on PostgreSQL, {endpoints}");
+        let mut rounds = Rounds::of(&name);
+        for _ in 0..bench.rounds {
+            rounds.begin();
+            rounds.add(side, deployment::measure(bench, url, endpoints).await)?;
+        }
+        let settings =
+            json!({"endpoints": endpoints, "brokers": 2, "partitions": PARTITIONS, "rate": RATE, "value_bytes": VALUE_BYTES});
         reports.push(ScenarioReport::new(&name, settings, rounds.rounds, rounds.failures, &goals));
     }
     Ok(reports)

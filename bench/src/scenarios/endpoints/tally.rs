@@ -11,6 +11,8 @@ pub(super) struct Tally {
     /// The time at which each healthy message first arrived, by its number.
     arrived_ns: HashMap<u64, u64>,
     pub(super) repeated: u32,
+    /// The earliest first arrival of a message that came again.
+    pub(super) oldest_repeated_ns: Option<u64>,
     pub(super) hung_requests: u32,
     pub(super) connections: u32,
     pub(super) fault: Option<String>,
@@ -18,7 +20,10 @@ pub(super) struct Tally {
 
 impl Tally {
     pub(super) fn arrive(&mut self, number: u64, now_ns: u64) {
-        self.repeated += u32::from(self.arrived_ns.contains_key(&number));
+        if let Some(&first_ns) = self.arrived_ns.get(&number) {
+            self.repeated += 1;
+            self.oldest_repeated_ns = Some(self.oldest_repeated_ns.unwrap_or(first_ns).min(first_ns));
+        }
         self.arrived_ns.entry(number).or_insert(now_ns);
     }
 
@@ -68,5 +73,6 @@ mod tests {
         assert_eq!(tally.delays(&stamps, 9000).percentile_us(100.0), Some(2.0));
         assert_eq!(tally.last_arrival_ns(&stamps, 9000), 2000);
         assert_eq!(tally.repeated, 1);
+        assert_eq!(tally.oldest_repeated_ns, Some(2000));
     }
 }
