@@ -70,7 +70,12 @@ impl Balancer {
             watched.begin();
             let session = self.lease.last_session();
             brokers.mark_unchanged();
-            let result = self.pass(&mut watched, session, &mut history).await;
+            // After the stop, a pass would enter the election again.
+            let result = tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                result = self.pass(&mut watched, session, &mut history) => result,
+            };
             watched.end();
             let due = result.as_ref().ok().copied().flatten();
             let due = pace.after(&result.map(drop)).map(|wait| Instant::now() + wait).or(due);

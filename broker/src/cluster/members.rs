@@ -156,7 +156,12 @@ impl Members {
         loop {
             watched.begin();
             let session = self.lease.last_session();
-            let tried = self.look(&mut watched, session).await;
+            // After the stop, a look would restore the node that `leave` deletes.
+            let tried = tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                tried = self.look(&mut watched, session) => tried,
+            };
             watched.end();
             let wait = pace.after(&tried);
             tokio::select! {
