@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
-use crate::Checkpoint;
 use crate::record::from_json;
+use crate::{Checkpoint, Selection};
 
 /// The state of delivery after the checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct Progress {
     pub has_void_record: bool,
     pub discards: Discards,
     pub replayed: Option<Replayed>,
+    /// Which of the unread messages the filter selects.
+    pub selected: Option<Selection>,
 }
 
 /// The messages that a subscriber has passed in a partition without finishing them.
@@ -104,6 +106,8 @@ struct Fields {
     discarded: Option<Discards>,
     #[serde(skip_serializing_if = "Option::is_none")]
     replayed: Option<Replayed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    selected: Option<Selection>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -148,6 +152,7 @@ impl Progress {
                     .map(|token| Record { token: format!("{token:x}"), version: checkpoint.version.wrapping_add(1) }),
                 discarded: Some(self.discards).filter(|discards| *discards != Discards::default()),
                 replayed: self.replayed,
+                selected: self.selected.clone(),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -169,6 +174,7 @@ impl Progress {
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
+            selected: fields.selected.filter(Selection::is_valid),
             ..progress
         }
     }

@@ -120,3 +120,59 @@ fn a_backward_seek_repeats_messages_and_skips_none() {
     hook.wait_for(3);
     assert_eq!(hook.bodies(), ["delivered", "delivered", "waiting"]);
 }
+
+#[test]
+fn a_few_dead_endpoints_among_many_share_one_read_after_a_restart() {
+    const DEAD: usize = 10;
+    const OTHERS_BYTES: u64 = 8_000_000;
+    let mut broker = Broker::with_flags(&["--durability", "async"]);
+    let hook = Receiver::start(|_, _| status("200"));
+    let http = Http::new(&broker);
+    broker.create("q", 1);
+    for customer in 0..DEAD {
+        add(&http, customer, &hook.url());
+        broker.run(&["pause", "q", &format!("c{customer}")]).text();
+        put(&http, &format!("c{customer}"), "waits");
+    }
+    for _ in 0..80 {
+        put(&http, "other", &"x".repeat(100_000));
+    }
+    for customer in DEAD..CUSTOMERS {
+        add(&http, customer, &hook.url());
+    }
+    broker.stop();
+    broker.restart();
+    wait("each lag is exact", PATIENCE, || {
+        (0..DEAD).all(|customer| lag(&broker, &format!("c{customer}")) == (Some(1), Some(true)))
+    });
+    let read = broker.figures().read_bytes;
+    assert!(read < 3 * OTHERS_BYTES, "{read} bytes were read, and reading alone takes {DEAD} times {OTHERS_BYTES}");
+}
+
+#[test]
+fn the_expired_messages_of_others_do_not_count_after_a_restart() {
+    let mut broker = Broker::start();
+    let hook = Receiver::start(|_, _| status("200"));
+    let expired = |broker: &Broker| ["c0", "c1"].map(|name| broker.subscription("q", name).0.total_expired.unwrap_or(0));
+    broker.create_with_ttl("q", 1, 2);
+    for customer in 0..2 {
+        add(&Http::new(&broker), customer, &hook.url());
+        broker.run(&["pause", "q", &format!("c{customer}")]).text();
+    }
+    for round in 1..=2 {
+        for key in ["other", "c0", "other", "other"] {
+            put(&Http::new(&broker), key, "expires");
+        }
+        wait("they expire", PATIENCE, || broker.scan("q", 0).is_empty());
+        assert_eq!(expired(&broker), [round, 0]);
+        broker.stop();
+        broker.restart();
+        assert_eq!(expired(&broker), [round, 0]);
+    }
+    for name in ["c0", "c1"] {
+        broker.run(&["resume", "q", name]).text();
+        put(&Http::new(&broker), name, "arrives");
+    }
+    hook.wait_for(2);
+    assert_eq!(expired(&broker), [2, 0]);
+}

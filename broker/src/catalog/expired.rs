@@ -6,13 +6,13 @@ use super::queue::Queue;
 use crate::subscription::{SubscriptionWorker, lag};
 
 pub async fn count_unread(queue: &Queue, worker: &Arc<SubscriptionWorker>) {
-    if worker.is_resting() || worker.awaits_survey() {
+    let last = queue.store.committed(worker.partition()).ok().and_then(|committed| committed.last);
+    if last <= Some(worker.checkpoint().id) || worker.awaits_survey() {
         return;
     }
     let report = worker.report();
     let read = report.read_position;
-    let has_unread = queue.store.committed(worker.partition()).is_ok_and(|committed| committed.last > Some(read.id));
-    if !has_unread || !report.phase.reads() {
+    if last <= Some(read.id) || !report.phase.reads() {
         return;
     }
     match queue.number_after(worker.partition(), read.id).await {

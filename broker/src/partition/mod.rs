@@ -8,6 +8,7 @@
 //! next wakeup, by a delayed sweep, or when its status is read. The maps are in memory only, and a `survey` rebuilds them at a start.
 
 mod filter;
+mod guide;
 mod interests;
 mod lookup;
 mod readers;
@@ -25,10 +26,11 @@ mod walk;
 mod wanted;
 
 pub use filter::{HiddenMessages, TopicFilter};
+pub use guide::Guide;
 pub use lookup::{Found, look_up};
 pub use readers::{Finished, Unwanted, Wake};
 pub use scanner::{Fill, Hole, MessageScanner, MissingCounts};
 pub use survey::JointStart;
 pub use tally::{Shortcut, Tally, count_between};
-pub use waiters::{CommitWaiters, Guide};
+pub use waiters::CommitWaiters;
 pub use walk::{Walked, walk};

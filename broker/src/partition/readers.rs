@@ -107,7 +107,7 @@ impl Readers {
         self.last_id += 1;
         self.ids.insert(address, self.last_id);
         if filter.is_selective() {
-            let map = WantedMap::after(self.end.map_or(MessageId::MAX, |(last, _)| last));
+            let map = WantedMap::at(self.end);
             self.interests.insert(self.last_id, filter.clone());
             self.selective.insert(self.last_id, Selective { reader, map, is_surveyed: false, is_held: false });
         } else {
@@ -134,7 +134,7 @@ impl Readers {
         let former = std::mem::replace(&mut self.end, end);
         for entry in self.selective.values_mut() {
             entry.catch_up(former);
-            entry.map = WantedMap::after(end.map_or(MessageId::MAX, |(last, _)| last));
+            entry.map = WantedMap::at(end);
             entry.is_held = false;
             entry.is_surveyed = false;
             Arc::clone(&entry.reader).on_commit();

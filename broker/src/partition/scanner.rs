@@ -10,7 +10,7 @@ use hqueue_protocol::wire::WireError;
 use hqueue_storage::store::{Block, Cursor, MissingReason, QueueStore, ReadBatch, StoreError, TailRead};
 
 use super::filter::{TopicFilter, Wanted};
-use super::waiters::Guide;
+use super::guide::Guide;
 use super::wanted::Outlook;
 
 /// Reads one partition in order. Its buffer holds at most what `fill` asks for, plus one block.

@@ -19,8 +19,8 @@ use super::readers::{Finished, Readers};
 use super::waiters::{CommitWaiters, READERS_PER_LOCK};
 use super::wanted::{Span, WantedMap};
 
-/// Fewer workers read alone. Their first messages then need not wait, and the work is at most this many times a survey's.
-const MIN_WORKERS: usize = MANY_READERS;
+/// Fewer subscribers read alone, since any large put discards their maps. The work is at most this many times a survey's.
+const MIN_SUBSCRIBERS: usize = MANY_READERS;
 /// How long a survey may hold its workers, for each of them. A few dozen with large backlogs are not delayed noticeably, while
 /// thousands wait for as long as reading alone would take them at best.
 const PATIENCE_PER_WORKER: Duration = Duration::from_millis(10);
@@ -46,7 +46,7 @@ impl JointStart {
         partitions: &[i16],
         subscribers: usize,
     ) -> Option<Self> {
-        (subscribers >= MIN_WORKERS).then(|| {
+        (subscribers >= MIN_SUBSCRIBERS).then(|| {
             waiters.holds_new_workers.store(true, Relaxed);
             Self { waiters: Arc::clone(waiters), store: Arc::clone(store), partitions: partitions.to_vec() }
         })
@@ -123,8 +123,7 @@ impl Survey {
             interests.insert(*id, member.filter.clone());
             tokio::task::coop::consume_budget().await;
         }
-        while self.members.len() >= MIN_WORKERS
-            && let Some((after, last)) = self.next_window()
+        while let Some((after, last)) = self.next_window()
             && let Some(beginning) = self.read(after, last, &interests).await
         {
             self.extend_maps(after, beginning).await;
@@ -142,8 +141,8 @@ impl Survey {
         Some((after, last))
     }
 
-    /// Finds the members' messages in a window. Returns `None` if messages are missing inside it, because each worker has to meet
-    /// and report such a gap itself.
+    /// Finds the members' messages in a window. If messages are missing inside it, as when they expire during the read, it begins
+    /// after them, because each worker has to meet and report such a gap itself.
     async fn read(&mut self, after: MessageId, last: MessageId, interests: &Interests) -> Option<Beginning> {
         let mut cursor = Cursor::at(after.successor());
         let mut beginning = None;
@@ -152,7 +151,10 @@ impl Survey {
             let read = self.store.read(self.partition, cursor, READ_BYTES).await.ok()?;
             for block in &read.blocks {
                 if next_number.replace(block.number + u64::from(block.count)).is_some_and(|next| next != block.number) {
-                    return None;
+                    beginning = None;
+                    for member in self.members.values_mut() {
+                        member.found = WantedMap::after(MessageId::MIN);
+                    }
                 }
                 beginning.get_or_insert(Beginning { id: block.first, number: block.number });
                 self.note(block, interests)?;
@@ -164,7 +166,7 @@ impl Survey {
                 // The maps still make the lag cheap to count, but the store can count exact topics itself.
                 self.release(|member| !member.filter.conditions().is_empty()).await;
             }
-            if read.at_end || self.members.len() < MIN_WORKERS {
+            if read.at_end || self.members.is_empty() {
                 return None;
             }
             cursor = read.next;
@@ -207,7 +209,7 @@ impl Survey {
             let is_extended = start < member.known_after && entry.map.known_after() == member.known_after;
             let found = std::mem::replace(&mut member.found, WantedMap::after(MessageId::MIN));
             if is_extended {
-                entry.map.prepend(found.starting_after(start));
+                entry.map.prepend(found.starting_after(start, (start < beginning.id).then_some(beginning.number)));
                 member.known_after = start;
             }
             if member.finished.id < after.min(member.known_after) && entry.map.known_after() == member.known_after {

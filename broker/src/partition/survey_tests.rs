@@ -171,7 +171,7 @@ async fn a_large_put_for_others_wakes_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_few_workers_are_released_without_a_survey() {
+async fn a_single_worker_that_is_behind_gets_its_map() {
     let mut partition = Partition::new(2).await;
     partition.put(20).await;
     let start = JointStart::new(&partition.waiters, &partition.store, &[0], 20);
@@ -179,5 +179,7 @@ async fn a_few_workers_are_released_without_a_survey() {
     drop(start);
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(worker.is_woken.load(Relaxed));
+    let mapped = partition.guide(&worker).at_most(&worker.filter, worker.finished.id.successor());
+    assert_eq!(mapped, Some(partition.expected(&worker).len() as u64));
     assert_eq!(partition.scan(&worker).await, partition.expected(&worker));
 }

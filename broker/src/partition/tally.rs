@@ -8,7 +8,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, Cursor, QueueStore, StoreError};
 
 use super::filter::{TopicFilter, Wanted};
-use super::waiters::Guide;
+use super::guide::Guide;
 use super::wanted::Outlook;
 
 const READ_BYTES: usize = 256 << 10;
@@ -37,7 +37,8 @@ impl Tally {
         Self { next, messages: 0, oldest: None }
     }
 
-    /// Examines about `max_inspected` more messages before `stop`, in at least one read. The rest are assumed to match.
+    /// Examines about `max_inspected` more messages before `stop`, in at least one read. The rest are assumed to match, unless
+    /// the map rules that out.
     pub async fn extend(
         &mut self,
         store: &dyn QueueStore,
@@ -74,7 +75,8 @@ impl Tally {
             tokio::task::coop::consume_budget().await;
         }
         let rest = count_topics(store, partition, filter.store_topics(), self.next..stop, 0).await?.messages;
-        let count = Count { messages: self.messages + rest, exact: rest == 0 };
+        let at_most = shortcut.and_then(|shortcut| shortcut.guide.at_most(filter, self.next)).unwrap_or(rest);
+        let count = Count { messages: self.messages + rest.min(at_most), exact: rest == 0 };
         Ok(Backlog::new(count, self.oldest.or((rest > 0).then_some(self.next))))
     }
 

@@ -3,7 +3,6 @@
 //! The other readers still have to get past it, or their checkpoints would hold back retention and count its expiry as a loss. A sweep
 //! tells each of them which range it can skip without reading. Sweeps become rarer as readers are added, which bounds their cost.
 
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +15,6 @@ use tokio::sync::Notify;
 
 use super::filter::TopicFilter;
 use super::readers::{Address, Readers, Wake};
-use super::wanted::{End, Outlook, WantedMap};
 use crate::tasks::TaskScope;
 
 /// The delay of a sweep for each reader with a filter, over all partitions of the queue.
@@ -158,36 +156,6 @@ impl Drop for CommitWaiters {
         for readers in self.partitions.iter().filter_map(|readers| readers.lock().take()) {
             readers.interrupt();
         }
-    }
-}
-
-/// Access to one reader's map of its messages. It must not be used under a lock that the reader's [`Wake`] methods take.
-#[derive(Clone, Debug)]
-pub struct Guide {
-    waiters: Weak<CommitWaiters>,
-    partition: i16,
-    address: Address,
-}
-
-impl Guide {
-    pub fn new(waiters: Weak<CommitWaiters>, partition: i16, reader: &impl Wake) -> Self {
-        Self { waiters, partition, address: Address::of(reader) }
-    }
-
-    pub(super) fn outlook(&self, filter: &TopicFilter, from: MessageId) -> Outlook {
-        self.with_map(filter, |map, end| map.outlook(from, end)).unwrap_or(Outlook::UNKNOWN)
-    }
-
-    /// How many of the messages with these running numbers the filter may have selected. They are at or after `from`, and need not
-    /// be stored any more. Where the map does not tell, that is all of them.
-    pub fn count(&self, filter: &TopicFilter, from: MessageId, numbers: Range<u64>) -> u64 {
-        let all = numbers.end.saturating_sub(numbers.start);
-        self.with_map(filter, |map, end| map.count(from, numbers, end)).flatten().unwrap_or(all)
-    }
-
-    fn with_map<T>(&self, filter: &TopicFilter, view: impl FnOnce(&WantedMap, End) -> T) -> Option<T> {
-        let waiters = filter.is_selective().then(|| self.waiters.upgrade())??;
-        waiters.with(self.partition, |readers| readers.map(self.address, filter).map(|(map, end)| view(map, end)))?
     }
 }
 

@@ -1,8 +1,8 @@
 //! Where one reader's messages are in a partition, so that reading and counting them costs nothing for the messages of others.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
+use hqueue_metadata::SelectedRun;
 use hqueue_protocol::id::MessageId;
 
 /// At this many spans, neighbors are merged. A reader then needs less than 4 KiB however far behind it is, and its count stays exact.
@@ -45,12 +45,20 @@ impl Outlook {
 #[derive(Debug)]
 pub(super) struct WantedMap {
     known_after: MessageId,
+    /// The same holds from this running number on. It serves a reader whose position is among expired messages.
+    first_number: u64,
     spans: VecDeque<Span>,
 }
 
 impl WantedMap {
     pub(super) const fn after(known_after: MessageId) -> Self {
-        Self { known_after, spans: VecDeque::new() }
+        Self { known_after, first_number: u64::MAX, spans: VecDeque::new() }
+    }
+
+    /// An empty map that begins at the end of a partition, if that is known.
+    pub(super) fn at(end: Option<End>) -> Self {
+        let (known_after, first_number) = end.unwrap_or((MessageId::MAX, u64::MAX));
+        Self { known_after, first_number, spans: VecDeque::new() }
     }
 
     pub(super) const fn known_after(&self) -> MessageId {
@@ -75,18 +83,20 @@ impl WantedMap {
     /// Extends the map into the past. `earlier` has to end where this one begins.
     pub(super) fn prepend(&mut self, earlier: Self) {
         let later = std::mem::replace(self, earlier);
+        self.first_number = self.first_number.min(later.first_number);
         later.spans.into_iter().for_each(|span| self.push(span));
     }
 
     /// Moves the start of a map that has no span before `known_after`.
-    pub(super) fn starting_after(self, known_after: MessageId) -> Self {
-        Self { known_after, ..self }
+    pub(super) fn starting_after(self, known_after: MessageId, first_number: Option<u64>) -> Self {
+        Self { known_after, first_number: first_number.unwrap_or(u64::MAX), ..self }
     }
 
     /// Drops the spans that end at or before `id`.
     pub(super) fn forget_to(&mut self, id: MessageId) {
         while let Some(span) = self.spans.front().filter(|span| span.last <= id) {
             self.known_after = span.last;
+            self.first_number = span.next_number;
             self.spans.pop_front();
         }
         if self.spans.is_empty() {
@@ -98,16 +108,19 @@ impl WantedMap {
         !self.spans.is_empty()
     }
 
-    /// How many messages with these running numbers are wanted, if the map covers them. None of them is before `from`.
-    ///
-    /// A span that is partly among them counts in proportion, so that adjacent ranges add up to the exact number.
-    pub(super) fn count(&self, from: MessageId, numbers: Range<u64>, (_, next_number): End) -> Option<u64> {
-        let before = |span: &Span, number: u64| {
-            let passed = number.clamp(span.number, span.next_number) - span.number;
-            u64::from(span.wanted).saturating_mul(passed) / (span.next_number - span.number).max(1)
-        };
-        let count = |span| before(span, numbers.end).saturating_sub(before(span, numbers.start));
-        (from > self.known_after && numbers.end <= next_number).then(|| self.spans.iter().map(count).sum())
+    /// The running number from which the map covers the messages at or after `from`.
+    pub(super) fn first_number(&self, from: MessageId) -> u64 {
+        if from > self.known_after { 0 } else { self.first_number }
+    }
+
+    pub(super) fn runs(&self) -> impl Iterator<Item = SelectedRun> {
+        self.spans.iter().map(|span| (span.number, span.next_number, span.wanted.into()))
+    }
+
+    /// The wanted messages of the spans that reach `from` or follow it, if the map covers them.
+    pub(super) fn at_most(&self, from: MessageId) -> Option<u64> {
+        (from > self.known_after)
+            .then(|| self.spans.iter().filter(|span| span.last >= from).map(|span| u64::from(span.wanted)).sum())
     }
 
     pub(super) fn outlook(&self, from: MessageId, (last, next_number): End) -> Outlook {
@@ -159,8 +172,7 @@ mod tests {
         map.prepend(earlier);
         assert!(map.spans.len() <= MAX_SPANS);
         assert_eq!(map.spans.iter().map(|span| span.wanted).sum::<u32>(), 998);
-        let count = |numbers| map.count(id(0), numbers, (id(1_000_000), 1_000_001)).unwrap();
-        assert_eq!(count(0..123_456) + count(123_456..1_000_000), 998);
+        assert_eq!(map.at_most(id(0)), Some(998));
         for number in (1..1000).filter(|n| *n != 500).map(|n| n * 1000) {
             assert!(matches!(map.outlook(id(number), (id(1_000_000), 1_000_001)), Outlook::Wanted { .. }), "{number}");
         }

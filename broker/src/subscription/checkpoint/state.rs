@@ -147,6 +147,11 @@ impl CheckpointState {
         self.change = Some(Urgency::Prompt);
     }
 
+    /// The same for a write that can wait.
+    pub fn touch_lazily(&mut self) {
+        self.change.get_or_insert(Urgency::Lazy);
+    }
+
     pub(super) fn mark_dirty(&mut self) -> bool {
         self.change = Some(Urgency::Prompt);
         !self.set_queued(Urgency::Prompt, true)

@@ -10,7 +10,7 @@ use parking_lot::MappedMutexGuard;
 use super::context::WorkerContext;
 use super::host::Host;
 use super::subscription_worker::SubscriptionWorker;
-use super::{keeper, removal, skipped};
+use super::{keeper, removal, selection, skipped};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Write};
 use crate::subscription::report::Mover;
 
@@ -39,6 +39,7 @@ impl Checkpointed for SubscriptionWorker {
         let path = paths::checkpoint(&reporter.queue, self.partition(), &reporter.name);
         let mut progress = state.progress();
         drop(state);
+        progress.selected = selection::to_store(self, checkpoint);
         // A count that changes after this asks for another write.
         progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition());
         Some(Write { path, checkpoint, progress, is_owned })

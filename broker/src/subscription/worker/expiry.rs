@@ -53,7 +53,8 @@ pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
     if !has_expired && (!is_suspected || is_changing) {
         return;
     }
-    let mut scanner = MessageScanner::new(Arc::clone(&context.store), partition, filter, from, end.successor());
+    let mut scanner =
+        MessageScanner::new(Arc::clone(&context.store), partition, filter, from, end.successor()).guided_by(worker.guide());
     // Store errors are reported by the next read, and so are damaged messages.
     let Ok(live) = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX)) else { return };
     let to = live.first().map_or(end.successor(), |slice| slice.first);

@@ -9,9 +9,9 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Backlog, Count, StoreError};
 use tokio::time::{Instant, sleep};
 
-use super::expiry;
 use super::host::Host;
 use super::subscription_worker::SubscriptionWorker;
+use super::{expiry, selection};
 use crate::partition::{MessageScanner, Shortcut, Tally, TopicFilter, count_between};
 
 /// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
@@ -119,6 +119,7 @@ pub async fn oldest_waiting(
 ///
 /// A worker notices them only when it reads, which it does not while it is paused or has no consumer. It later counts only the rest.
 pub fn count_expired(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
+    selection::renew(worker, read, first_stored);
     let truncated = worker.context.store.truncated_below(worker.partition());
     let Some(gone) = read.number.map(|number| number.max(truncated)..first_stored).filter(|gone| !gone.is_empty()) else {
         return;
@@ -146,7 +147,8 @@ pub fn count_expired(worker: &Arc<SubscriptionWorker>, read: Position, first_sto
 ///
 /// The store can tell what has expired only until it deletes it, so the position gets its number here.
 pub async fn count_expired_unnumbered(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
-    let Ok(expired) = expired_after(worker, read.id).await else { return };
+    let Ok(of_all) = expired_after(worker, read.id).await else { return };
+    let expired = worker.guide().count(&worker.filter(), read.id.successor(), first_stored.saturating_sub(of_all)..first_stored);
     worker.update(|state| {
         if state.delivery.report().read_position == read {
             state.handle(Event::Renumbered(Some(first_stored)));

@@ -34,6 +34,7 @@ mod reader;
 mod reading;
 mod record_loss;
 mod removal;
+mod selection;
 mod skipped;
 mod source;
 mod state;

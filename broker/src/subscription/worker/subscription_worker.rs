@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_delivery::{Event, Need, Parallelism, Report, Token};
-use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress};
+use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress, Selection};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -36,6 +36,8 @@ pub struct SubscriptionWorker {
     pub(super) state: StateCell,
     pub(super) writing: tokio::sync::Mutex<()>,
     pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
+    /// No other lock is taken under this one.
+    pub(super) selection: Mutex<Option<Arc<Selection>>>,
     waits: Waits,
 }
 
@@ -49,7 +51,7 @@ impl Host for SubscriptionWorker {
     }
 
     fn guide(&self) -> Guide {
-        Guide::new(self.context.waiters.clone(), self.partition, self)
+        Guide::new(self.context.waiters.clone(), self.partition, self).remembering(self.selection.lock().clone())
     }
 
     fn lock(&self) -> StateGuard<'_> {
@@ -76,7 +78,7 @@ impl SubscriptionWorker {
         context: Arc<WorkerContext>,
         partition: i16,
         checkpoint: Checkpoint,
-        progress: Progress,
+        mut progress: Progress,
         last_resume: i64,
     ) -> Self {
         let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
@@ -84,6 +86,7 @@ impl SubscriptionWorker {
             record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
         }
         let hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
+        let selection = Mutex::new(progress.selected.take().map(Arc::new));
         let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold, last_resume);
         Self {
             partition,
@@ -91,6 +94,7 @@ impl SubscriptionWorker {
             state,
             writing: tokio::sync::Mutex::default(),
             tally: Mutex::default(),
+            selection,
             waits: Waits::default(),
         }
     }
