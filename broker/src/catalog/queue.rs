@@ -23,7 +23,7 @@ use crate::delayed::Scheduler;
 use crate::memory::ReleaseBudget;
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
-use crate::subscription::{RecordTable, Subscription, SubscriptionWorker, Unread, lag};
+use crate::subscription::{FailureRows, RecordTable, Subscription, SubscriptionWorker, Unread, lag};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -59,6 +59,8 @@ pub struct Queue {
     pub unread: Arc<Unread>,
     /// Where the subscribers record their waiting messages.
     pub records: Arc<RecordTable>,
+    /// Used only if partitions can move.
+    pub failure_rows: FailureRows,
     pub ownership: Arc<Ownership>,
     pub delayed: Arc<Scheduler>,
     pub inbox: Arc<Inbox>,
@@ -90,11 +92,13 @@ impl Queue {
         scope: TaskScope,
     ) -> Self {
         let ownership = Arc::new(Ownership::new(lease, record.partitions));
+        let records = Arc::new(RecordTable::new(store.waiting_table(), Arc::clone(&ownership)));
         let disabled = Arc::new(AtomicBool::new(record.state != QueueState::Enabled));
         Self {
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store))),
-            records: Arc::new(RecordTable::new(store.waiting_table(), Arc::clone(&ownership))),
+            failure_rows: FailureRows::new(record.uid, Arc::clone(&records), Arc::clone(&ownership)),
+            records,
             delayed: Arc::new(Scheduler::new(
                 name.clone(),
                 Arc::clone(&store),

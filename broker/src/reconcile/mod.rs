@@ -20,6 +20,7 @@ mod passed;
 mod queue;
 mod session;
 mod store_health;
+mod stored_failures;
 mod subscriber;
 mod subscribers;
 mod unapplied;
@@ -119,7 +120,14 @@ impl Reconciler {
     }
 
     fn partitions<'a>(&'a self, queue: &'a crate::catalog::Queue) -> Partitions<'a> {
-        Partitions::new(queue, &self.placement, &self.lease, &*self.store, &self.subscriptions.checkpoints)
+        Partitions::new(
+            queue,
+            &self.placement,
+            &self.lease,
+            &*self.store,
+            &self.subscriptions.checkpoints,
+            &self.subscriptions.calls.failures,
+        )
     }
 
     fn watched(&self) -> Watched {

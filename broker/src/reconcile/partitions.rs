@@ -19,12 +19,14 @@ use crate::catalog::{Change, Queue, store_spec};
 use crate::cluster::{Claimed, Claims, Feature, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{CheckpointUpdater, Failures};
 
 /// How long work in flight may delay a handover. What is unanswered by then is delivered again by the next owner.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// The same while the store is unreachable, so that puts in flight are unlikely to finish.
 const OUTAGE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Puts wait meanwhile, and matter more than the last second of the list of failed attempts.
+const FAILURES_TIMEOUT: Duration = Duration::from_millis(500);
 const CONCURRENT_HANDOVERS: usize = 32;
 
 /// Partitions, each with its owner node.
@@ -36,6 +38,7 @@ pub(super) struct Partitions<'a> {
     lease: &'a Lease,
     store: &'a dyn StoreAdmin,
     checkpoints: &'a Arc<CheckpointUpdater>,
+    failures: &'a Failures,
 }
 
 impl<'a> Partitions<'a> {
@@ -45,8 +48,9 @@ impl<'a> Partitions<'a> {
         lease: &'a Lease,
         store: &'a dyn StoreAdmin,
         checkpoints: &'a Arc<CheckpointUpdater>,
+        failures: &'a Failures,
     ) -> Self {
-        Self { queue, placement, lease, store, checkpoints }
+        Self { queue, placement, lease, store, checkpoints, failures }
     }
 
     /// Returns the partitions whose subscriptions run here, in ascending order, and the first error of the claims.
@@ -96,6 +100,7 @@ impl<'a> Partitions<'a> {
         queue.delayed.configure(&store_spec(name, &record), former_cutoff_ms, record.dedup_window_ms(), outcome.0.len());
         if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
             queue.delayed.discover();
+            self.failures.store_outdated.notify_one();
         }
         let subscriptions = queue.subscriptions();
         for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
@@ -231,6 +236,7 @@ impl<'a> Partitions<'a> {
         queue.store.acquire(partition).await?;
         queue.delayed.invalidate(partition);
         queue.records.on_partition_gained();
+        queue.failure_rows.on_partition_gained(partition);
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }
@@ -265,6 +271,8 @@ impl<'a> Partitions<'a> {
             }
         }
         self.queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
+        // The failures that this does not store are still in this broker's memory and file.
+        let _ = tokio::time::timeout(FAILURES_TIMEOUT, self.queue.failure_rows.hand_over(partition, self.failures)).await;
         if let Err(error) = self.queue.store.release(partition).await {
             tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
         }

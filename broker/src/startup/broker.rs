@@ -84,6 +84,7 @@ impl Broker {
         };
         let (server, context) = (services.thrift_server(&memory, config.max_message_bytes)?, &services.context);
         let failures = FailureFile::start(folder.path(), Arc::clone(&services.calls.failures), &context.scope).await;
+        services.reconciler.keep_failures_in_store();
         let source = Arc::new(MetricsSource {
             broker: Arc::clone(context),
             server: server.counters(),

@@ -60,11 +60,11 @@ pub use hqueue_delivery::{Held, KeyStanding, MessageState, Obstacle};
 pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
-pub use records::{Janitor, RecordTable};
+pub use records::{FailureRows, Janitor, RecordTable};
 pub use repair::clear_damaged_records;
 pub use report::{
-    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, InFlightCall, Job, Jobs, LogEntry, Mover,
-    Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, InFlightCall, Job, Jobs, LogEntry,
+    Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};

@@ -62,7 +62,10 @@ impl Attempts {
         if let Some(id) = id {
             self.retain_carriers(context, &args, id, &mut attempts).await;
         }
-        attempts.sort_by_key(|attempt| Reverse((attempt.ended_ms, attempt.first, attempt.number, attempt.partition)));
+        // With a shared store, each owner that a partition has had may know a failure, with or without its trace.
+        let identity = |one: &Attempt| (one.ended_ms, one.first, one.number, one.partition, one.outcome.name());
+        attempts.sort_by_key(|attempt| Reverse((identity(attempt), attempt.trace.is_some())));
+        attempts.dedup_by_key(|attempt| identity(attempt));
         let more = attempts.len() > limit;
         let attempts: Vec<_> = attempts.into_iter().take(limit).map(|attempt| to_wire(queue.uid, attempt)).collect();
         Ok(TAttempts::new(attempts, more, warnings))

@@ -95,10 +95,14 @@ impl RecordTable {
         self.may_have_rows.store(true, Relaxed);
     }
 
-    pub(super) async fn owned_partitions(&self) -> Result<Vec<i16>, StoreError> {
+    pub(super) async fn partitions_with_rows(&self) -> Result<Vec<i16>, StoreError> {
         let Some(table) = &self.table else { return Ok(Vec::new()) };
         let _in_use = self.in_use.read().await;
-        let mut partitions = table.partitions().await?;
+        table.partitions().await
+    }
+
+    pub(super) async fn owned_partitions(&self) -> Result<Vec<i16>, StoreError> {
+        let mut partitions = self.partitions_with_rows().await?;
         partitions.retain(|partition| self.ownership.held(*partition).is_some());
         Ok(partitions)
     }

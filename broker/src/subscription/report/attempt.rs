@@ -1,4 +1,4 @@
-//! A call as `hqueue attempts` lists it. Its JSON is stored in the data directory and sent between brokers.
+//! A call as `hqueue attempts` lists it. Its JSON is stored in the data directory and in a shared store, and sent between brokers.
 
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
@@ -114,6 +114,13 @@ pub struct AttemptFilter {
     /// A broker before 0.1.3 ignores it.
     #[serde(default)]
     pub topic: Option<String>,
+    /// Leaves out the failures that were loaded from a shared store. Brokers up to 0.1.3 do not send it, and would list those twice.
+    #[serde(default = "is_older_broker")]
+    pub omits_copies: bool,
+}
+
+const fn is_older_broker() -> bool {
+    true
 }
 
 impl AttemptFilter {

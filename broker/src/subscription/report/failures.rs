@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::key_hash;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -25,18 +26,36 @@ const HELD_SHARE: usize = 2;
 pub type SubscriberKey = (Uuid, Arc<str>);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct FailedCall {
+pub struct FailedCall {
     pub queue: Uuid,
     pub subscriber: String,
     pub attempt: Attempt,
 }
 
+impl FailedCall {
+    /// Part of its key in a shared store.
+    fn stable_hash(&self) -> u64 {
+        key_hash(format!("{} {} {}", self.subscriber, MessageId::from(self.attempt.first), self.attempt.number).as_bytes())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// This broker has made the call, and keeps it in its file.
+    Own,
+    /// It was loaded from a shared store.
+    Copy,
+}
+
 /// A failure in memory, which may lose its trace before it is evicted.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub struct Kept {
     /// Without the trace.
     call: FailedCall,
     trace: Mutex<Option<String>>,
+    origin: Origin,
+    /// Tells it from the other failures of its partition and millisecond.
+    pub hash: u64,
 }
 
 impl Kept {
@@ -53,7 +72,15 @@ impl Kept {
         Attempt { trace: self.trace.lock().clone(), ..self.call.attempt.clone() }
     }
 
-    pub(super) fn to_saved(&self) -> FailedCall {
+    pub fn has_trace(&self) -> bool {
+        self.trace.lock().is_some()
+    }
+
+    pub const fn ended_ms(&self) -> i64 {
+        self.call.attempt.ended_ms
+    }
+
+    pub fn to_saved(&self) -> FailedCall {
         FailedCall { queue: self.call.queue, subscriber: self.call.subscriber.clone(), attempt: self.attempt() }
     }
 }
@@ -82,6 +109,8 @@ impl Drop for HeldTrace {
 pub struct Failures {
     pub(super) max_bytes: usize,
     pub(super) changed: Notify,
+    /// Wakes the task that loads and saves the rows of a shared store.
+    pub store_outdated: Notify,
     state: Mutex<State>,
     held_bytes: Arc<AtomicUsize>,
 }
@@ -98,14 +127,18 @@ struct State {
 }
 
 impl State {
-    fn push(&mut self, mut call: FailedCall, max_bytes: usize) {
-        let key = (call.queue, call.subscriber.as_str().into());
+    fn push(&mut self, mut call: FailedCall, origin: Origin, max_bytes: usize) {
+        let key: SubscriberKey = (call.queue, call.subscriber.as_str().into());
         let trace = call.attempt.trace.take();
         let has_trace = trace.is_some();
-        let failure = Arc::new(Kept { call, trace: Mutex::new(trace) });
+        let failure = Arc::new(Kept { hash: call.stable_hash(), call, trace: Mutex::new(trace), origin });
+        let add_to = |log: &mut FairLog<SubscriberKey, Arc<Kept>>| match origin {
+            Origin::Own => log.push(&key, Arc::clone(&failure)),
+            Origin::Copy => log.insert(&key, Arc::clone(&failure), |other| other.ended_ms() <= failure.ended_ms()),
+        };
         if has_trace {
             self.traced_bytes += failure.bytes_with_trace();
-            self.traced.push(&key, Arc::clone(&failure));
+            add_to(&mut self.traced);
         }
         while self.traced_bytes > max_bytes / TRACE_SHARE
             && let Some(evicted) = self.traced.evict()
@@ -114,7 +147,7 @@ impl State {
             *evicted.trace.lock() = None;
         }
         self.bytes += failure.bytes();
-        self.log.push(&key, failure);
+        add_to(&mut self.log);
         while self.bytes + self.traced_bytes > max_bytes
             && let Some(evicted) = self.log.evict()
         {
@@ -130,14 +163,32 @@ impl Failures {
 
     pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, attempt: Attempt) {
         let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt };
-        self.state.lock().push(failure, self.max_bytes - self.held_bytes.load(Relaxed));
+        self.state.lock().push(failure, Origin::Own, self.max_bytes - self.held_bytes.load(Relaxed));
         self.changed.notify_one();
+        self.store_outdated.notify_one();
+    }
+
+    /// Adds a failure from a shared store. It may evict others, whose rows then have to go.
+    pub fn add_copy(&self, failure: FailedCall) {
+        self.state.lock().push(failure, Origin::Copy, self.max_bytes - self.held_bytes.load(Relaxed));
+        self.store_outdated.notify_one();
+    }
+
+    pub fn by_partition(&self, queue: Uuid) -> BTreeMap<i16, Vec<Arc<Kept>>> {
+        let mut partitions = BTreeMap::<_, Vec<_>>::new();
+        for failure in
+            self.state.lock().log.starting_at((queue, Arc::default())).take_while(|failure| failure.call.queue == queue)
+        {
+            partitions.entry(failure.call.attempt.partition).or_default().push(Arc::clone(failure));
+        }
+        partitions
     }
 
     /// Returns the newest matches first.
     pub(super) fn find(&self, key: &SubscriberKey, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         let state = self.state.lock();
-        let matches = state.log.newest_first(key).filter(|failure| filter.matches(&failure.call.attempt));
+        let listed = state.log.newest_first(key).filter(|failure| failure.origin == Origin::Own || !filter.omits_copies);
+        let matches = listed.filter(|failure| filter.matches(&failure.call.attempt));
         matches.take(limit).map(|failure| failure.attempt()).collect()
     }
 
@@ -184,6 +235,7 @@ impl Failures {
         if freed > 0 {
             state.bytes -= freed;
             state.saved = None;
+            self.store_outdated.notify_one();
             self.changed.notify_one();
         }
     }
@@ -192,11 +244,11 @@ impl Failures {
     pub(super) fn restore(&self, earlier: impl Iterator<Item = FailedCall>) {
         let mut restored = State::default();
         for failure in earlier {
-            restored.push(failure, self.max_bytes);
+            restored.push(failure, Origin::Own, self.max_bytes);
         }
         let mut state = self.state.lock();
         for failure in state.log.since(0) {
-            restored.push(failure.to_saved(), self.max_bytes);
+            restored.push(failure.to_saved(), failure.origin, self.max_bytes);
         }
         *state = restored;
     }
@@ -206,13 +258,28 @@ impl Failures {
         let state = &mut *self.state.lock();
         let saved = if must_replace { None } else { state.saved };
         state.saved = Some(state.log.pushed());
-        (state.log.since(saved.unwrap_or(0)).cloned().collect(), saved.is_none())
+        (state.log.since(saved.unwrap_or(0)).filter(|failure| failure.origin == Origin::Own).cloned().collect(), saved.is_none())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn copies_are_listed_in_order_but_not_for_an_older_broker_or_the_file() {
+        let failures = Failures::new(100_000);
+        let key: SubscriberKey = (Uuid::nil(), "s".into());
+        let at = |ended_ms| Attempt { ended_ms, ..Attempt::default() };
+        failures.add(&key, at(2));
+        for ended_ms in [3, 1] {
+            failures.add_copy(FailedCall { queue: key.0, subscriber: "s".to_owned(), attempt: at(ended_ms) });
+        }
+        assert_eq!(failures.find(&key, &AttemptFilter::default(), 9), [3, 2, 1].map(at));
+        let older: AttemptFilter = serde_json::from_str(r#"{"outcomes":[]}"#).unwrap();
+        assert_eq!(failures.find(&key, &older, 9), [at(2)]);
+        assert_eq!(failures.take_unsaved(true).0.len(), 1);
+    }
 
     #[test]
     fn held_traces_are_bounded_and_return_their_memory() {

@@ -35,6 +35,20 @@ impl<K: Ord + Clone, T> FairLog<K, T> {
         });
     }
 
+    /// Adds an entry of the past, behind those that are earlier. It does not count as a push.
+    pub fn insert(&mut self, key: &K, entry: T, is_earlier: impl Fn(&T) -> bool) {
+        self.change(key, |log| {
+            let index = log.partition_point(|(_, other)| is_earlier(other));
+            let number = log.range(..index).next_back().map_or(0, |(number, _)| *number);
+            log.insert(index, (number, entry));
+        });
+    }
+
+    /// The entries of this key and of all later ones.
+    pub fn starting_at(&self, key: K) -> impl Iterator<Item = &T> {
+        self.logs.range(key..).flat_map(|(_, log)| log).map(|(_, entry)| entry)
+    }
+
     pub fn evict(&mut self) -> Option<T> {
         let (_, _, key) = self.rank_of_latest().max(self.ranks.last().cloned())?;
         self.change(&key, VecDeque::pop_front).map(|(_, entry)| entry)

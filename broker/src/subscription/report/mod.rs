@@ -21,7 +21,7 @@ pub use attempt::{Attempt, AttemptFilter, AttemptOutcome, listed_topic};
 pub use call::{Call, CallResult};
 pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
-pub use failures::HeldTrace;
+pub use failures::{FailedCall, Failures, HeldTrace, Kept};
 pub use jobs::{Job, Jobs, Stage};
 pub use reporter::{LOSS_SHOWN_MS, Reporter};
 pub use standing::{InFlightCall, Standing};

@@ -1,0 +1,79 @@
+//! Failed attempts are kept in the database.
+
+use hqueue_tests::attempts::{attempts, rejection};
+use hqueue_tests::cluster::{SESSION, SHORT};
+use hqueue_tests::postgres::Postgres;
+use hqueue_tests::webhook::Receiver;
+use hqueue_tests::{Broker, PATIENCE, wait};
+use serde_json::{Value, json};
+
+use crate::cluster::{setup, start, wait_until_even};
+
+const COUNT: &str = r"SELECT count(*) FROM hqueue.delayed WHERE substr(key, 1, 9) = '\x000000000000000046'";
+
+fn listed(broker: &Broker) -> Vec<Value> {
+    attempts(broker, &["--outcome", "rejected"])
+}
+
+fn reject_in_both_partitions(broker: &Broker) -> Vec<Value> {
+    let before = listed(broker).len();
+    for partition in 0..2 {
+        broker.put("q", partition, &["bad"]);
+    }
+    wait("both are rejected", PATIENCE, || listed(broker).len() >= before + 2);
+    broker.wait_for_no_lag("q", "s");
+    listed(broker)
+}
+
+#[test]
+fn failures_outlast_their_brokers_are_listed_once_and_go_with_their_subscriber() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    let receiver = Receiver::start(|_, _| rejection("no stock"));
+    let [mut killed] = start([&server.url()], SHORT);
+    killed.create("q", 2);
+    killed.subscribe("q", "s", &receiver.url(), &[]);
+    let first = reject_in_both_partitions(&killed);
+    server.wait_until(COUNT, &first.len().to_string());
+    killed.kill();
+
+    let [successor] = start([&server.url()], SESSION);
+    wait("they are loaded", PATIENCE, || listed(&successor) == first);
+    let mut joining = Broker::prepared(setup(&server.url(), SESSION));
+    joining.launch();
+    joining.wait_until_it_serves();
+    let mut brokers = [successor, joining];
+    wait_until_even(&brokers, "q");
+    reject_in_both_partitions(&brokers[0]);
+    // A broker writes only after it has loaded, so both now have one of the first failures.
+    server.wait_until(COUNT, &(first.len() + 2).to_string());
+    assert_eq!(listed(&brokers[1]).len(), first.len() + 2);
+
+    let all = reject_in_both_partitions(&brokers[0]);
+    brokers[0].stop();
+    wait("a handover loses none", PATIENCE, || listed(&brokers[1]) == all);
+    brokers[1].run(&["delete_subscriber", "q", "s", "--yes"]).text();
+    server.wait_until(COUNT, "0");
+}
+
+#[test]
+fn the_file_of_an_earlier_release_is_copied_and_stored_rows_are_read() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    let receiver = Receiver::start(|_, _| rejection("no stock"));
+    let [mut broker] = start([&server.url()], SESSION);
+    broker.create("q", 2);
+    broker.subscribe("q", "s", &receiver.url(), &[]);
+    let rejected = reject_in_both_partitions(&broker);
+    broker.stop();
+    server.sql(&COUNT.replace("SELECT count(*)", "DELETE"));
+    server.sql(include_str!("../compat/fixtures/failures/v1.sql"));
+
+    broker.restart();
+    server.wait_until(&format!("{COUNT} AND position('deleted' IN value) > 0"), "0");
+    server.wait_until(COUNT, "3");
+    assert_eq!(listed(&broker), rejected);
+    let failed = attempts(&broker, &["--outcome", "failed"]);
+    let shown: Vec<_> = failed.iter().map(|one| json!([one["id"], one["attempt"], one["status"], one["error"]])).collect();
+    assert_eq!(shown, [json!(["1699999999000:3", 2, 500, "out of stock"])]);
+    broker.run(&["drop", "q", "--yes"]).text();
+    server.wait_until(COUNT, "0");
+}
