@@ -34,6 +34,9 @@ fn failures_outlast_their_brokers_are_listed_once_and_go_with_their_subscriber()
     killed.subscribe("q", "s", &receiver.url(), &[]);
     let first = reject_in_both_partitions(&killed);
     server.wait_until(COUNT, &first.len().to_string());
+    // Until the checkpoints are stored, a successor would repeat the calls.
+    server
+        .wait_until(r#"SELECT count(*) FROM hqueue.nodes WHERE path LIKE '%/s' AND position('"number":1' IN payload) > 0"#, "2");
     killed.kill();
 
     let [successor] = start([&server.url()], SESSION);
@@ -74,6 +77,7 @@ fn the_file_of_an_earlier_release_is_copied_and_stored_rows_are_read() {
     let failed = attempts(&broker, &["--outcome", "failed"]);
     let shown: Vec<_> = failed.iter().map(|one| json!([one["id"], one["attempt"], one["status"], one["error"]])).collect();
     assert_eq!(shown, [json!(["1699999999000:3", 2, 500, "out of stock"])]);
+    broker.run(&["disable", "q"]).text();
     broker.run(&["drop", "q", "--yes"]).text();
     server.wait_until(COUNT, "0");
 }
