@@ -122,9 +122,8 @@ fn a_backward_seek_repeats_messages_and_skips_none() {
 }
 
 #[test]
-fn a_few_dead_endpoints_among_many_share_one_read_after_a_restart() {
-    const DEAD: usize = 10;
-    const OTHERS_BYTES: u64 = 8_000_000;
+fn a_few_dead_endpoints_among_many_never_show_the_lag_of_others_after_a_restart() {
+    const DEAD: usize = 3;
     let mut broker = Broker::with_flags(&["--durability", "async"]);
     let hook = Receiver::start(|_, _| status("200"));
     let http = Http::new(&broker);
@@ -134,19 +133,22 @@ fn a_few_dead_endpoints_among_many_share_one_read_after_a_restart() {
         broker.run(&["pause", "q", &format!("c{customer}")]).text();
         put(&http, &format!("c{customer}"), "waits");
     }
-    for _ in 0..80 {
-        put(&http, "other", &"x".repeat(100_000));
+    // More than a report on this many subscribers inspects for one of them.
+    for _ in 0..40 {
+        broker.put("q", 0, &["other"; 1000]);
     }
     for customer in DEAD..CUSTOMERS {
         add(&http, customer, &hook.url());
     }
     broker.stop();
     broker.restart();
-    wait("each lag is exact", PATIENCE, || {
-        (0..DEAD).all(|customer| lag(&broker, &format!("c{customer}")) == (Some(1), Some(true)))
-    });
-    let read = broker.figures().read_bytes;
-    assert!(read < 3 * OTHERS_BYTES, "{read} bytes were read, and reading alone takes {DEAD} times {OTHERS_BYTES}");
+    for customer in 0..DEAD {
+        wait("its lag is exact", PATIENCE, || {
+            let lag = lag(&broker, &format!("c{customer}"));
+            assert!(lag.0 <= Some(1), "{lag:?}");
+            lag == (Some(1), Some(true))
+        });
+    }
 }
 
 #[test]

@@ -34,6 +34,12 @@ impl Guide {
         Self { stored, ..self }
     }
 
+    /// Whether a survey is extending the map. Whatever the reader scans ahead meanwhile is read twice.
+    pub fn is_surveyed(&self) -> bool {
+        self.waiters.upgrade().and_then(|waiters| waiters.with(self.partition, |readers| readers.is_surveyed(self.address)))
+            == Some(true)
+    }
+
     pub(super) fn outlook(&self, filter: &TopicFilter, from: MessageId) -> Outlook {
         self.with_map(filter, |map, end| map.outlook(from, end)).unwrap_or(Outlook::UNKNOWN)
     }

@@ -104,6 +104,11 @@ impl MessageScanner {
         Self { guide: Some(guide), ..self }
     }
 
+    #[must_use]
+    pub fn is_surveyed(&self) -> bool {
+        self.guide.as_ref().is_some_and(Guide::is_surveyed)
+    }
+
     /// Everything wanted below this id is in the buffer or was returned.
     #[must_use]
     pub fn scanned_to(&self) -> MessageId {

@@ -28,7 +28,9 @@ impl Scan {
         let mut fill = scanner.fill(messages, bytes)?;
         let was_cold = fill == Fill::Cold;
         if was_cold {
-            fill = Box::pin(scanner.fill_within(messages, bytes, MAX_READS)).await?;
+            // Filling a batch of rare messages would repeat the survey, for an endpoint that may not even take the first.
+            let enough = if scanner.is_surveyed() { 1 } else { messages };
+            fill = Box::pin(scanner.fill_within(enough, bytes, MAX_READS)).await?;
         }
         let slices = scanner.take(messages, bytes)?;
         let is_drained = scanner.is_hand_empty();

@@ -128,6 +128,9 @@ impl<'a, W: Host> BatchReader<'a, W> {
         let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && context.cache.has_room(2 * bytes);
         let Some(buffer) = state.reading.buffer.as_ref().filter(is_useful).cloned() else { return };
         drop(state);
+        if self.worker.guide().is_surveyed() {
+            return;
+        }
         let Some(memory) = context.budget.try_reserve(bytes) else { return };
         let worker = Arc::clone(self.worker);
         context.scope.spawn(async move {
