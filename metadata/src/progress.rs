@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
-use crate::Checkpoint;
 use crate::record::from_json;
+use crate::{Checkpoint, Selection};
 
 /// The state of delivery after the checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct Progress {
     /// Set while a former owner may have calls in flight. Their results count only if they have this token, which is never 0.
     /// Only [`from_node`](Self::from_node) sets it.
     pub former_calls: Option<u64>,
+    /// Which of the unread messages the filter selects.
+    pub selected: Option<Selection>,
 }
 
 /// The messages that a subscriber has passed in a partition without finishing them.
@@ -109,6 +111,8 @@ struct Fields {
     replayed: Option<Replayed>,
     #[serde(skip_serializing_if = "Option::is_none")]
     calls: Option<Record>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    selected: Option<Selection>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -162,6 +166,7 @@ impl Progress {
                 calls: self.former_calls.map(|token| Record::new(token, checkpoint)),
                 discarded: Some(self.discards).filter(|discards| *discards != Discards::default()),
                 replayed: self.replayed,
+                selected: self.selected.clone(),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -183,6 +188,7 @@ impl Progress {
             jobs: fields.jobs.iter().filter_map(|(worker, ids)| parse_jobs(worker, ids)).collect(),
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
+            selected: fields.selected.filter(Selection::is_valid),
             ..progress
         }
     }

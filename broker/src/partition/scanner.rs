@@ -10,7 +10,7 @@ use hqueue_protocol::wire::WireError;
 use hqueue_storage::store::{Block, Cursor, MissingReason, QueueStore, ReadBatch, StoreError, TailRead};
 
 use super::filter::{TopicFilter, Wanted};
-use super::waiters::Guide;
+use super::guide::Guide;
 use super::wanted::Outlook;
 
 /// Reads one partition in order. Its buffer holds at most what `fill` asks for, plus one block.
@@ -102,6 +102,11 @@ impl MessageScanner {
     #[must_use]
     pub fn guided_by(self, guide: Guide) -> Self {
         Self { guide: Some(guide), ..self }
+    }
+
+    #[must_use]
+    pub fn is_surveyed(&self) -> bool {
+        self.guide.as_ref().is_some_and(Guide::is_surveyed)
     }
 
     /// Everything wanted below this id is in the buffer or was returned.

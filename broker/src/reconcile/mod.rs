@@ -21,6 +21,7 @@ mod passed;
 mod queue;
 mod session;
 mod store_health;
+mod stored_failures;
 mod subscriber;
 mod subscribers;
 mod unapplied;
@@ -127,7 +128,14 @@ impl Reconciler {
     }
 
     fn partitions<'a>(&'a self, queue: &'a crate::catalog::Queue) -> Partitions<'a> {
-        Partitions::new(queue, &self.placement, &self.lease, &*self.store, &self.subscriptions.checkpoints)
+        Partitions::new(
+            queue,
+            &self.placement,
+            &self.lease,
+            &*self.store,
+            &self.subscriptions.checkpoints,
+            &self.subscriptions.calls.failures,
+        )
     }
 
     fn watched(&self) -> Watched {

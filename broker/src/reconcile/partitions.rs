@@ -13,7 +13,7 @@ use crate::catalog::{Change, Queue, store_spec};
 use crate::cluster::{Claimed, Claims, Cluster, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{CheckpointUpdater, Failures};
 
 /// Partitions, each with its owner node.
 type Owners = Vec<(i16, Option<Node>)>;
@@ -24,6 +24,7 @@ pub(super) struct Partitions<'a> {
     lease: &'a Lease,
     store: &'a dyn StoreAdmin,
     checkpoints: &'a Arc<CheckpointUpdater>,
+    failures: &'a Failures,
 }
 
 impl<'a> Partitions<'a> {
@@ -33,8 +34,9 @@ impl<'a> Partitions<'a> {
         lease: &'a Lease,
         store: &'a dyn StoreAdmin,
         checkpoints: &'a Arc<CheckpointUpdater>,
+        failures: &'a Failures,
     ) -> Self {
-        Self { queue, placement, lease, store, checkpoints }
+        Self { queue, placement, lease, store, checkpoints, failures }
     }
 
     /// Returns the partitions whose subscriptions run here, in ascending order, and the first error of the claims.
@@ -82,6 +84,7 @@ impl<'a> Partitions<'a> {
         queue.delayed.configure(&store_spec(name, &record), former_cutoff_ms, record.dedup_window_ms(), outcome.0.len());
         if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
             queue.delayed.discover();
+            self.failures.store_outdated.notify_one();
         }
         let subscriptions = queue.subscriptions();
         for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
@@ -100,7 +103,7 @@ impl<'a> Partitions<'a> {
     }
 
     const fn handover(&self, cluster: &'a Cluster) -> Handover<'a> {
-        Handover { queue: self.queue, cluster, store: self.store, checkpoints: self.checkpoints }
+        Handover { queue: self.queue, cluster, store: self.store, checkpoints: self.checkpoints, failures: self.failures }
     }
 
     pub(super) async fn prepare_stop(&self) {
@@ -222,6 +225,7 @@ impl<'a> Partitions<'a> {
         queue.store.acquire(partition).await?;
         queue.delayed.invalidate(partition);
         queue.records.on_partition_gained();
+        queue.failure_rows.on_partition_gained(partition);
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }
