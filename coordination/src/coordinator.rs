@@ -86,6 +86,12 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
         Box::pin(async move { Ok(all.await?.into_iter().flatten().filter(|name| name.starts_with(prefix)).collect()) })
     }
 
+    /// The sorted names of at least those children whose payload is empty. A missing node has none. The default lists all children.
+    fn possibly_empty_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Vec<String>, CoordinationError>> {
+        let all = self.children(path);
+        Box::pin(async move { Ok(all.await?.unwrap_or_default()) })
+    }
+
     /// Snapshots of a node, from now on, while the receiver is held; there need be no node yet. Dropping the receiver ends the watch.
     /// A path that is not valid is watched as one that is never there. Not for `/`: below a root of its own ZooKeeper loses it.
     fn watch_node(&self, path: &str) -> watch::Receiver<Observed<Option<Node>>>;

@@ -286,6 +286,9 @@ fn by_failure(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> 
 }
 
 fn by_others(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Wait {
+    if standing.awaits_former_calls {
+        return Wait { behind, ..Wait::for_all(Reason::Call) };
+    }
     if let Some(pace) = standing.pace {
         return Wait { behind, wait: Some(pace), ..Wait::for_all(Reason::Rate) };
     }

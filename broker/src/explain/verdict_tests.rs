@@ -29,6 +29,7 @@ fn standing(checkpoint: i64) -> Standing {
         pace: None,
         unserved: None,
         is_lingering: false,
+        awaits_former_calls: false,
         calls: Vec::new(),
     }
 }
@@ -228,6 +229,7 @@ fn a_message_waits_for_the_nearest_obstacle() {
         (with(facts(5), |_, s| s.span_is_full = true), "waiting span", None),
         (with(facts(5), |_, s| s.pace = Some(Duration::from_secs(1))), "waiting rate_limit", None),
         (with(facts(5), |_, s| s.is_lingering = true), "waiting linger", None),
+        (with(facts(5), |_, s| s.awaits_former_calls = true), "waiting call", None),
         (with(facts(5), |_, s| (s.calls, s.calls_are_full) = (vec![on_its_way(6, 8)], true)), "waiting call", Some(6)),
         (with(facts(5), |f, _| f.window_is_full = true), "waiting window", None),
     ] {

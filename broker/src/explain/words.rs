@@ -352,6 +352,7 @@ fn waiting(facts: &Facts, wait: &Wait, content: Content) -> String {
         (Reason::Postponed, Some(id)) => format!("waits behind {id}, which the subscriber has deferred, {again}"),
         (Reason::Rate, _) => format!("waits: the rate limit allows the next call {}", soon(wait.wait, "out")),
         (Reason::Linger, _) => "waits for more messages to fill the batch (linger)".to_owned(),
+        (Reason::Call, _) if wait.since.is_none() => "waits for a call by the partition's former owner to end".to_owned(),
         (Reason::Call, _) => {
             let since = wait.since.map(|since| format!(" since {since}")).unwrap_or_default();
             format!("waits behind a call to {endpoint}{since}")

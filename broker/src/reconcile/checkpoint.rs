@@ -161,7 +161,7 @@ impl CheckpointSlot {
 /// happen before the partition accepts a put or releases a delayed message.
 pub(super) async fn resolve_new(metadata: &MetadataStore, queue: &Queue, partition: i16) -> Result<(), Refusal> {
     let (queue_name, coordinator) = (queue.name.as_str(), metadata.coordinator());
-    let mut names = coordinator.children(&paths::partition(queue_name, partition)).await?.unwrap_or_default();
+    let mut names = coordinator.possibly_empty_children(&paths::partition(queue_name, partition)).await?;
     names.retain(|name| paths::is_subscriber(name) && queue.worker(name, partition).is_none());
     let resolve = |name: String| async move {
         let path = paths::checkpoint(queue_name, partition, &name);

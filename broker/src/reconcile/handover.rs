@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Change, Queue};
 use crate::cluster::{Cluster, Feature, release};
-use crate::subscription::{CheckpointUpdater, Failures, SubscriptionWorker};
+use crate::subscription::{CheckpointUpdater, Checkpointed, Failures, SubscriptionWorker};
 
 /// How long all subscribers of a partition pause for the calls of some. It is also the time for the checkpoints that only spare the
 /// next owner some reading. Most calls end sooner, and most of a pause of 2 s is left for the next owner's start.
@@ -64,22 +64,33 @@ impl Handover<'_> {
         let ownership = &self.queue.ownership;
         partitions.retain(|p| ownership.claim_of(*p).or_else(|| ownership.node_of(*p)).is_some());
         let turns = Semaphore::new(CONCURRENT_HANDOVERS.max(self.cluster.claims.coordinator.batch_size()));
-        // Thousands of workers take a while to free, which must not keep another partition closed.
-        let _workers = join_all(partitions.into_iter().map(|partition| self.hand_over(partition, reason, &turns))).await;
+        let handovers = partitions.into_iter().map(|partition| self.hand_over(partition, reason, &turns));
+        let released: Vec<i16> = join_all(handovers).await.into_iter().flatten().collect();
+        if released.is_empty() {
+            return;
+        }
+        // Thousands of workers take a while to end, which must not keep a partition closed.
+        for subscription in self.queue.subscriptions() {
+            for partition in &released {
+                subscription.end(*partition);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
     }
 
-    /// Returns the workers that it has ended.
-    async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Vec<Arc<SubscriptionWorker>> {
+    /// Returns the partition, unless it has to wait for its calls.
+    async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Option<i16> {
         let Queue { ownership, inbox, .. } = self.queue;
         let is_owned = self.queue.owns(partition);
         let is_prepared = is_owned && reason != Reason::Close && self.can_leave_calls() && self.prepare(partition).await;
         // Older brokers would send the puts to the next owner during this wait.
         let can_wait = is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
         if !is_prepared && can_wait && !ownership.drain(partition, inbox.waker(Change::Queue)) {
-            return Vec::new();
+            return None;
         }
         let _turn = turns.acquire().await;
-        Box::pin(self.finish(partition, is_prepared)).await
+        Box::pin(self.finish(partition, is_prepared)).await;
+        Some(partition)
     }
 
     fn can_use(&self, feature: Feature) -> bool {
@@ -95,9 +106,11 @@ impl Handover<'_> {
         let ownership = &self.queue.ownership;
         let workers = self.workers(partition);
         if !ownership.is_draining(partition) {
+            self.checkpoints.write_lazy(&workers, Instant::now() + PATIENCE).await;
             let began = Instant::now();
             ownership.drain(partition, Waker::noop().clone());
-            self.checkpoints.write_lazy(&workers, began + PATIENCE).await;
+            // This uses the wait for the calls, and leaves only their own progress to write after it.
+            self.checkpoints.write_progress(&workers).await;
             let _ = timeout_at(began + PATIENCE, ownership.drained(partition)).await;
             for worker in &workers {
                 while worker.has_jobs() && began.elapsed() < JOB_PATIENCE {
@@ -109,14 +122,13 @@ impl Handover<'_> {
         !join_all(slow).await.contains(&false) && self.checkpoints.write_progress(&workers).await
     }
 
-    async fn finish(&self, partition: i16, is_prepared: bool) -> Vec<Arc<SubscriptionWorker>> {
+    async fn finish(&self, partition: i16, is_prepared: bool) {
         let queue = self.queue.name.as_str();
         let ownership = &self.queue.ownership;
+        let workers = self.workers(partition);
         ownership.leave(partition);
-        let mut workers = Vec::new();
         if ownership.owned(partition).is_some() {
             self.drain(partition, is_prepared).await;
-            workers = self.workers(partition);
             for worker in &workers {
                 // The next owner has to wait only if jobs are still running.
                 worker.set_has_workers(false);
@@ -127,8 +139,9 @@ impl Handover<'_> {
                 self.checkpoints.write_lazy(&workers, Instant::now() + time).await;
             }
         }
-        for subscription in self.queue.subscriptions() {
-            subscription.end(partition);
+        for worker in &workers {
+            worker.checkpoint_state().detach();
+            worker.close();
         }
         // The failures that this does not store are still in this broker's memory and file.
         let _ = timeout(PATIENCE, self.queue.failure_rows.hand_over(partition, self.failures)).await;
@@ -136,7 +149,6 @@ impl Handover<'_> {
             tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
         }
         release(&self.cluster.claims, queue, ownership, [partition]).await;
-        workers
     }
 
     async fn drain(&self, partition: i16, is_prepared: bool) {

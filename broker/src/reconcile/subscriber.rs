@@ -9,6 +9,7 @@ use hqueue_coordination::{Node, Watched};
 use hqueue_metadata::{Notifications, Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::{KEY_HEADER, partition_of_key};
 use tokio::time::{Instant, sleep_until};
 
 use super::Reconciler;
@@ -69,6 +70,22 @@ pub(super) struct Listed {
     pub(super) is_inherited: bool,
 }
 
+/// Which of the missing workers to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Workers {
+    /// Leaves out those whose filter names a key of another partition. They seldom have a message, and are most of a queue's workers if
+    /// each customer has an endpoint.
+    Likely,
+    All,
+}
+
+/// A subscriber that reads all partitions and has fixed endpoints. When partitions move, only its workers have to change.
+struct Settled {
+    subscription: Arc<Subscription>,
+    /// The partition of the key that its filter requires.
+    home: Option<i16>,
+}
+
 pub(super) struct Subscriber<'a> {
     parent: &'a Reconciler,
     queue: Arc<Queue>,
@@ -85,6 +102,7 @@ pub(super) struct Subscriber<'a> {
     is_configured: bool,
     /// [`Listed::is_inherited`], kept until the record can be read.
     is_inherited: bool,
+    settled: Option<Settled>,
     memory: Charge,
 }
 
@@ -102,6 +120,7 @@ impl<'a> Subscriber<'a> {
             had_topics: false,
             is_configured: false,
             is_inherited: false,
+            settled: None,
             memory: parent.registry.footprint.charge(),
         }
     }
@@ -114,6 +133,7 @@ impl<'a> Subscriber<'a> {
     /// Rereads and applies all of the subscriber's znodes.
     pub(super) async fn reconcile(&mut self, listed: Listed) -> Result<(), Refusal> {
         self.faults.clear();
+        self.settled = None;
         let waker = self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
         self.watched.wake_on_change(waker.clone()).begin();
         let stored = if listed.has_record { self.read_record().await? } else { None };
@@ -172,14 +192,18 @@ impl<'a> Subscriber<'a> {
         subscription.set_record(record.clone(), is_stored);
         self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
+        if is_stored && !fixed.is_empty() && record.partitions.is_empty() {
+            let key = record.options.filter.headers.get(KEY_HEADER);
+            let home = key.map(|key| partition_of_key(key, self.queue.partitions().unsigned_abs()));
+            self.settled = Some(Settled { subscription: Arc::clone(&subscription), home });
+        }
         let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
-        let workers = Size::workers(self.slots.len(), subscription.filter().is_selective());
-        self.memory.set(Size::SUBSCRIBER + workers + Size(subscription.connection_bytes()));
+        self.charge_memory(&subscription);
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }
-        let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX).await;
+        let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX, |_| true).await;
         let pause =
             record.pause_reason.filter(|_| record.paused).map(|reason| format!("paused until `unpause`, because {reason}"));
         let loss = self.slots.values().find_map(CheckpointSlot::warning);
@@ -193,6 +217,60 @@ impl<'a> Subscriber<'a> {
             self.parent.metadata.update(&paths::subscriber(self.queue.name.as_str(), &self.name), store).await?;
         }
         applied
+    }
+
+    /// Whether [`follow`](Self::follow) is enough when only the served partitions have changed.
+    pub(super) const fn is_settled(&self) -> bool {
+        self.settled.is_some()
+    }
+
+    /// Makes a settled subscriber's slots match the `served` partitions. Returns true if it needs [`start_workers`](Self::start_workers).
+    pub(super) fn follow(&mut self, served: &[i16], workers: Workers) -> bool {
+        let Some(Settled { subscription, home }) = &self.settled else { return false };
+        let subscription = Arc::clone(subscription);
+        let home = home.filter(|_| workers == Workers::Likely);
+        self.review_if_troubled();
+        let count = self.slots.len();
+        self.slots.retain(|partition, slot| {
+            let stays = served.binary_search(partition).is_ok();
+            if !stays {
+                subscription.end(*partition);
+                self.watched.forget_node(slot.path());
+            }
+            stays
+        });
+        let mut lacks_worker = false;
+        for &partition in served {
+            if home.is_none_or(|home| home == partition) && subscription.worker(partition).is_none() {
+                let path = paths::checkpoint(self.queue.name.as_str(), partition, &self.name);
+                self.watched.expect_node(&path);
+                self.slots.entry(partition).or_insert_with(|| CheckpointSlot::new(partition, path, false));
+                lacks_worker = true;
+            }
+        }
+        if self.slots.len() != count {
+            self.charge_memory(&subscription);
+        }
+        lacks_worker
+    }
+
+    pub(super) async fn start_workers(&mut self) -> Result<(), Refusal> {
+        let Ok(subscription) = self.queue.subscription(&self.name) else { return Ok(()) };
+        let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX, |p| subscription.worker(p).is_none()).await;
+        self.review_if_troubled();
+        applied
+    }
+
+    /// Only [`reconcile`](Self::reconcile) brings the subscriber's problems up to date.
+    fn review_if_troubled(&self) {
+        if !self.faults.is_empty() || self.slots.values().any(|slot| slot.warning().is_some()) {
+            self.queue.inbox.push(Change::Subscriber(Arc::clone(&self.name)));
+        }
+    }
+
+    fn charge_memory(&mut self, subscription: &Subscription) {
+        let workers = Size::workers(self.slots.len(), subscription.filter().is_selective());
+        self.memory.set(Size::SUBSCRIBER + workers + Size(subscription.connection_bytes()));
     }
 
     fn apply_notifications(&self, subscription: &Subscription, stored: Notifications) {
@@ -254,18 +332,22 @@ impl<'a> Subscriber<'a> {
     /// Applies a change to one checkpoint. The cost does not depend on the size of the queue.
     pub(super) async fn reconcile_checkpoint(&mut self, partition: i16) -> Result<(), Refusal> {
         let Ok(subscription) = self.queue.subscription(&self.name) else { return Ok(()) };
-        self.apply_checkpoints(&subscription, partition..=partition).await
+        self.apply_checkpoints(&subscription, partition..=partition, |_| true).await
     }
 
     async fn apply_checkpoints(
         &mut self,
         subscription: &Subscription,
         partitions: std::ops::RangeInclusive<i16>,
+        is_wanted: impl Fn(i16) -> bool,
     ) -> Result<(), Refusal> {
         let Reconciler { metadata, registry, placement, .. } = self.parent;
         let target = &Target { metadata, registry, placement, queue: &self.queue, subscription };
         let mut updates = Vec::new();
         for (partition, slot) in self.slots.range_mut(partitions) {
+            if !is_wanted(*partition) {
+                continue;
+            }
             let waker = self.queue.inbox.waker(Change::Checkpoint(Arc::clone(&self.name), *partition));
             let node = self.watched.wake_on_change(waker).node(slot.path()).await?;
             updates.push(async move { (*partition, slot.apply(target, node).await, slot.path()) });

@@ -9,7 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_coordination::Watched;
 use hqueue_metadata::paths;
 
-use super::subscriber::{Listed, Subscriber};
+use super::subscriber::{Listed, Subscriber, Workers};
 use super::{Reconciler, drain};
 use crate::catalog::{Change, Queue};
 use crate::partition::JointStart;
@@ -25,6 +25,8 @@ const GROUPED_CONCURRENCY: usize = 128;
 const LONG_LISTING: usize = 1000;
 /// So a long one is compared at most this often. That delays only a subscriber without a record, since the others are found by theirs.
 const LONG_LISTING_DELAY: Duration = Duration::from_secs(1);
+/// With fewer subscribers, all workers start within a few tenths of a second. Starting some of them first would only cost a second survey.
+const MANY_SUBSCRIBERS: usize = 500;
 
 /// Passes a wakeup on after [`LONG_LISTING_DELAY`].
 struct DelayedWaker {
@@ -58,6 +60,8 @@ pub(super) struct Subscribers<'a> {
     interrupted_at: Option<Arc<str>>,
     /// The subscribers that it has left out.
     postponed: BTreeSet<Arc<str>>,
+    /// The version of the queue's record and the session, unless a pass has failed since they last changed.
+    basis: Option<(i32, Option<i64>)>,
     /// Set once the queue has had `keep_unread`.
     tracks_unread: bool,
 }
@@ -74,6 +78,7 @@ impl<'a> Subscribers<'a> {
             inherited: BTreeSet::new(),
             interrupted_at: None,
             postponed: BTreeSet::new(),
+            basis: None,
             tracks_unread: false,
         }
     }
@@ -119,17 +124,60 @@ impl<'a> Subscribers<'a> {
         }
         if is_full || !changed.is_empty() {
             result = result.and(self.reconcile_subscribers(changed).await);
+            if is_full && self.by_name.len() >= MANY_SUBSCRIBERS {
+                result = result.and(self.follow_partitions(Workers::Likely).await);
+            }
+            if is_full {
+                result = result.and(self.follow_partitions(Workers::All).await);
+            }
             if let (Some(stamp), Ok(()), None) = (stamp, &result, &self.interrupted_at) {
                 self.queue.unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
             }
         }
+        if result.is_err() {
+            self.basis = None;
+        }
         result
+    }
+
+    /// Ends and starts the workers of the settled subscribers, without reading their records again.
+    async fn follow_partitions(&mut self, workers: Workers) -> Result<(), Refusal> {
+        let _survey = JointStart::new(&self.queue.waiters, &self.queue.store, &self.partitions, self.by_name.len());
+        let concurrency = self.concurrency();
+        let mut starts = FuturesUnordered::new();
+        let mut result = Ok(());
+        for (name, subscriber) in &mut self.by_name {
+            if self.interrupted_at.is_some() {
+                break;
+            }
+            if !self.queue.inbox.is_suspended(name) && subscriber.follow(&self.partitions, workers) {
+                starts.push(subscriber.start_workers());
+            }
+            if starts.len() >= concurrency {
+                result = result.and(starts.next().await.unwrap_or(Ok(())));
+                if has_claim_waiting(self.parent, &self.queue) {
+                    self.interrupted_at = Some(Arc::clone(name));
+                }
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        while let Some(outcome) = starts.next().await {
+            result = result.and(outcome);
+        }
+        if workers == Workers::All && self.interrupted_at.is_none() {
+            self.inherited.retain(|name| self.queue.inbox.is_suspended(name));
+        }
+        result
+    }
+
+    fn concurrency(&self) -> usize {
+        self.parent.metadata.coordinator().batch_size().clamp(CONCURRENCY, GROUPED_CONCURRENCY)
     }
 
     async fn reconcile_subscribers(&mut self, mut names: BTreeSet<Arc<str>>) -> Result<(), Refusal> {
         names.append(&mut self.postponed);
         let _survey = JointStart::new(&self.queue.waiters, &self.queue.store, &self.partitions, names.len());
-        let concurrency = self.parent.metadata.coordinator().batch_size().clamp(CONCURRENCY, GROUPED_CONCURRENCY);
+        let concurrency = self.concurrency();
         let first = self.interrupted_at.take().map(|name| names.split_off(&name)).unwrap_or_default();
         let mut passes = FuturesUnordered::new();
         let mut result = Ok(());
@@ -140,8 +188,7 @@ impl<'a> Subscribers<'a> {
                 self.by_name.insert(done, subscriber);
                 tokio::task::coop::consume_budget().await;
                 result = result.and(outcome);
-                // A partition may be free to claim, and its puts must not wait for thousands of subscribers.
-                if self.parent.placement.partitions_move() && self.queue.inbox.has(&Change::Queue) {
+                if has_claim_waiting(self.parent, &self.queue) {
                     self.interrupted_at = Some(Arc::clone(&name));
                 }
             }
@@ -199,10 +246,16 @@ impl<'a> Subscribers<'a> {
         for listing in all {
             self.read_listing(listing, changed).await?;
         }
+        let basis = Some((self.queue.record().1, self.parent.lease.last_session()));
+        let is_same = std::mem::replace(&mut self.basis, basis) == basis;
+        for (name, subscriber) in &self.by_name {
+            if !is_same || !subscriber.is_settled() {
+                changed.insert(Arc::clone(name));
+            }
+        }
         if has_acquired {
             self.inherited.extend(self.listings.get(&None).into_iter().flatten().cloned());
         }
-        changed.extend(self.by_name.keys().cloned());
         Ok(())
     }
 
@@ -210,7 +263,9 @@ impl<'a> Subscribers<'a> {
     async fn read_listing(&mut self, listing: Option<i16>, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
         let path = self.path(listing);
         let mut waker = self.queue.inbox.waker(Change::Listing(listing));
-        let known = self.listings.entry(listing).or_default();
+        // A partition that was just gained normally lists the names that have a record, which are no news.
+        let expected = if self.listings.contains_key(&listing) { None } else { self.listings.get(&None).cloned() };
+        let known = self.listings.entry(listing).or_insert(expected.unwrap_or_default());
         if listing.is_some() && known.len() >= LONG_LISTING {
             waker = Arc::new(DelayedWaker { waker, scope: self.parent.scope.clone() }).into();
         }
@@ -236,6 +291,11 @@ impl<'a> Subscribers<'a> {
         let readers = |p| self.by_name.iter().filter_map(|(name, s)| Some((&**name, s.first_unread(p)?))).collect();
         self.partitions.iter().map(|p| (*p, readers(*p))).collect()
     }
+}
+
+/// Whether a partition may be free to claim. Its puts must not wait for thousands of subscribers.
+fn has_claim_waiting(parent: &Reconciler, queue: &Queue) -> bool {
+    parent.placement.partitions_move() && queue.inbox.has(&Change::Queue)
 }
 
 /// The names that are in exactly one of two sorted lists.

@@ -78,6 +78,8 @@ pub async fn children_are_names_in_order<H: Harness>() {
     assert_eq!(c.children_with_prefix("/", "p").await.unwrap(), ["p", "p-sibling"]);
     assert_eq!(c.children_with_prefix("/p", "%").await, Ok(Vec::new()));
     assert_eq!(c.children_with_prefix("/missing", "a").await, Ok(Vec::new()));
+    assert_eq!(c.possibly_empty_children("/p").await.ok(), c.children("/p").await.unwrap());
+    assert_eq!(c.possibly_empty_children("/missing").await, Ok(Vec::new()));
 }
 
 pub async fn a_node_with_children_is_not_deleted<H: Harness>() {

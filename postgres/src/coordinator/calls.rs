@@ -5,17 +5,14 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use futures_util::future::{join, join3};
+use futures_util::future::{join, join4};
 use hqueue_coordination::{CoordinationError, Node};
 use tokio::sync::{mpsc, oneshot};
 
-use super::tree::{self, Action, Write, Written};
+use super::tree::{self, Action, GROUP, Write, Written};
 use super::watches::{Paths, Watches};
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
-
-/// The most calls, or watched paths, in one statement. A heartbeat may have to wait for it.
-pub(super) const GROUP: usize = 512;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, CoordinationError>>;
 
@@ -24,6 +21,7 @@ pub(super) enum Call {
     Write(Write, Reply<Written>),
     Get(String, Reply<Option<Node>>),
     Children(String, Reply<Option<Vec<String>>>),
+    EmptyChildren(String, Reply<Option<Vec<String>>>),
     Completions(String, Reply<Option<Vec<String>>>),
 }
 
@@ -52,11 +50,13 @@ impl Calls<'_> {
     async fn round_trip(&self, calls: Vec<Call>) -> Result<(), Error> {
         let (mut writes, mut gets, mut lists) = <((Vec<_>, Vec<_>), (Vec<_>, Vec<_>), (Vec<_>, Vec<_>))>::default();
         let mut prefixes = <(Vec<_>, Vec<_>)>::default();
+        let mut parents = <(Vec<_>, Vec<_>)>::default();
         for call in calls {
             match call {
                 Call::Write(write, reply) => writes.extend([(write, reply)]),
                 Call::Get(path, reply) => gets.extend([(path, reply)]),
                 Call::Children(path, reply) => lists.extend([(path, reply)]),
+                Call::EmptyChildren(path, reply) => parents.extend([(path, reply)]),
                 Call::Completions(path, reply) => prefixes.extend([(path, reply)]),
             }
         }
@@ -68,10 +68,11 @@ impl Calls<'_> {
         lists.0.extend_from_slice(&stale_lists);
         let connection = self.connection;
         let read = || {
-            join3(
+            join4(
                 tree::nodes(connection, &gets.0),
                 tree::children(connection, &lists.0),
                 tree::completions(connection, &prefixes.0),
+                tree::empty_children(connection, &parents.0),
             )
         };
         let (mut outcomes, mut results) = join(self.commit(&writes.0), read()).await;
@@ -83,11 +84,12 @@ impl Calls<'_> {
             }
             results = read().await;
         }
-        let (found, listed, completed) = results;
+        let (found, listed, completed, empty) = results;
         self.reply_to_writes(writes.0, writes.1, outcomes);
         reply_to_reads(&found, &gets.0, gets.1);
         reply_to_reads(&listed, &lists.0, lists.1);
         reply_to_reads(&completed, &prefixes.0, prefixes.1);
+        reply_to_reads(&empty, &parents.0, parents.1);
         for path in &stale_entries {
             match &found {
                 Ok(found) => children.publish_entry(path, found.contains_key(path)),

@@ -143,6 +143,10 @@ impl Coordinator for PostgresCoordinator {
         Box::pin(async move { Ok(self.call(&child_of(path, prefix), Call::Completions).await?.unwrap_or_default()) })
     }
 
+    fn possibly_empty_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Vec<String>, CoordinationError>> {
+        Box::pin(async move { Ok(self.call(path, Call::EmptyChildren).await?.unwrap_or_default()) })
+    }
+
     fn watch_node(&self, path: &str) -> watch::Receiver<Observed<Option<Node>>> {
         self.shared.watches.nodes.watch(path)
     }
@@ -164,7 +168,7 @@ impl Coordinator for PostgresCoordinator {
     }
 
     fn batch_size(&self) -> usize {
-        calls::GROUP
+        tree::GROUP
     }
 
     /// Other roles can read a table only after a grant.

@@ -8,11 +8,16 @@ use tokio_postgres::Row;
 use crate::connection::Connection;
 use crate::error::Error;
 
+/// The most calls, or watched paths, in one statement. A heartbeat may have to wait for it.
+pub(super) const GROUP: usize = 512;
+
 const WRITE: &str = "SELECT outcome, number, holder FROM write_nodes($1, $2, $3, $4, $5, $6)";
 const NODES: &str = "SELECT path, payload, version, session FROM nodes WHERE path = ANY($1)";
 const CHILDREN: &str = "
     SELECT path, ARRAY(SELECT child.path FROM nodes child WHERE child.parent = nodes.path ORDER BY 1)
     FROM nodes WHERE path = ANY($1)";
+const EMPTY_CHILDREN: &str =
+    "SELECT parent, array_agg(path ORDER BY path) FROM nodes WHERE parent = ANY($1) AND payload = '' GROUP BY parent";
 /// Paths are printable ASCII, so this is a range of the primary key. A condition on `parent` could make the plan read all siblings.
 const COMPLETIONS: &str = "
     SELECT prefix, ARRAY(
@@ -49,6 +54,7 @@ pub(super) async fn prepare(connection: &Connection) -> Result<(), Error> {
         connection.prepare(WRITE),
         connection.prepare(NODES),
         connection.prepare(CHILDREN),
+        connection.prepare(EMPTY_CHILDREN),
         connection.prepare(COMPLETIONS)
     )
     .map(drop)
@@ -80,6 +86,11 @@ pub(super) async fn nodes(connection: &Connection, paths: &[String]) -> Result<H
 /// The sorted names of the children of each node that exists among `paths`.
 pub(super) async fn children(connection: &Connection, paths: &[String]) -> Result<HashMap<String, Vec<String>>, Error> {
     read(connection, CHILDREN, paths, names).await
+}
+
+/// The same for only the children without a payload. A node that has none is left out.
+pub(super) async fn empty_children(connection: &Connection, paths: &[String]) -> Result<HashMap<String, Vec<String>>, Error> {
+    read(connection, EMPTY_CHILDREN, paths, names).await
 }
 
 /// For each of `paths`, the sorted names that have its parent and start with its last name.

@@ -9,7 +9,7 @@ use hqueue_coordination::{Node, Observed, check_path, name_of, parent_of};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::calls::GROUP;
+use super::tree::GROUP;
 
 /// A shorter listing costs little more to read than one entry.
 const LONG_LISTING: usize = 64;

@@ -45,6 +45,9 @@ pub trait Checkpointed: Debug + Send + Sync + 'static {
     /// Writes the record of waiting messages, if it has changed.
     fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()>;
 
+    /// False if [`flush_record`](Self::flush_record) has nothing to do.
+    fn may_have_record(&self) -> bool;
+
     /// `None` if nothing has changed.
     fn begin_write(&self) -> Option<Write>;
 
@@ -129,6 +132,9 @@ impl CheckpointUpdater {
         let mut writes = FuturesUnordered::new();
         let mut is_stored = true;
         for worker in workers {
+            if is_up_to_date(&**worker) {
+                continue;
+            }
             writes.push(async move {
                 Arc::clone(worker).flush_record().await;
                 self.store_if(Arc::clone(worker) as _, |state| !state.is_lazy()).await
@@ -248,6 +254,16 @@ impl CheckpointUpdater {
     }
 }
 
+/// Whether nothing but a lazy change is unwritten, and no write is in flight.
+fn is_up_to_date(worker: &impl Checkpointed) -> bool {
+    let Ok(_no_write) = worker.write_lock().try_lock() else { return false };
+    if worker.may_have_record() {
+        return false;
+    }
+    let state = worker.checkpoint_state();
+    !state.is_changed() || state.is_lazy()
+}
+
 #[cfg(test)]
 mod tests {
     use hqueue_coordination::NodeKind;
@@ -275,6 +291,10 @@ mod tests {
 
         fn write_lock(&self) -> &tokio::sync::Mutex<()> {
             &self.writing
+        }
+
+        fn may_have_record(&self) -> bool {
+            true
         }
 
         fn flush_record(self: Arc<Self>) -> BoxFuture<'static, ()> {

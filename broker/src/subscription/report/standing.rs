@@ -51,5 +51,7 @@ pub struct Standing {
     /// A topic that it waits for, and why that is not being sent.
     pub unserved: Option<(Unserved, Box<[u8]>)>,
     pub is_lingering: bool,
+    /// The partition's former owner may still have a call in flight.
+    pub awaits_former_calls: bool,
     pub calls: Vec<InFlightCall>,
 }

@@ -31,6 +31,10 @@ impl Checkpointed for SubscriptionWorker {
         })
     }
 
+    fn may_have_record(&self) -> bool {
+        !self.is_resting()
+    }
+
     fn begin_write(&self) -> Option<Write> {
         let WorkerContext { gate, reporter, .. } = &*self.context;
         let mut state = self.state.lock();

@@ -297,6 +297,7 @@ impl WorkerState {
             calls_are_full: !report.can_call || message.awaited_job.is_some(),
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.has_unread && self.is_lingering(now),
+            awaits_former_calls: self.hold.former.is_some(),
             calls: self.calls.iter().map(|(_, call)| call).filter(is_relevant).cloned().collect(),
         }
     }
