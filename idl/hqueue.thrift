@@ -172,6 +172,7 @@ struct TPublishRequest {
    * Without a key it waits for none. Delayed and idempotent requests can then share a write. Ignored by brokers up to 0.1.3.
    */
   11: optional bool orderedByKey
+  // Field 12 is taken: brokers tell each other in it by which partition count they chose partitionID.
 }
 
 struct TPublishResult {

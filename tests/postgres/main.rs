@@ -1,5 +1,6 @@
 //! Messages and metadata in a real PostgreSQL.
 
+mod alter;
 mod attempts;
 mod clock;
 mod cluster;

@@ -12,7 +12,7 @@ use hqueue_protocol::key::{partition_of_key, selector_of_name};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::position::Position;
 use hqueue_storage::store::{Backlog, Count, QueueSpec, QueueStore, SizeLimit, StoreError, WhenFull};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
 use super::letter_format::is_dead_letter_queue;
@@ -75,6 +75,8 @@ pub struct Queue {
     /// Whether its first messages were jobs. It is only set for a queue without subscribers.
     pub holds_jobs: OnceLock<bool>,
     partitions: AtomicI16,
+    /// Write-locked to raise `partitions`, before `record` is locked.
+    growth: RwLock<()>,
     subscriptions: RwLock<BTreeMap<String, Arc<Subscription>>>,
     assignment: RwLock<Option<Arc<Assignment>>>,
     record: Mutex<(QueueRecord, i32)>,
@@ -113,6 +115,7 @@ impl Queue {
             disabled,
             uid: record.uid,
             partitions: record.partitions.into(),
+            growth: RwLock::default(),
             record: Mutex::new((record, version)),
             commands: tokio::sync::Mutex::default(),
             filter_changes: tokio::sync::Mutex::default(),
@@ -136,6 +139,11 @@ impl Queue {
 
     pub fn partitions(&self) -> i16 {
         self.partitions.load(Ordering::Acquire)
+    }
+
+    /// The count does not rise until the guard is dropped.
+    pub fn keep_partition_count(&self) -> RwLockReadGuard<'_, ()> {
+        self.growth.read()
     }
 
     /// The first of the partitions that are being added.
@@ -213,10 +221,12 @@ impl Queue {
     /// The store, `waiters` and `ownership` must already have the record's partitions.
     pub fn set_record(&self, record: QueueRecord, version: i32) {
         self.disabled.store(record.state != QueueState::Enabled, Ordering::Release);
+        let growth = self.growth.write();
         let mut current = self.record.lock();
         self.partitions.fetch_max(record.partitions, Ordering::AcqRel);
         *current = (record, version);
         drop(current);
+        drop(growth);
         self.subscriptions().iter().for_each(|subscription| subscription.wake_all());
     }
 

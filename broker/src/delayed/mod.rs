@@ -17,3 +17,4 @@ mod worker;
 
 pub use mailbox::{Listed, NameAction};
 pub use scheduler::Scheduler;
+pub use worker::partitions_added;

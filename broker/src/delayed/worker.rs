@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
+use hqueue_protocol::names::QueueName;
 use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutName, Rejection, Schedule, Scheduled};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
@@ -137,9 +138,7 @@ impl Worker {
         let mut named_cancellations = Vec::new();
         for request in requests {
             if request.among().is_some_and(|count| count < self.context.ownership.partitions()) {
-                let queue = &self.context.queue;
-                let message = format!("nothing was changed, because partitions were added to queue {queue} meanwhile; retry");
-                request.fail(Refusal::busy(message).because(TErrorReason::EARLIER_FAILED));
+                request.fail(partitions_added(&self.context.queue));
                 continue;
             }
             match request {
@@ -283,4 +282,10 @@ impl Worker {
         let error = self.failure.as_ref().map(|failure| failure.message.clone()).or_else(|| self.schedule.renewal_error());
         self.mailbox.set_report(Report { totals, next_due_ms: self.schedule.next_due_ms(), error });
     }
+}
+
+/// Refuses a request whose partition was chosen by an outdated count.
+pub fn partitions_added(queue: &QueueName) -> Refusal {
+    let message = format!("nothing was changed, because partitions were added to queue {queue} meanwhile; retry");
+    Refusal::busy(message).because(TErrorReason::EARLIER_FAILED)
 }

@@ -25,6 +25,9 @@ pub struct PublishOptions {
     pub lookup_only: bool,
     /// In `publishMany`, the request follows only the call's earlier ones that have this flag, its partition and its key.
     pub ordered_by_key: bool,
+    /// Only between brokers: the partition count by which the partition of an idempotent put was chosen. Brokers up to 0.1.3 skip it.
+    #[doc(hidden)]
+    pub partitions: Option<i16>,
     /// Makes the request one of `publishNamed`. `publishMany` cannot carry it.
     pub naming: Option<Box<Naming>>,
 }
@@ -33,6 +36,14 @@ impl PublishOptions {
     #[must_use]
     pub const fn is_delayed(&self) -> bool {
         self.deliver_at_ms.is_some() || self.delay_ms.is_some() || self.naming.is_some()
+    }
+
+    /// The partition count by which a broker chose the partition of a named or idempotent put.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn placed_among(&self) -> Option<i16> {
+        self.naming.as_ref().map_or(self.partitions, |naming| naming.partitions)
     }
 
     /// Checks the limits, and that the options can be combined.
@@ -118,6 +129,7 @@ impl PublishOptions {
             (5, Kind::I64, self.deliver_at_ms),
             (6, Kind::I64, self.delay_ms),
             (8, Kind::I64, Some(self.sequence)),
+            (12, Kind::I16, self.partitions.map(i64::from)),
         ] {
             if let Some(number) = number {
                 Binary::write_field(out, kind, id, 0);
@@ -148,6 +160,7 @@ impl PublishOptions {
             (9, Kind::Bool) => self.pipelined = flag(at)?,
             (10, Kind::Bool) => self.lookup_only = flag(at)?,
             (11, Kind::Bool) => self.ordered_by_key = flag(at)?,
+            (12, Kind::I16) => self.partitions = Some(E::i16(args, at)?).filter(|count| *count > 0),
             (1..=11, _) => return Err(PutError::ArgumentKind { field: field.id }),
             _ if field.inline.is_some() => {}
             (_, kind) => skip::<E>(args, at, kind, 2)?,
@@ -252,6 +265,7 @@ mod tests {
             pipelined: true,
             lookup_only: true,
             ordered_by_key: true,
+            partitions: None,
             naming: None,
         };
         let mut bytes = Vec::new();

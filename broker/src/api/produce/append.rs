@@ -17,6 +17,7 @@ use super::delay::new_put;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
+use crate::delayed::partitions_added;
 use crate::memory::limit::Limit;
 use crate::refusal::Refusal;
 use crate::trace::Parents;
@@ -62,6 +63,8 @@ pub(super) fn store(
     batch: PutBatch,
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
+    let placed_in = options.partitions.map(|_| Arc::clone(&queue));
+    let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
     match admit(abandoned, context, &queue, partition, &batch, options) {
         Err(refusal) => ready(Err(refusal)).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
@@ -72,6 +75,8 @@ pub(super) fn store(
 }
 
 /// The last step before a batch goes to the store. A rejection is counted.
+///
+/// If the put has a partition count, the caller [keeps the queue's](Queue::keep_partition_count) until the store has the batch.
 pub(super) fn admit(
     abandoned: &AbandonedPuts,
     context: RequestContext,
@@ -80,6 +85,9 @@ pub(super) fn admit(
     batch: &PutBatch,
     options: &PublishOptions,
 ) -> Result<Tags, Refusal> {
+    if options.partitions.is_some_and(|count| count < queue.partitions()) {
+        return Err(rejected(queue, partitions_added(&queue.name)));
+    }
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
     let admitted = abandoned.admit(queue, batch.byte_len()).and_then(|()| tags(context, queue, batch, options));
     admitted.map_err(|refusal| rejected(queue, refusal.not_stored()))
@@ -136,7 +144,7 @@ fn schedule(
     };
     let is_named = options.naming.is_some();
     let is_lookup = options.lookup_only;
-    let among = options.naming.as_ref().and_then(|naming| naming.partitions);
+    let among = options.placed_among();
     let stored = match key {
         Some(key) if is_lookup => queue.delayed.lookup(partition, key).left_future(),
         _ => queue

@@ -37,8 +37,11 @@ pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection
     match &mut options.naming {
         Some(_) if batch.count() == 0 => return Err(Refusal::invalid("a named put needs at least one message")),
         Some(naming) => naming.partitions = naming.partitions.or(selection.among),
-        // The partition is selected, so the owner needs only the header.
-        None => options.key = None,
+        None => {
+            // The partition is selected, so the owner needs only the header.
+            options.key = None;
+            options.partitions = selection.among.or(options.partitions);
+        }
     }
     check_headers(batch.most_headers())?;
     Ok(CheckedPut { selection, batch, options })

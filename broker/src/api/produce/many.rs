@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::append::admit;
 use super::checks::check_put;
 use super::lanes::{LaneKey, Lanes};
-use super::place::Placer;
+use super::place::{Entry, Placer};
 use super::round::Round;
 use super::select::{Selection, select};
 use crate::api::RequestContext;
@@ -31,14 +31,20 @@ pub(super) fn start_call(
     let mut outcomes: Vec<Option<PublishOutcome>> = parts.iter().map(|_| None).collect();
     let mut round = Round::with_capacity(parts.len() - shared.len());
     let mut lanes = None;
+    let mut same_count = None;
     for (index, ((part, selection), outcome)) in parts.into_iter().zip(selections).zip(&mut outcomes).enumerate() {
         let requested = selection.partition;
         let key = LaneKey::of(index, &part);
         let put = check_put(&placer.broker.router, part, selection);
         let plain = put.as_ref().ok().filter(|put| put.batch.count() > 0 && !put.options.is_delayed());
         let alone = plain.filter(|put| !put.options.ordered_by_key && shared.binary_search(&requested).is_err());
-        match (alone.and_then(|put| placer.enter_now(context, &queue, put)), put) {
-            (Some((partition, guard)), Ok(put)) => {
+        let entry =
+            alone.map(|put| placer.enter_now(context, &queue, requested, &put.selection.former, &put.batch, &put.options));
+        match (entry, put) {
+            (Some(Ok(Entry::Now(partition, guard))), Ok(put)) => {
+                if put.options.partitions.is_some() && same_count.is_none() {
+                    same_count = Some(queue.keep_partition_count());
+                }
                 match admit(&placer.abandoned, context, &queue, partition, &put.batch, &put.options) {
                     Ok(tags) => round.add(index, put, partition, guard, &tags),
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),
@@ -48,6 +54,7 @@ pub(super) fn start_call(
         }
     }
     let mut round = round.start(&placer.abandoned, &queue);
+    drop(same_count);
     let lanes = OptionFuture::from(lanes.map(|lanes| lanes.start(placer)));
     async move {
         let mut report = |index: usize, outcome| {

@@ -55,11 +55,6 @@ impl DeferredPut {
         Self { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None }
     }
 
-    /// The last partition that this broker must know of. For a named put, that is the last of those that it was placed among.
-    fn last_partition(&self) -> Option<i16> {
-        self.requested.max(self.options.naming.as_ref().and_then(|naming| Some(naming.partitions? - 1)))
-    }
-
     /// Whether it comes from a producer or an enqueue, which repeat a put that is refused.
     const fn is_retried(&self) -> bool {
         self.options.producer_id.is_some() || self.options.ordered_by_key
@@ -94,6 +89,14 @@ impl DeferredPut {
             self.ticket = None;
         }
     }
+}
+
+/// Whether a put can be appended without waiting.
+pub(super) enum Entry {
+    /// To this partition, under this ownership guard.
+    Now(i16, Stay),
+    /// With the partition to try first, if one was picked.
+    Later(Option<i16>),
 }
 
 enum Placed {
@@ -137,36 +140,40 @@ impl Placer {
         queue: Arc<Queue>,
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
-        let is_known = put.last_partition() < Some(queue.partitions());
-        if put.former.is_empty() && is_known && self.is_next(context, &queue, put.requested) {
-            let partition = match self.pick(context.origin, &queue, put.requested, &[]) {
-                Ok(partition) => partition,
-                Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
-            };
-            if let Some(guard) = self.enter(&queue, partition, &put.batch) {
-                return store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future();
+        match self.enter_now(context, &queue, put.requested, &put.former, &put.batch, &put.options) {
+            Ok(Entry::Now(partition, guard)) => {
+                store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future()
             }
-            put.join(&self.order, &queue);
-            return self.clone().deliver(queue, put, Some(partition)).boxed().right_future();
+            Ok(Entry::Later(picked)) => {
+                put.join(&self.order, &queue);
+                self.clone().deliver(queue, put, picked).boxed().right_future()
+            }
+            Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
         }
-        put.join(&self.order, &queue);
-        self.clone().deliver(queue, put, None).boxed().right_future()
     }
 
-    /// Returns the partition and its ownership guard, if [`start`](Self::start) would append the put at once.
-    pub(super) fn enter_now(&self, context: RequestContext, queue: &Queue, put: &CheckedPut) -> Option<(i16, Stay)> {
-        let requested = put.selection.partition;
-        if !put.selection.former.is_empty() || !self.is_next(context, queue, requested) {
-            return None;
+    /// A put has to wait for its lookups, for partitions that were just added through another broker, and for earlier puts.
+    #[inline]
+    pub(super) fn enter_now(
+        &self,
+        context: RequestContext,
+        queue: &Queue,
+        requested: Option<i16>,
+        former: &[i16],
+        batch: &PutBatch,
+        options: &PublishOptions,
+    ) -> Result<Entry, Refusal> {
+        let is_next = former.is_empty()
+            && last_partition(requested, options) < Some(queue.partitions())
+            && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested));
+        if !is_next {
+            return Ok(Entry::Later(None));
         }
-        let partition = self.pick(context.origin, queue, requested, &[]).ok()?;
-        Some((partition, self.enter(queue, partition, &put.batch)?))
-    }
-
-    /// Whether a put has neither to wait for an earlier one, nor for a partition that may have just been added through another broker.
-    fn is_next(&self, context: RequestContext, queue: &Queue, requested: Option<i16>) -> bool {
-        requested < Some(queue.partitions())
-            && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested))
+        let partition = self.pick(context.origin, queue, requested, &[])?;
+        Ok(match self.enter(queue, partition, batch) {
+            Some(guard) => Entry::Now(partition, guard),
+            None => Entry::Later(Some(partition)),
+        })
     }
 
     /// Validates a put and returns its partition: the requested one, or a random one that a reachable broker serves.
@@ -249,7 +256,7 @@ impl Placer {
         mut picked: Option<i16>,
         arrived: Instant,
     ) -> Result<Placed, Refusal> {
-        if let Some(partition) = put.last_partition() {
+        if let Some(partition) = last_partition(put.requested, &put.options) {
             self.broker.registry.find_partition(queue, partition).await.map_err(Refusal::not_stored)?;
         }
         let mut unreachable = Vec::new();
@@ -335,6 +342,11 @@ impl Placer {
         put.turn(Some(address)).await;
         encoded.send(&peer).await
     }
+}
+
+/// The last partition that this broker must know of before it serves a put.
+fn last_partition(requested: Option<i16>, options: &PublishOptions) -> Option<i16> {
+    requested.max(options.placed_among().map(|count| count - 1))
 }
 
 fn misrouted(queue: &Queue, put: &DeferredPut) -> Refusal {

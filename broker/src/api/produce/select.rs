@@ -1,4 +1,8 @@
 //! Which partition a put selects.
+//!
+//! After partitions were added, an idempotent put first looks for an earlier attempt under each former count. It carries the count that it
+//! used: the owner waits until it knows that count, and refuses a lower one. So once a lookup has found nothing in a partition, no attempt
+//! through a slower broker can be stored there.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,7 +18,7 @@ pub(super) struct Selection {
     pub(super) partition: Option<i16>,
     /// The other partitions that may have an earlier attempt of an idempotent put, or the pending put of a name.
     pub(super) former: Vec<i16>,
-    /// For a named put, the partition count by which they were chosen.
+    /// For a named or idempotent put, the partition count by which they were chosen.
     pub(super) among: Option<i16>,
 }
 
@@ -39,13 +43,14 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
         return Selection::default();
     };
     let among = |count: i16| partition_of_key(key, count.unsigned_abs());
-    let partition = among(queue.partitions());
+    let count = queue.partitions();
+    let partition = among(count);
     let Some(idempotency_key) = options.idempotency_key.as_deref() else { return only(partition) };
     // Version 0.1.0 ignores the header, and stores such a put by its idempotency key.
     let may_be_unrouted = options.key.is_none() && queue.may_have_keys_from_before(router.upgraded_at());
-    let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, queue.partitions().unsigned_abs()));
+    let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, count.unsigned_abs()));
     let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
-    Selection { partition: Some(partition), former: former.collect(), among: None }
+    Selection { partition: Some(partition), former: former.collect(), among: Some(count) }
 }
 
 /// The key in the messages' headers, unless they have different ones.
