@@ -16,6 +16,7 @@ mod identity;
 mod listings;
 mod manual;
 mod migrate;
+mod neighbours;
 mod operating;
 mod outbox;
 mod pooler;

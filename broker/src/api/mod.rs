@@ -60,7 +60,6 @@ pub use self::outbox_report::OutboxReport;
 pub use self::outbox_report::{OutboxReports, RelayState};
 pub use self::produce::forward::EncodedPut;
 pub use self::produce::producer::Producer;
-use self::produce::stalled::StalledPuts;
 use self::status::figures::Figures;
 pub use self::status::figures::INTERVAL_MS;
 use self::status::greeter::Greeter;
@@ -90,7 +89,6 @@ pub struct Api {
     access: Arc<AccessControl>,
     producer: Producer,
     max_message_bytes: usize,
-    stalled_puts: Arc<StalledPuts>,
     reader: Reader,
     poller: Poller,
     figures: Figures,
@@ -153,7 +151,6 @@ impl Api {
         Self {
             producer: Producer::new(broker()),
             max_message_bytes: memory.max_message_bytes,
-            stalled_puts: Arc::new(StalledPuts::new(broker(), Arc::clone(&memory.requests))),
             reader: Reader::new(broker(), Arc::clone(replies)),
             poller: Poller::new(broker()),
             figures: Figures::new(broker(), &memory.plan),
@@ -191,10 +188,6 @@ impl Api {
 
     pub fn producer(&self) -> &Producer {
         &self.producer
-    }
-
-    pub fn stalled_puts(&self) -> &Arc<StalledPuts> {
-        &self.stalled_puts
     }
 
     pub fn reader(&self) -> &Reader {

@@ -8,7 +8,7 @@ use hqueue_storage::delayed::{
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{Notify, oneshot};
 
 use crate::refusal::Refusal;
 
@@ -45,7 +45,7 @@ pub(super) enum Request {
 }
 
 impl Request {
-    pub(super) fn byte_len(&self) -> usize {
+    fn byte_len(&self) -> usize {
         size_of::<Self>()
             + match self {
                 Self::Put { put, .. } => put.byte_len(),
@@ -59,6 +59,18 @@ impl Request {
             Self::Put { among, .. } => *among,
             Self::Name { among, .. } => Some(*among),
             _ => None,
+        }
+    }
+
+    /// A put is stored even if its caller has gone, so that a later one does not leave a gap.
+    fn is_wanted(&self) -> bool {
+        match self {
+            Self::Put { .. } => true,
+            Self::Name { reply, .. } => !reply.is_closed(),
+            Self::Cancel(_, reply) => !reply.is_closed(),
+            Self::Lookup(_, reply) => !reply.is_closed(),
+            Self::List(.., reply) => !reply.is_closed(),
+            Self::Read(_, reply) => !reply.is_closed(),
         }
     }
 
@@ -91,7 +103,7 @@ pub(super) struct Mailbox {
 
 #[derive(Debug, Default)]
 struct State {
-    requests: VecDeque<(Request, OwnedSemaphorePermit)>,
+    requests: VecDeque<Request>,
     is_running: bool,
     /// Something changed since the worker's step began.
     is_woken: bool,
@@ -101,8 +113,13 @@ struct State {
 }
 
 impl Mailbox {
-    pub(super) fn push(&self, request: Request, room: OwnedSemaphorePermit) {
-        self.state.lock().requests.push_back((request, room));
+    /// A put is bounded by its reservation, and any other request by the caller that waits for it.
+    pub(super) fn push(&self, request: Request) {
+        let requests = &mut self.state.lock().requests;
+        if requests.len() == requests.capacity() {
+            requests.retain(Request::is_wanted);
+        }
+        requests.push_back(request);
     }
 
     /// Returns true if the caller has to start the worker's task.
@@ -138,12 +155,12 @@ impl Mailbox {
     /// Returns the next group of requests, and whether the worker has to forget what it knows.
     pub(super) fn begin_step(&self) -> (Vec<Request>, bool) {
         let (mut state, mut group, mut bytes) = (self.state.lock(), Vec::new(), 0);
-        while let Some((next, _)) = state.requests.front() {
+        while let Some(next) = state.requests.front() {
             bytes += next.byte_len();
             if group.len() == GROUP_PUTS || (bytes > GROUP_BYTES && !group.is_empty()) {
                 break;
             }
-            group.extend(state.requests.pop_front().map(|(request, _)| request));
+            group.extend(state.requests.pop_front());
         }
         if state.requests.is_empty() {
             state.requests.shrink_to_fit();

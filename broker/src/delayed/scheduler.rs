@@ -25,7 +25,6 @@ use crate::tasks::TaskScope;
 use crate::time::Moment;
 
 const MAX_DELAY_DAYS: i64 = 366;
-const MAX_WAITING_BYTES: usize = 64 << 20;
 const CONCURRENT_PARTITIONS: usize = 16;
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 /// How long a status waits for the totals of newly claimed partitions.
@@ -51,7 +50,6 @@ pub struct Scheduler {
     scope: TaskScope,
     /// The partitions that have had delayed messages.
     slots: Mutex<BTreeMap<i16, Slot>>,
-    waiting_bytes: Arc<Semaphore>,
     /// Stops the search for partitions with delayed messages.
     discovery: Mutex<Option<DropGuard>>,
     /// The result of that search, once it has one.
@@ -97,7 +95,6 @@ impl Scheduler {
             table,
             scope,
             slots: Mutex::default(),
-            waiting_bytes: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),
             discovery: Mutex::default(),
             discovered: watch::Sender::new(Some(Ok(()))),
         }
@@ -254,16 +251,11 @@ impl Scheduler {
     fn request<T>(&self, partition: i16, request: impl FnOnce(Reply<T>) -> Request) -> oneshot::Receiver<Result<T, Refusal>> {
         let (queue, (reply, result)) = (&self.context.queue, oneshot::channel());
         let request = request(reply);
-        let room = Arc::clone(&self.waiting_bytes).try_acquire_many_owned(request.byte_len().try_into().unwrap_or(u32::MAX));
-        match (self.slot(partition), room) {
-            (Some(slot), Ok(room)) => {
-                slot.mailbox.push(request, room);
-                self.wake(&slot);
-            }
-            (None, _) => request.fail(Refusal::invalid(format!("queue {queue} cannot have delayed messages"))),
-            (_, Err(_)) => request.fail(Refusal::busy(format!(
-                "too many delayed puts to queue {queue} are waiting to be written, the limit is {MAX_WAITING_BYTES} bytes"
-            ))),
+        if let Some(slot) = self.slot(partition) {
+            slot.mailbox.push(request);
+            self.wake(&slot);
+        } else {
+            request.fail(Refusal::invalid(format!("queue {queue} cannot have delayed messages")));
         }
         result
     }

@@ -8,10 +8,9 @@ mod owner_calls;
 use std::future::ready;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use hqueue_protocol::rpc::{self, Method};
-use hqueue_protocol::server::{Call, FREE_BYTES, Reply, ReplyFuture, ServerOptions, Service, Session};
-use hqueue_protocol::stored::{PutShape, queue_of_put};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, ServerOptions, Service, Session};
+use hqueue_protocol::stored::PutShape;
 
 use self::connection::Connection;
 use crate::api::{Api, Caller};
@@ -42,39 +41,22 @@ impl ThriftGateway {
     }
 
     fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
-        if is_put(method) {
-            return self.dispatch_put(caller, method, call);
+        let producer = self.api.producer();
+        match PutShape::of_method(method) {
+            Some(shape) => codec::put(producer, caller, method, call, shape, self.max_message_bytes),
+            None if is::<rpc::Publish>(method) => codec::publish(producer, caller, call, self.max_message_bytes),
+            None if is::<rpc::PublishMany>(method) => codec::publish_many(producer, caller, call, self.max_message_bytes),
+            None if is::<rpc::PublishNamed>(method) => codec::publish_named(producer, caller, call, self.max_message_bytes),
+            None => self.dispatch_command(caller, method, call),
         }
+    }
+
+    fn dispatch_command(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
         // A definition has the messages of schedules. It is one string, which is parsed only once its caller is authorized.
         let is_limited = caller.origin() == Origin::Client && !is::<rpc::ApplyDefinition>(method);
         match limit::check_command(if is_limited { call.args.len() } else { 0 }) {
             Ok(()) => client_calls::dispatch(Arc::clone(&self.api), caller.clone(), method, call),
             Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
-        }
-    }
-
-    /// A large put holds some of the memory for requests, so it may have to give way if it stalls.
-    fn dispatch_put(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
-        let protocol = call.protocol;
-        let bytes = call.args.len();
-        let Some(queue) = (bytes > FREE_BYTES).then(|| queue_of_put(protocol, &call.args)).flatten() else {
-            return self.start_put(caller, method, call);
-        };
-        let stalled = self.api.stalled_puts();
-        if let Err(refusal) = stalled.admit(queue) {
-            return Box::pin(ready(codec::failure(protocol, caller.authorize_put(queue).err().unwrap_or(refusal))));
-        }
-        let put = Arc::clone(stalled).follow(queue.to_vec(), bytes, self.start_put(caller, method, call));
-        Box::pin(put.map(move |reply| reply.unwrap_or_else(|refusal| codec::failure(protocol, refusal))))
-    }
-
-    fn start_put(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
-        let producer = self.api.producer();
-        match PutShape::of_method(method) {
-            Some(shape) => codec::put(producer, caller, method, call, shape, self.max_message_bytes),
-            None if is::<rpc::Publish>(method) => codec::publish(producer, caller, call, self.max_message_bytes),
-            None if is::<rpc::PublishNamed>(method) => codec::publish_named(producer, caller, call, self.max_message_bytes),
-            None => codec::publish_many(producer, caller, call, self.max_message_bytes),
         }
     }
 }

@@ -8,6 +8,7 @@ mod footprint;
 mod ledger;
 pub mod limit;
 mod plan;
+mod puts;
 mod releases;
 mod replies;
 mod retained;
@@ -25,6 +26,7 @@ pub use self::deliveries::{CacheAccount, DeliveryBudget, TransitPermit, TransitT
 pub use self::footprint::{Charge, Footprint, Size};
 pub use self::ledger::Ledger;
 pub use self::plan::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryPlan};
+pub use self::puts::{Awaited, PutBudget};
 pub use self::releases::ReleaseBudget;
 pub use self::replies::{ReplyBudget, ReplyMemory};
 pub use self::retained::{ConsumerMemory, Retained};
@@ -68,7 +70,7 @@ impl MemoryBudgets {
             tracing::warn!("the memory limit is higher than the memory available to this process");
         }
         let ledger = Ledger::new(&plan);
-        let requests = RequestThrottle::within(ledger.budget(Use::Requests));
+        let requests = RequestThrottle::with_bypass(ledger.budget(Use::Requests), ledger.budget(Use::BypassingRequests));
         Self {
             plan,
             max_message_bytes,
@@ -89,7 +91,10 @@ impl MemoryBudgets {
     pub fn for_store(&self) -> StoreBudgets {
         let [keys, producers, journals, compression] =
             [Use::Deduplication, Use::Producers, Use::DelayJournals, Use::Compression].map(|of| self.budget(of));
-        StoreBudgets::new(keys, producers, journals, compression)
+        let mut budgets = StoreBudgets::new(keys, producers, journals, compression);
+        // These puts also hold the memory of their requests. That of HTTP is the smaller one and counts a body twice, so this is half of it.
+        budgets.locked = Some(Budget::new(self.plan.max(Use::HttpUploads) / 4, Share::All));
+        budgets
     }
 
     /// Runs forever, and takes the memory that budgets borrow out of the store's caches.

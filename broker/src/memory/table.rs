@@ -147,6 +147,8 @@ table! {
     Connections: elastic(1, 40).exactly(10_000 * cost::CONNECTION).pool("connections");
     /// Thrift requests over 16 KiB. They wait.
     Requests: fixed(8).share(Half).pool("requests");
+    /// One further Thrift request for each queue, while the others wait. They wait too.
+    BypassingRequests: elastic(0, 32).pool("bypassing_requests");
     /// `publishMany` calls with over 1,024 requests. They get `BUSY`.
     LargeBatches: elastic(1, 16).at_least(MAX_PUBLISH_REQUESTS * cost::BATCHED_REQUEST).pool("large_batches");
     /// Puts that still wait for the store after their request has ended. Further puts to their queue get `BUSY`.

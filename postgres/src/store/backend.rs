@@ -42,6 +42,10 @@ impl Backend for PostgresBackend {
         takeover::acquire(&self.queue, owned, range, claim.session).await
     }
 
+    fn admit(&self, waiting_bytes: usize) -> Result<(), StoreError> {
+        self.queue.lock.hold(waiting_bytes)
+    }
+
     async fn write(&self, owned: &Owned, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {
         write::write(&self.queue, owned, chunks, deadline).await
     }

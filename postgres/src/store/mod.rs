@@ -8,6 +8,7 @@ mod expiry;
 mod health;
 mod insert;
 pub(crate) mod load;
+mod lock;
 mod lost;
 mod owner;
 mod page;
@@ -198,6 +199,9 @@ impl MessageStore for PostgresStore {
     }
 
     fn use_budgets(&self, budgets: StoreBudgets) {
+        if let Some(locked) = &budgets.locked {
+            self.shared.locked.get_or_init(|| locked.clone());
+        }
         self.engine.use_budgets(budgets);
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::RwLock;
 
 use super::insert::Inserts;
+use super::lock::TableLock;
 use super::lost::Witness;
 use super::pool::Client;
 use super::shared::Shared;
@@ -16,6 +17,7 @@ pub(super) struct Queue {
     pub(super) table: Table,
     /// Shared by ordinary writes. It is exclusive under a size limit, and for fencing from outside a write.
     pub(super) writing: RwLock<()>,
+    pub(super) lock: Arc<TableLock>,
     pub(super) inserts: Inserts,
     pub(super) witness: Witness,
 }
@@ -23,7 +25,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(shared: Arc<Shared>, table: Table) -> Self {
         let witness = Witness::new(shared.witness_file.get().map(|file| file.take(table.uid)).unwrap_or_default());
-        Self { shared, inserts: Inserts::new(&table), table, writing: RwLock::default(), witness }
+        Self { shared, inserts: Inserts::new(&table), table, writing: RwLock::default(), lock: Arc::default(), witness }
     }
 
     pub(super) fn client(&self) -> Client<'_> {

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
+use hqueue_budget::Budget;
 use hqueue_storage::store::StoreError;
 
 use super::pool::Pool;
@@ -15,6 +16,8 @@ pub(super) struct Shared {
     pub(super) pool: Pool,
     pub(super) reserve: Reserve,
     pub(super) witness_file: OnceLock<WitnessFile>,
+    /// For the appends that wait for a [lock](super::lock).
+    pub(super) locked: OnceLock<Budget>,
     pub(super) reads: AtomicU64,
     pub(super) read_bytes: AtomicU64,
     pub(super) expired: AtomicU64,
@@ -27,6 +30,7 @@ impl Shared {
             pool,
             reserve: Reserve::new(reserves_space),
             witness_file: OnceLock::new(),
+            locked: OnceLock::new(),
             reads: 0.into(),
             read_bytes: 0.into(),
             expired: 0.into(),

@@ -6,10 +6,11 @@ use hqueue_storage::dedup::Receipt;
 use hqueue_storage::engine::{Chunk, Pending};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_postgres::error::SqlState;
 
 use super::insert::Run;
 use super::owner::{Owned, with_owner};
-use super::pool::{RETRY_DELAY, is_transient};
+use super::pool::{OnLock, RETRY_DELAY, is_transient};
 use super::queue::Queue;
 use super::shared::{failed, fenced};
 use super::{save, size_limit, takeover};
@@ -21,10 +22,13 @@ pub(super) async fn write(queue: &Queue, owned: &Owned, chunks: &[Chunk], deadli
     let mut appends: Vec<&Pending> = chunks.iter().map(|chunk| &*chunk.of).collect();
     let (mut reason, mut was_rejected) = ("no answer in time".to_owned(), false);
     let attempts = async {
+        refuse_if_locked_out(queue, owned, &appends);
         let (_shared, _exclusive);
         if let Some(limit) = owned.limit.share_of(&owned.spec) {
             _exclusive = queue.writing.write().await;
-            Box::pin(size_limit::admit(queue, owned, &limit, &appends)).await?;
+            Box::pin(size_limit::admit(queue, owned, &limit, &appends))
+                .await
+                .inspect_err(|error| note_lock(queue, &appends, error))?;
         } else {
             _shared = queue.writing.read().await;
         }
@@ -36,6 +40,10 @@ pub(super) async fn write(queue: &Queue, owned: &Owned, chunks: &[Chunk], deadli
                 Ok(()) => break,
                 Err(error) if is_transient(&error) => {
                     reason = error.to_string();
+                    note_lock(queue, &appends, &error);
+                    if refuse_if_locked_out(queue, owned, &appends) {
+                        return Ok(());
+                    }
                     sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
@@ -44,7 +52,13 @@ pub(super) async fn write(queue: &Queue, owned: &Owned, chunks: &[Chunk], deadli
         appends.iter().for_each(|append| append.fail(fenced(append.partition)));
         Ok(())
     };
-    let error = match timeout_at(deadline, attempts).await {
+    let outcome = timeout_at(deadline, attempts).await;
+    if !appends.is_empty() {
+        // If the rest does not fit, the next write refuses it.
+        let ended: usize = chunks.iter().map(|chunk| chunk.slice.bytes.len()).sum();
+        drop(queue.lock.hold(owned.waiting_bytes().saturating_sub(ended)));
+    }
+    let error = match outcome {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) if error.kind() == ErrorKind::Missing => {
             StoreError::Remote { what: WHAT, reason: format!("{error}: restore it from a backup"), retryable: true }
@@ -63,6 +77,26 @@ pub(super) async fn write(queue: &Queue, owned: &Owned, chunks: &[Chunk], deadli
     }
     appends.iter().for_each(|append| append.fail(error.clone()));
     Ok(())
+}
+
+fn note_lock(queue: &Queue, appends: &[&Pending], error: &Error) {
+    if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) {
+        queue.lock.begin(&queue.shared, &queue.table, appends.iter().map(|append| append.partition).collect(), error);
+    }
+}
+
+/// Fails the appends if the table is locked and the queue has more than may wait for that. Returns whether it has.
+fn refuse_if_locked_out(queue: &Queue, owned: &Owned, appends: &[&Pending]) -> bool {
+    let Err(busy) = queue.lock.hold(owned.waiting_bytes()) else { return false };
+    for append in appends {
+        // `Busy` promises that nothing was stored.
+        if owned.with(append.partition, |held| held.state.is_uncertain).unwrap_or(true) {
+            append.fail(StoreError::Remote { what: WHAT, reason: busy.to_string(), retryable: true });
+        } else {
+            append.fail(busy.clone());
+        }
+    }
+    true
 }
 
 /// Leaves in `appends` those that are neither committed nor failed.
@@ -84,6 +118,10 @@ async fn attempt(queue: &Queue, owned: &Owned, appends: &mut Vec<&Pending>) -> R
     if appends.is_empty() {
         return Ok(());
     }
+    if let Some(error) = queue.lock.wait().await {
+        // Without the server's code, because the lock may have ended.
+        return Err(Error::new(ErrorKind::Unavailable, error.to_string()));
+    }
     if !disordered.is_empty() {
         Box::pin(save::save(queue, owned, &disordered)).await?;
     }
@@ -96,7 +134,7 @@ async fn attempt(queue: &Queue, owned: &Owned, appends: &mut Vec<&Pending>) -> R
     if runs.is_empty() {
         return Ok(());
     }
-    let result = queue.inserts.run(queue.client(), &queue.table, &runs).await;
+    let result = queue.inserts.run(queue.client().on_lock(OnLock::Fail), &queue.table, &runs).await;
     let stored: Vec<i16> = result.iter().flat_map(|answer| &answer.rows).map(|row| row.get(0)).collect();
     for (&partition, run) in &runs {
         let is_stored = stored.binary_search(&partition).is_ok();

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BufMut;
+use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::oneshot;
 
 use super::budget::{Buffers, FREE_BYTES};
+use super::bypass::Passage;
 use super::contention::CONTENDED_STALL_MS;
 use super::handshake::{Established, Probation};
 use super::pace::Pace;
@@ -211,12 +213,19 @@ impl Connection {
         if self.is_broker {
             return Poll::Ready(usize::MAX);
         }
+        if self.allowance.passage.as_ref().is_some_and(Passage::is_granted) {
+            return Poll::Ready(self.input.room());
+        }
         let room = self.allowance.poll_room(cx);
-        if room.is_pending() && self.input.head().is_some_and(|head| head.is_forwarded()) {
+        if room.is_ready() {
+            return room;
+        }
+        if self.input.head().is_some_and(|head| head.is_forwarded()) {
             self.allowance.stop_waiting();
             return Poll::Ready(usize::MAX);
         }
-        room
+        let Some(queue) = self.input.queue() else { return Poll::Pending };
+        self.allowance.poll_bypass(cx, queue).map(|()| self.input.room())
     }
 
     /// Reads once; true if something came.
@@ -283,6 +292,9 @@ impl Connection {
             };
             self.arriving = None;
             self.allowance.request_complete();
+            if let Some(passage) = &mut self.allowance.passage {
+                passage.arrived(request.args.len());
+            }
             self.is_broker |= request.head.is_forwarded();
             let order = match &request.head.method {
                 method if !self.service.overlaps(method) => Order::Exclusive,
@@ -319,7 +331,10 @@ impl Connection {
         let bytes = args.len();
         let hurry = if self.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
         let call = Call { method: head.method.clone(), protocol: dialect.protocol, args, peer: self.peer, hurry: hurry.clone() };
-        let reply = self.service.call(call);
+        let mut reply = self.service.call(call);
+        if let Some(Passage::Granted(pass)) = self.allowance.passage.take() {
+            reply = Box::pin(reply.inspect(move |_| drop(pass)));
+        }
         self.pipeline.begin(head, order, bytes, hurry, reply);
     }
 
@@ -330,6 +345,7 @@ impl Connection {
         }
         self.phase = Phase::Finishing { refused: true };
         self.input.discard();
+        self.allowance.passage = None;
         self.buffers.hold(self.output.len());
     }
 

@@ -9,6 +9,7 @@
 //! Memory follows what has arrived, never what was announced. A connection that waits has neither a buffer nor a timer.
 
 mod budget;
+mod bypass;
 mod channels;
 mod connection;
 mod connections;

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::stored::queue_of_put;
 use crate::wire::{
     Delimiter, Detection, Dialect, Foreign, MessageType, Progress, Protocol, Transport, WireError, detect, frame, header,
 };
@@ -196,9 +197,21 @@ impl Input {
 
     /// Whom a refusal goes to that has nothing to do with the bytes themselves.
     pub(super) fn head(&self) -> Option<Head> {
+        let (protocol, message) = self.arriving()?;
+        head_of(protocol, message)
+    }
+
+    /// The queue that the arriving request names, or an empty name if it starts with something else. `None` until its header is here.
+    pub(super) fn queue(&self) -> Option<&[u8]> {
+        let (protocol, message) = self.arriving()?;
+        let (_, end) = header::read(protocol, message).ok()?;
+        Some(queue_of_put(protocol, message.get(end..)?).unwrap_or_default())
+    }
+
+    fn arriving(&self) -> Option<(Protocol, &[u8])> {
         let dialect = self.dialect?;
         let from = if dialect.transport == Transport::Framed { frame::LENGTH_BYTES } else { 0 };
-        head_of(dialect.protocol, self.buffer.get(from..)?)
+        Some((dialect.protocol, self.buffer.get(from..)?))
     }
 }
 

@@ -8,6 +8,8 @@
 //!
 //! These rules apply twice: to each identified client with half of the limit, and to all clients together with two overdrafts per lane.
 //! Whatever one client does, it leaves the others half of the limit and an overdraft.
+//!
+//! A request that is held back also waits for the [`Bypass`], and takes whichever has room first.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::budget::FREE_BYTES;
+use super::bypass::{Bypass, Passage};
 use super::contention::{Contention, Waiters};
 use super::level::Level;
 
@@ -42,6 +45,7 @@ pub struct RequestThrottle {
     /// The connections without a client, which may use the whole limit.
     anonymous: Arc<Level>,
     clients: Mutex<BTreeMap<NonZeroU32, Weak<Level>>>,
+    bypass: Option<Bypass>,
     pub(super) for_requests: Waiters,
     pub(super) for_replies: Waiters,
 }
@@ -57,12 +61,24 @@ impl RequestThrottle {
     #[doc(hidden)]
     #[must_use]
     pub fn within(budget: Budget) -> Arc<Self> {
+        Self::build(budget, None)
+    }
+
+    /// Like [`within`](Self::within). While the limit is reached, one request for each queue may use `bypass`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_bypass(budget: Budget, bypass: Budget) -> Arc<Self> {
+        Self::build(budget, Some(Bypass::new(bypass)))
+    }
+
+    fn build(budget: Budget, bypass: Option<Bypass>) -> Arc<Self> {
         let limit = budget.capacity();
         Arc::new(Self {
             budget,
             all: Level::new(limit, 2),
             anonymous: Arc::new(Level::new(limit, 1)),
             clients: Mutex::default(),
+            bypass,
             for_requests: Waiters::default(),
             for_replies: Waiters::default(),
         })
@@ -132,6 +148,8 @@ pub(super) struct Allowance {
     /// What it holds beyond [`FREE_BYTES`].
     memory: Reservation,
     state: State,
+    /// Of the next request to begin.
+    pub(super) passage: Option<Passage>,
     /// The request that is arriving is in the slow lane.
     is_slow: bool,
     was_held_back: bool,
@@ -151,7 +169,17 @@ impl Allowance {
     pub(super) fn new(throttle: Arc<RequestThrottle>) -> Self {
         let client = Arc::clone(&throttle.anonymous);
         let memory = throttle.budget.count(Tenant::BROKER, 0);
-        Self { throttle, client_id: None, client, held: 0, memory, state: State::Normal, is_slow: false, was_held_back: false }
+        Self {
+            throttle,
+            client_id: None,
+            client,
+            held: 0,
+            memory,
+            state: State::Normal,
+            passage: None,
+            is_slow: false,
+            was_held_back: false,
+        }
     }
 
     /// Moves what the connection holds to this client's share. Returns true if the client has changed.
@@ -181,6 +209,15 @@ impl Allowance {
         let room = self.poll_lane(cx);
         self.was_held_back = room.is_pending();
         room
+    }
+
+    /// Whether a request for this queue may be read although [`poll_room`](Self::poll_room) has held it back.
+    pub(super) fn poll_bypass(&mut self, cx: &mut Context<'_>, queue: &[u8]) -> Poll<()> {
+        let Some(bypass) = &self.throttle.bypass else { return Poll::Pending };
+        ready!(self.passage.get_or_insert_with(|| bypass.join(queue)).poll_granted(cx));
+        self.stop_waiting();
+        self.was_held_back = false;
+        Poll::Ready(())
     }
 
     /// Whether the last [`poll_room`](Self::poll_room) allowed no read.
@@ -215,7 +252,10 @@ impl Allowance {
                 State::Waiting(wait) => {
                     ready!(wait.as_mut().poll(cx)).map_or(State::Normal, |_permit| State::Overdrawn { _permit, complete: false })
                 }
-                State::Overdrawn { complete: false, .. } => return Poll::Ready(OVERDRAFT_READ_BYTES),
+                State::Overdrawn { complete: false, .. } => {
+                    self.stop_waiting();
+                    return Poll::Ready(OVERDRAFT_READ_BYTES);
+                }
                 // The reply wakes the connection.
                 State::Overdrawn { complete: true, .. } => return Poll::Pending,
             };
@@ -226,10 +266,13 @@ impl Allowance {
         matches!(self.state, State::Waiting(_))
     }
 
-    /// Leaves the queue for the overdraft. Required when the connection stops calling [`poll_room`](Self::poll_room).
+    /// Stops waiting for the overdraft and the bypass. Required when the connection stops calling [`poll_room`](Self::poll_room).
     pub(super) fn stop_waiting(&mut self) {
         if self.is_waiting() {
             self.state = State::Normal;
+        }
+        if matches!(self.passage, Some(Passage::Waiting(_))) {
+            self.passage = None;
         }
     }
 

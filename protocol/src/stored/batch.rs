@@ -4,6 +4,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::message::{self, BLANK_PREFIX, Headers, PREFIX_LEN, StoredMessage};
+use super::reservation::PutReservation;
 use super::slice::StoredSlice;
 use super::topics::TopicTable;
 use crate::id::MessageId;
@@ -22,6 +23,9 @@ pub struct PutBatch {
     /// False if no message has a key header, which spares [`keys`](Self::keys) from looking.
     pub(super) may_have_keys: bool,
     pub(super) most_headers: usize,
+    /// A store keeps this until it has written the messages or given up.
+    #[doc(hidden)]
+    pub reservation: Option<PutReservation>,
 }
 
 impl PutBatch {

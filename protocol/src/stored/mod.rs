@@ -24,6 +24,7 @@ mod publish_many;
 mod put;
 mod put_error;
 mod put_result;
+mod reservation;
 mod slice;
 mod topics;
 mod unknown;
@@ -44,6 +45,8 @@ pub use put::read_publish_with_key;
 pub use put::{PutRequest, PutShape, queue_of_put, read_publish, read_put};
 pub use put_error::PutError;
 pub use put_result::{PublishOutcome, publish_many_result, put_result};
+#[doc(hidden)]
+pub use reservation::PutReservation;
 pub use slice::StoredSlice;
 pub use topics::{MAX_TOPICS, TopicTable};
 pub use unknown::are_unknown_fields;

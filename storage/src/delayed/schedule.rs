@@ -185,6 +185,8 @@ impl Schedule {
         let now = self.store.now();
         let mut has_new_origin = false;
         let mut results = Vec::with_capacity(puts.len());
+        // Kept until the copies of the messages are written.
+        let _reservations: Vec<_> = puts.iter().map(|put| put.batch.reservation.clone()).collect();
         for put in puts {
             let period = put.period;
             let result = intake.add(put, &mut admit);

@@ -31,6 +31,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         claim: Claim,
     ) -> impl Future<Output = Result<Vec<Acquired<Self::State>>, StoreError>> + Send;
 
+    /// May refuse an append before it gets ids. With it, `waiting_bytes` of this queue would be waiting to be written.
+    fn admit(&self, _waiting_bytes: usize) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Stores chunks durably, or fails by `deadline`. The chunks of a partition are in id order.
     ///
     /// Skip those whose append [has failed](super::Pending::has_failed). To reject only some, such as those of a fenced partition,

@@ -104,13 +104,14 @@ impl<S: PartitionState> Partition<S> {
     /// Assigns ids by the wall clock `now_ms`, and cuts the batch into chunks. `None` if it is empty.
     pub fn append(
         &mut self,
-        batch: PutBatch,
+        mut batch: PutBatch,
         tag: Option<Tag>,
         (now_ms, now): (i64, GuardedTime),
         batching: Batching,
         deadline: Instant,
     ) -> Result<Option<(Append, Vec<Chunk>)>, WireError> {
-        let topics = batch.topics().clone();
+        let topics = batch.take_topics();
+        let reservation = batch.reservation.take();
         let (mut ids, floor) = (IdRuns::default(), &mut self.floor);
         let sealed = batch.seal(self.index, || {
             let id = MessageId::next(*floor, now_ms);
@@ -126,7 +127,7 @@ impl<S: PartitionState> Partition<S> {
         let pieces = split(slice.clone(), batching)?;
         let tagged = tag.map(|tag| (tag, tag.receipt(self.index, slice.first, slice.count, now.latest_ms)));
         let (partition, progress) = (self.index, Progress::new(pieces.len()));
-        let pending = Arc::new(Pending { partition, slice, topics, arrival_ms, tagged, progress });
+        let pending = Arc::new(Pending { partition, slice, topics, arrival_ms, tagged, progress, _reservation: reservation });
         let chunks = pieces.into_iter().map(|slice| {
             let offset = self.next;
             self.next = offset.after(&slice);

@@ -140,6 +140,11 @@ impl<S: PartitionState> Partitions<S> {
         self.abandon(slot.take());
     }
 
+    /// The size of the appends that are not answered yet.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes.load(Ordering::Relaxed)
+    }
+
     /// Counts an append against the limit for waiting bytes, until it is answered.
     pub(super) fn add_waiting(&self, pending: &Pending) {
         self.waiting_bytes.fetch_add(pending.slice.bytes.len(), Ordering::Relaxed);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_protocol::stored::{StoredSlice, TopicTable};
+use hqueue_protocol::stored::{PutReservation, StoredSlice, TopicTable};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -34,6 +34,7 @@ pub struct Pending {
     /// For a deduplicated append: its tag, and the receipt to store with it.
     pub tagged: Option<(Tag, Receipt)>,
     pub(super) progress: Mutex<Progress>,
+    pub(super) _reservation: Option<PutReservation>,
 }
 
 #[derive(Debug)]

@@ -206,9 +206,9 @@ impl QueueStore for QueueHandle {
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
         let (answer, done) = oneshot::channel();
         let mut ids = IdRuns::default();
-        let answer = |given| {
+        let answer = |given, reservation| {
             ids = given;
-            Answer::Alone(answer)
+            Answer::Alone(answer, reservation)
         };
         self.log_of(partition)?.committer.receive(|reception| reception.take(RoundPart::new(partition, batch, None), answer))?;
         Ok(Append { ids, done })
@@ -217,7 +217,7 @@ impl QueueStore for QueueHandle {
     fn append_tagged(&self, partition: i16, batch: PutBatch, tag: Tag) -> Result<TaggedAppend, StoreError> {
         let completion = Completion::with_capacity(1);
         let part = RoundPart::new(partition, batch, Some(tag));
-        let answer = |ids| Answer::InRound(completion.slot(0), ids);
+        let answer = |ids, reservation| Answer::InRound(completion.slot(0), ids, reservation);
         self.log_of(partition)?.committer.receive(|reception| reception.take(part, answer))?;
         let only = |result: Option<_>| result.map_or(Err(StoreError::Closed), |(_, appended)| appended);
         Ok(Box::pin(poll_fn(move |cx| completion.poll_next(cx).map(only))))
@@ -227,7 +227,9 @@ impl QueueStore for QueueHandle {
         let completion = Completion::with_capacity(parts.len());
         self.log().committer.receive(|reception| {
             for (index, part) in parts.into_iter().enumerate() {
-                if let Err(error) = reception.take(part, |ids| Answer::InRound(completion.slot(index), ids)) {
+                if let Err(error) =
+                    reception.take(part, |ids, reservation| Answer::InRound(completion.slot(index), ids, reservation))
+                {
                     completion.slot(index).fill(Err(error));
                 }
             }

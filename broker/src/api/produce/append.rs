@@ -12,12 +12,12 @@ use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
 use hqueue_storage::delayed::PutKey;
 use hqueue_storage::store::{Appended, IdRuns, StoreError};
 
-use super::abandoned::AbandonedPuts;
 use super::delay::new_put;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::delayed::partitions_added;
+use crate::memory::PutBudget;
 use crate::memory::limit::Limit;
 use crate::refusal::Refusal;
 use crate::trace::Parents;
@@ -55,7 +55,7 @@ pub type PutResult = Result<PutReceipt, Refusal>;
 
 /// Hands the batch to the store before returning. The future waits until it is durable.
 pub(super) fn store(
-    abandoned: &AbandonedPuts,
+    memory: &PutBudget,
     context: RequestContext,
     queue: Arc<Queue>,
     partition: i16,
@@ -65,12 +65,12 @@ pub(super) fn store(
 ) -> impl Future<Output = PutResult> + Send + use<> {
     let placed_in = options.partitions.map(|_| Arc::clone(&queue));
     let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
-    match admit(abandoned, context, &queue, partition, &batch, options) {
+    match admit(memory, context, &queue, partition, &batch, options) {
         Err(refusal) => ready(Err(refusal)).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
-            schedule(abandoned, queue, partition, guard, batch, options, tags).right_future()
+            schedule(memory, queue, partition, guard, batch, options, tags).right_future()
         }
-        Ok(tags) => append(abandoned, queue, partition, guard, batch, tags).left_future(),
+        Ok(tags) => append(memory, queue, partition, guard, batch, tags).left_future(),
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) fn store(
 ///
 /// If the put has a partition count, the caller [keeps the queue's](Queue::keep_partition_count) until the store has the batch.
 pub(super) fn admit(
-    abandoned: &AbandonedPuts,
+    memory: &PutBudget,
     context: RequestContext,
     queue: &Queue,
     partition: i16,
@@ -89,8 +89,11 @@ pub(super) fn admit(
         return Err(rejected(queue, partitions_added(&queue.name)));
     }
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    let admitted = abandoned.admit(queue, batch.byte_len()).and_then(|()| tags(context, queue, batch, options));
-    admitted.map_err(|refusal| rejected(queue, refusal.not_stored()))
+    if !memory.has_room(queue.uid, batch.byte_len()) {
+        let message = format!("not stored in queue {}: too many earlier puts are still waiting for the store", queue.name);
+        return Err(rejected(queue, Limit::StalledPuts.busy(None, message).not_stored()));
+    }
+    tags(context, queue, batch, options).map_err(|refusal| rejected(queue, refusal.not_stored()))
 }
 
 /// How a put is deduplicated.
@@ -122,11 +125,11 @@ fn tags(context: RequestContext, queue: &Queue, batch: &PutBatch, options: &Publ
 }
 
 fn schedule(
-    abandoned: &AbandonedPuts,
+    memory: &PutBudget,
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
-    batch: PutBatch,
+    mut batch: PutBatch,
     options: &PublishOptions,
     Tags { tag, traced }: Tags,
 ) -> BoxFuture<'static, PutResult> {
@@ -138,6 +141,7 @@ fn schedule(
         }
         _ => (None, None),
     };
+    let mut awaited = memory.reserve(queue.uid, [&mut batch]);
     let put = match new_put(queue.name.as_str(), batch, options, key, &now) {
         Ok(put) => put,
         Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed(),
@@ -156,9 +160,9 @@ fn schedule(
             })
             .right_future(),
     };
-    let stored = abandoned.follow(queue.uid, bytes as usize, stored.boxed());
     Box::pin(async move {
         let mut stored = stored.await;
+        awaited.answered();
         if let Some(key) = traced_key.filter(|_| stored.as_ref().is_err_and(|refusal| refusal.code == TErrorCode::INVALID))
             && let Ok(Some(earlier)) = queue.delayed.lookup(partition, key).await
         {
@@ -180,14 +184,14 @@ fn schedule(
 }
 
 fn append(
-    abandoned: &AbandonedPuts,
+    memory: &PutBudget,
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
-    batch: PutBatch,
+    mut batch: PutBatch,
     tags: Tags,
 ) -> impl Future<Output = PutResult> + use<> {
-    let bytes = batch.byte_len();
+    let mut awaited = memory.reserve(queue.uid, [&mut batch]);
     let pending = PendingAppend::new(partition, guard, &batch, &tags);
     let appended = match tags.tag {
         _ if batch.count() == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
@@ -196,8 +200,10 @@ fn append(
             append.done.map(move |done| done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(append.ids))).left_future()
         }),
     };
-    let appended = appended.map(|stored| abandoned.follow(queue.uid, bytes, stored));
-    ready(appended).try_flatten().map(move |appended| pending.finish(&queue, appended))
+    ready(appended).try_flatten().map(move |appended| {
+        awaited.answered();
+        pending.finish(&queue, appended)
+    })
 }
 
 /// What is kept of a put while the store appends it.
@@ -243,10 +249,10 @@ impl PendingAppend {
     }
 }
 
-/// A store is busy only before it takes a batch. Its other errors can also follow a write.
+/// A store is busy only if it has written nothing of a batch. Its other errors can also follow a write.
 fn append_refusal(error: StoreError) -> Refusal {
     match error {
-        StoreError::Busy { .. } => Refusal::from(error).not_stored(),
+        StoreError::Busy { .. } => Limit::StalledPuts.reject(None, Refusal::from(error).not_stored()),
         _ => error.into(),
     }
 }

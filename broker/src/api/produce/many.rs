@@ -45,7 +45,7 @@ pub(super) fn start_call(
                 if put.options.partitions.is_some() && same_count.is_none() {
                     same_count = Some(queue.keep_partition_count());
                 }
-                match admit(&placer.abandoned, context, &queue, partition, &put.batch, &put.options) {
+                match admit(&placer.memory, context, &queue, partition, &put.batch, &put.options) {
                     Ok(tags) => round.add(index, put, partition, guard, &tags),
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),
                 }
@@ -53,7 +53,7 @@ pub(super) fn start_call(
             (_, put) => lanes.get_or_insert_with(|| Lanes::new(context, &queue)).add(index, key, requested, put),
         }
     }
-    let mut round = round.start(&placer.abandoned, &queue);
+    let mut round = round.start(&placer.memory, &queue);
     drop(same_count);
     let lanes = OptionFuture::from(lanes.map(|lanes| lanes.start(placer)));
     async move {

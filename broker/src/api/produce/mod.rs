@@ -6,7 +6,6 @@
 //! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `lanes`, which forward the puts
 //! for one owner together. Messages in the binary protocol are forwarded without being decoded.
 
-mod abandoned;
 mod append;
 mod checks;
 mod delay;
@@ -20,5 +19,4 @@ pub mod producer;
 mod put_order;
 mod round;
 mod select;
-pub mod stalled;
 mod step;

@@ -10,7 +10,6 @@ use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
-use super::abandoned::AbandonedPuts;
 use super::append::{PutReceipt, PutResult, rejected, store};
 use super::checks::CheckedPut;
 use super::forward::EncodedPut;
@@ -21,6 +20,7 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
+use crate::memory::PutBudget;
 use crate::peer::{Access, Origin, PeerError, Route, not_owner};
 use crate::refusal::Refusal;
 
@@ -129,7 +129,7 @@ impl From<PeerError> for Setback {
 pub(super) struct Placer {
     pub(super) broker: Arc<Context>,
     pub(super) order: Arc<PutOrder>,
-    pub(super) abandoned: AbandonedPuts,
+    pub(super) memory: PutBudget,
 }
 
 impl Placer {
@@ -142,7 +142,7 @@ impl Placer {
     ) -> impl Future<Output = PutResult> + Send + use<> {
         match self.enter_now(context, &queue, put.requested, &put.former, &put.batch, &put.options) {
             Ok(Entry::Now(partition, guard)) => {
-                store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future()
+                store(&self.memory, context, queue, partition, guard, put.batch, &put.options).left_future()
             }
             Ok(Entry::Later(picked)) => {
                 put.join(&self.order, &queue);
@@ -241,7 +241,7 @@ impl Placer {
                 ..result
             })),
             Placed::Local(partition, guard) => {
-                let durable = store(&self.abandoned, put.context, queue, partition, guard, put.batch, &put.options);
+                let durable = store(&self.memory, put.context, queue, partition, guard, put.batch, &put.options);
                 drop(put.ticket);
                 durable.await
             }

@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::FutureExt;
 use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 
-use super::abandoned::AbandonedPuts;
 use super::append::{PutResult, rejected};
 use super::checks::{check_call, check_put};
 use super::forward::EncodedPut;
@@ -20,7 +19,7 @@ use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
 use crate::memory::limit::Limit;
-use crate::memory::{Budget, Reservation, Tenant, Use, cost};
+use crate::memory::{Budget, PutBudget, Reservation, Tenant, Use, cost};
 use crate::peer::{CLAIM_TIMEOUT, Origin};
 use crate::refusal::Refusal;
 
@@ -37,8 +36,8 @@ pub struct Producer {
 impl Producer {
     pub fn new(broker: Arc<Context>) -> Self {
         let bulk = broker.memory.budget(Use::LargeBatches);
-        let abandoned = AbandonedPuts(broker.memory.budget(Use::AbandonedPuts));
-        Self { placer: Placer { broker, order: Arc::default(), abandoned }, bulk }
+        let memory = PutBudget(broker.memory.budget(Use::AbandonedPuts));
+        Self { placer: Placer { broker, order: Arc::default(), memory }, bulk }
     }
 
     /// Stores one request. Its place among the connection's puts is fixed when this returns; the future resolves once it is durable.

@@ -5,11 +5,11 @@ use hqueue_protocol::stored::PublishOutcome;
 use hqueue_storage::store::{AppendRound, RoundPart};
 use smallvec::SmallVec;
 
-use super::abandoned::{AbandonedPuts, Followed};
 use super::append::{PendingAppend, Tags};
 use super::checks::CheckedPut;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
+use crate::memory::{Awaited, PutBudget};
 
 struct Member {
     /// Its place in the call.
@@ -25,7 +25,8 @@ pub(super) struct Round {
 
 /// A round that the store has taken.
 pub(super) struct StartedRound {
-    results: Followed<AppendRound>,
+    results: AppendRound,
+    awaited: Awaited,
     members: SmallVec<[Member; 1]>,
 }
 
@@ -41,13 +42,13 @@ impl Round {
     }
 
     /// Hands the batches to the store, if there are any.
-    pub(super) fn start(self, abandoned: &AbandonedPuts, queue: &Queue) -> Option<StartedRound> {
-        let Self { parts, members } = self;
+    pub(super) fn start(self, memory: &PutBudget, queue: &Queue) -> Option<StartedRound> {
+        let Self { mut parts, members } = self;
         if parts.is_empty() {
             return None;
         }
-        let bytes = parts.iter().map(|part| part.batch.byte_len()).sum();
-        Some(StartedRound { results: abandoned.follow_all(queue.uid, bytes, queue.store.append_round(parts)), members })
+        let awaited = memory.reserve(queue.uid, parts.iter_mut().map(|part| &mut part.batch));
+        Some(StartedRound { results: queue.store.append_round(parts), awaited, members })
     }
 }
 
@@ -62,5 +63,6 @@ impl StartedRound {
                 report(member.index, result.map(Into::into).map_err(|refusal| (refusal.into(), member.requested)));
             }
         }
+        self.awaited.answered();
     }
 }

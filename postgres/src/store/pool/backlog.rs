@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use super::job::{Job, LockKey, Role};
+use super::job::{Job, LockKey, OnLock, Role};
 use crate::error::Error;
 
 pub(super) const GROUP_JOBS: usize = 256;
@@ -37,7 +37,11 @@ impl Backlog {
 
     pub(super) fn push(&mut self, job: Job) {
         let retry = Purpose::Retry(job.lock_key());
-        let is_locked = self.running.contains(&retry) || self.lists.iter().any(|(purpose, _)| *purpose == retry);
+        let is_locked = match job.on_lock {
+            OnLock::Retry => self.running.contains(&retry) || self.lists.iter().any(|(purpose, _)| *purpose == retry),
+            OnLock::Expect => true,
+            OnLock::Fail => false,
+        };
         self.append(if is_locked { retry } else { Purpose::Group(job.role) }, job);
     }
 
@@ -74,7 +78,7 @@ impl Backlog {
         let errors: HashMap<LockKey, Error> = locked.iter().map(|(job, error)| (job.lock_key(), error.clone())).collect();
         for job in rolled_back.into_iter().chain(self.remove(purpose)).chain(locked.into_iter().map(|(job, _)| job)) {
             match errors.get(&job.lock_key()) {
-                Some(error) if job.submitted.elapsed() >= LOCK_TIMEOUT => job.fail(error),
+                Some(error) if job.on_lock == OnLock::Fail || job.submitted.elapsed() >= LOCK_TIMEOUT => job.fail(error),
                 Some(_) => self.append(Purpose::Retry(job.lock_key()), job),
                 None => self.push(job),
             }
@@ -133,7 +137,7 @@ mod tests {
     fn push(backlog: &mut Backlog, queue: u128, role: Role, bytes: usize) -> oneshot::Receiver<Result<Answer, Error>> {
         let ((reply, answer), work) = (oneshot::channel(), Work::Statement(Vec::new()));
         let (sql, queue) = (queue.to_string(), Some(Uuid::from_u128(queue)));
-        backlog.push(Job { queue, role, sql, work, bytes, submitted: Instant::now(), reply });
+        backlog.push(Job { queue, role, on_lock: OnLock::Retry, sql, work, bytes, submitted: Instant::now(), reply });
         answer
     }
 

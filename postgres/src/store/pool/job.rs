@@ -21,6 +21,16 @@ pub(in crate::store) enum Role {
     Admin,
 }
 
+/// What a job does about a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) enum OnLock {
+    /// It is set aside and retried for a while.
+    Retry,
+    /// It is set aside from the start, so that it delays no group.
+    Expect,
+    Fail,
+}
+
 pub(in crate::store) type Parameters<'a> = &'a [&'a dyn Parameter];
 type Value = Box<dyn ToSql + Send + Sync>;
 
@@ -51,6 +61,7 @@ pub(super) enum Work {
 pub(super) struct Job {
     pub(super) queue: Option<Uuid>,
     pub(super) role: Role,
+    pub(super) on_lock: OnLock,
     pub(super) sql: String,
     pub(super) work: Work,
     pub(super) bytes: usize,

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use self::dispatcher::{Dispatcher, Status};
-pub(super) use self::job::{Answer, Parameters, Role};
+pub(super) use self::job::{Answer, OnLock, Parameters, Role};
 use self::job::{Job, Work};
 use crate::connection::DEADLINE;
 use crate::database::Database;
@@ -46,12 +46,12 @@ impl Pool {
 
     /// For the statements of one queue. If one of them meets a lock, they are kept apart from those of other queues.
     pub(super) const fn for_queue(&self, uid: Uuid) -> Client<'_> {
-        Client { pool: self, queue: Some(uid), bytes: 0 }
+        Client { pool: self, queue: Some(uid), bytes: 0, on_lock: OnLock::Retry }
     }
 
     /// For statements that concern no particular queue.
     pub(super) const fn for_store(&self) -> Client<'_> {
-        Client { pool: self, queue: None, bytes: 0 }
+        Client { pool: self, queue: None, bytes: 0, on_lock: OnLock::Retry }
     }
 
     /// Identifies the server of the newest connection. It changes with a restart or a failover.
@@ -77,12 +77,17 @@ pub(super) struct Client<'a> {
     pool: &'a Pool,
     queue: Option<Uuid>,
     bytes: usize,
+    on_lock: OnLock,
 }
 
 impl Client<'_> {
     /// Declares how much a statement sends or returns, which limits the size of its group.
     pub(super) const fn transferring(self, bytes: usize) -> Self {
         Self { bytes, ..self }
+    }
+
+    pub(super) const fn on_lock(self, on_lock: OnLock) -> Self {
+        Self { on_lock, ..self }
     }
 
     /// For a slow statement, which would delay the rest of a group.
@@ -113,8 +118,8 @@ impl Client<'_> {
     }
 
     async fn submit(self, role: Role, sql: &str, work: Work, limit: Duration) -> Result<Answer, Error> {
-        let (Self { pool, queue, bytes }, (reply, answer)) = (self, oneshot::channel());
-        let job = Job { queue, role, sql: sql.to_owned(), work, bytes, submitted: Instant::now(), reply };
+        let (Self { pool, queue, bytes, on_lock }, (reply, answer)) = (self, oneshot::channel());
+        let job = Job { queue, role, on_lock, sql: sql.to_owned(), work, bytes, submitted: Instant::now(), reply };
         let answered = async {
             // If the pool is closed, the reply is dropped with the job.
             let _ = pool.jobs.send(job).await;

@@ -1,5 +1,7 @@
 //! Admits the batches of one call to the intake.
 
+use hqueue_protocol::stored::PutReservation;
+
 use super::answer::Answer;
 use super::intake::{Intake, Tagged, WaitingPart};
 use crate::log::format::compressed::ORIGINAL_BYTES;
@@ -29,12 +31,16 @@ impl<'a> Reception<'a> {
     }
 
     /// Gives a batch its ids and queues it. `answer` is called with those ids, unless the batch is rejected.
-    pub(crate) fn take(&mut self, part: RoundPart, answer: impl FnOnce(IdRuns) -> Answer) -> Result<(), StoreError> {
+    pub(crate) fn take(
+        &mut self,
+        part: RoundPart,
+        answer: impl FnOnce(IdRuns, Option<PutReservation>) -> Answer,
+    ) -> Result<(), StoreError> {
         let RoundPart { partition, mut batch, tag } = part;
         let log = self.log;
         self.check_open(partition)?;
         if batch.count() == 0 {
-            answer(IdRuns::default()).send(Ok(()));
+            answer(IdRuns::default(), None).send(Ok(()));
             return Ok(());
         }
         self.check_room(batch.byte_len())?;
@@ -42,6 +48,7 @@ impl<'a> Reception<'a> {
             self.clock_behind = Some((partition, behind_ms));
         }
         let topics = batch.take_topics();
+        let reservation = batch.reservation.take();
         let Some((slice, ids)) = self.intake.seal(partition, batch, self.now_ms) else {
             let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
             return Err(StoreError::Io { what: "append to", path: log.dir.clone(), reason });
@@ -53,7 +60,7 @@ impl<'a> Reception<'a> {
         let is_large = (COMPRESS_ALONE_BYTES..=*ORIGINAL_BYTES.end()).contains(&slice.bytes.len());
         let compressor = if is_large { log.compressor() } else { None };
         let compressing = compressor.map(|compressor| compressor.start([slice.bytes.clone()].into()));
-        self.intake.add(WaitingPart { partition, slice, topics, answer: answer(ids), tagged, compressing });
+        self.intake.add(WaitingPart { partition, slice, topics, answer: answer(ids, reservation), tagged, compressing });
         Ok(())
     }
 
