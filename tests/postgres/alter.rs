@@ -3,18 +3,18 @@
 use std::net::Ipv4Addr;
 use std::thread;
 
-use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TPublishRequest};
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
 use hqueue_protocol::key::partition_of_key;
 use hqueue_tests::delayed::HOUR_MS;
 use hqueue_tests::message::to_put;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::zookeeper::{Proxy, Way};
-use hqueue_tests::{Broker, PATIENCE, refusal, wait};
+use hqueue_tests::{Broker, PATIENCE, wait};
 
 use crate::cluster::{setup, start};
 
 #[test]
-fn a_repeat_with_an_outdated_partition_count_is_refused_and_then_recognized() {
+fn puts_with_an_outdated_partition_count_are_placed_again_and_stored_once() {
     let server = Postgres::start_with(&["fsync = off"]);
     let [near] = start([&server.url()], "60s");
     near.create("q", 1);
@@ -22,31 +22,40 @@ fn a_repeat_with_an_outdated_partition_count_is_refused_and_then_recognized() {
     let proxy = Proxy::to((Ipv4Addr::LOCALHOST, server.port()).into());
     let far = Broker::with(setup(&Postgres::url_of(&[proxy.address().port()]), "60s"));
     wait("puts are forwarded", PATIENCE, || far.gateway().put_message("q".into(), to_put("t", "v")).is_ok());
-    let requests = [None, Some(HOUR_MS)].map(|delay_ms| TPublishRequest {
+    let (near, far) = (&near, &far);
+    let request = |id: Option<&str>, partition, delay_ms| TPublishRequest {
         messages: Some(vec![to_put("t", "once")]),
-        idempotency_key: (0..=u8::MAX).map(|n| vec![n]).find(|key| partition_of_key(key, 2) == 1),
+        key: (b'a'..=b'z').map(|n| vec![n]).find(|key| partition_of_key(key, 2) == partition),
+        idempotency_key: id.map(Into::into),
         partition_i_d: None,
         delay_ms,
         ..TPublishRequest::default()
-    });
-    let put = |broker: &Broker, request: &TPublishRequest| broker.gateway().publish("q".into(), request.clone());
+    };
+    let put = |broker: &Broker, request: &TPublishRequest| broker.gateway().publish("q".into(), request.clone()).unwrap();
+    let alone = [request(Some("now"), 1, None), request(Some("later"), 1, Some(HOUR_MS))];
+    // The first of these is stored before the second is refused.
+    let together = [(None, 0), (Some("moves"), 1), (Some("stays"), 0), (Some("old"), 1), (None, 0)]
+        .map(|(id, partition)| request(id, partition, None));
+    put(near, &together[3]);
 
     proxy.set(Way::Held);
     thread::scope(|scope| {
         scope.spawn(|| near.run(&["alter", "q", "--partitions", "2", "--yes"]));
-        let to_first = TPublishRequest { partition_i_d: Some(0), idempotency_key: None, ..requests[0].clone() };
-        wait("the owner has the new count", PATIENCE, || put(&near, &to_first).unwrap().partitions == Some(2));
-        for request in &requests {
-            let refused = refusal(put(&far, request));
-            assert!(refused.code == TErrorCode::BUSY && refused.message.contains("partitions were added"), "{refused:?}");
-            let outcomes = far.gateway().publish_many("q".into(), vec![request.clone()]).unwrap();
-            assert_eq!(outcomes[0].error.as_ref().unwrap().code, Some(TErrorCode::BUSY.0));
+        wait("the owner has the new count", PATIENCE, || put(near, &request(None, 0, Some(HOUR_MS))).partitions == Some(2));
+        let refused = || near.metrics().sum("hqueue_puts_refused_total", &[]);
+        let before = refused();
+        for request in &alone {
+            scope.spawn(move || assert_eq!(put(far, request).partition_i_d, Some(1)));
         }
+        let call = scope.spawn(|| far.gateway().publish_many("q".into(), together.to_vec()).unwrap());
+        wait("the owner has refused all three calls", PATIENCE, || refused() >= before + 3.0);
         proxy.set(Way::Open);
+        let results = call.join().unwrap().into_iter().map(|outcome| outcome.result.unwrap());
+        let places: Vec<_> = results.map(|result| (result.partition_i_d.unwrap(), result.duplicate.unwrap())).collect();
+        assert_eq!(places, [(0, false), (1, false), (0, false), (0, true), (0, false)]);
     });
-    for request in &requests {
-        wait("the retry is stored", PATIENCE, || put(&far, request).is_ok());
-        let repeat = put(&near, request).unwrap();
-        assert_eq!((repeat.partition_i_d, repeat.duplicate), (Some(1), Some(true)));
+    for request in alone.iter().chain(&together[1..4]) {
+        assert_eq!(put(near, request).duplicate, Some(true));
     }
+    assert_eq!([0, 1].map(|partition| near.scan("q", partition).len()), [5, 2]);
 }

@@ -101,7 +101,7 @@ impl Scheduler {
     }
 
     /// Schedules a put. Its order is fixed when this returns, and the future resolves once it is durable. The caller holds the
-    /// partition's ownership guard. `among` is the partition count by which the partition of a named or idempotent put was chosen.
+    /// partition's ownership guard. `among` is the partition count by which the partition of a named put was chosen.
     pub fn put(
         &self,
         partition: i16,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
 use hqueue_protocol::names::QueueName;
-use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutName, Rejection, Schedule, Scheduled};
+use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -134,6 +134,7 @@ impl Worker {
             return requests.into_iter().for_each(|request| request.fail(refusal.clone()));
         }
         let mut puts = Vec::new();
+        let mut lookups = Vec::new();
         let mut cancellations = Vec::new();
         let mut named_cancellations = Vec::new();
         for request in requests {
@@ -148,16 +149,18 @@ impl Worker {
                 Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
                 Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
                 Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
-                Request::Lookup(key, reply) => {
-                    let found = self.schedule.lookup(key, self.now_ms()).await.map_err(Refusal::from);
-                    drop(reply.send(found.and_then(|found| found.transpose().map_err(Refusal::invalid))));
-                }
+                Request::Lookup(key, reply) => lookups.push((key, reply)),
             }
         }
         if !puts.is_empty() {
             let (puts, replies) = puts.into_iter().unzip();
             let results = self.put(puts).await;
             self.reply(replies, results);
+        }
+        // A lookup must find the puts that arrived before it.
+        for (key, reply) in lookups {
+            let found = self.lookup(key).await;
+            drop(reply.send(found));
         }
         if !cancellations.is_empty() {
             let (handles, replies) = cancellations.into_iter().unzip();
@@ -169,6 +172,12 @@ impl Worker {
             let results = self.cancel_named(names).await;
             self.reply(replies, results);
         }
+    }
+
+    async fn lookup(&mut self, key: PutKey) -> Result<Option<Scheduled>, Refusal> {
+        // A failed put may have left the schedule in doubt.
+        self.prepare().await?;
+        self.schedule.lookup(key, self.now_ms()).await?.transpose().map_err(Refusal::invalid)
     }
 
     async fn find(&self, name: &PutName, action: NameAction) -> Result<Found, Refusal> {

@@ -16,7 +16,6 @@ use super::delay::new_put;
 use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
-use crate::delayed::partitions_added;
 use crate::memory::PutBudget;
 use crate::memory::limit::Limit;
 use crate::refusal::Refusal;
@@ -63,8 +62,6 @@ pub(super) fn store(
     batch: PutBatch,
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
-    let placed_in = options.partitions.map(|_| Arc::clone(&queue));
-    let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
     match admit(memory, context, &queue, partition, &batch, options) {
         Err(refusal) => ready(Err(refusal)).boxed().right_future(),
         Ok(tags) if options.is_delayed() && batch.count() > 0 => {
@@ -76,7 +73,7 @@ pub(super) fn store(
 
 /// The last step before a batch goes to the store. A rejection is counted.
 ///
-/// If the put has a partition count, the caller [keeps the queue's](Queue::keep_partition_count) until the store has the batch.
+/// If the put has a partition count, the caller has checked it, and [keeps the queue's](Queue::keep_partition_count) until the store has the batch.
 pub(super) fn admit(
     memory: &PutBudget,
     context: RequestContext,
@@ -85,9 +82,6 @@ pub(super) fn admit(
     batch: &PutBatch,
     options: &PublishOptions,
 ) -> Result<Tags, Refusal> {
-    if options.partitions.is_some_and(|count| count < queue.partitions()) {
-        return Err(rejected(queue, partitions_added(&queue.name)));
-    }
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
     if !memory.has_room(queue.uid, batch.byte_len()) {
         let message = format!("not stored in queue {}: too many earlier puts are still waiting for the store", queue.name);
@@ -148,7 +142,7 @@ fn schedule(
     };
     let is_named = options.naming.is_some();
     let is_lookup = options.lookup_only;
-    let among = options.placed_among();
+    let among = options.naming.as_ref().and_then(|naming| naming.partitions);
     let stored = match key {
         Some(key) if is_lookup => queue.delayed.lookup(partition, key).left_future(),
         _ => queue

@@ -4,7 +4,7 @@ use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
 use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
-use super::select::{Selection, common_key};
+use super::select::{Selection, Selector, common_key};
 use crate::cluster::Feature;
 use crate::memory::limit::check_headers;
 use crate::peer::Router;
@@ -18,6 +18,7 @@ const FREE_KEY_BYTES: usize = 1 << 20;
 /// A request that is valid, and has its partition.
 pub(super) struct CheckedPut {
     pub(super) selection: Selection,
+    pub(super) selector: Option<Selector>,
     pub(super) batch: PutBatch,
     pub(super) options: PublishOptions,
 }
@@ -34,17 +35,19 @@ pub(super) fn check_put(router: &Router, part: PublishPart, selection: Selection
     if let Some(key) = &options.key {
         batch.set_key(key)?;
     }
+    let mut selector = None;
     match &mut options.naming {
         Some(_) if batch.count() == 0 => return Err(Refusal::invalid("a named put needs at least one message")),
         Some(naming) => naming.partitions = naming.partitions.or(selection.among),
         None => {
             // The partition is selected, so the owner needs only the header.
-            options.key = None;
+            let key = options.key.take();
+            selector = selection.among.is_some().then_some(Selector { key });
             options.partitions = selection.among.or(options.partitions);
         }
     }
     check_headers(batch.most_headers())?;
-    Ok(CheckedPut { selection, batch, options })
+    Ok(CheckedPut { selection, selector, batch, options })
 }
 
 /// A producer's sequence numbers are not checked here: it falls back to plain puts for each owner that lacks them.

@@ -38,13 +38,13 @@ pub(super) fn start_call(
         let put = check_put(&placer.broker.router, part, selection);
         let plain = put.as_ref().ok().filter(|put| put.batch.count() > 0 && !put.options.is_delayed());
         let alone = plain.filter(|put| !put.options.ordered_by_key && shared.binary_search(&requested).is_err());
+        if same_count.is_none() && alone.is_some_and(|put| put.options.partitions.is_some()) {
+            same_count = Some(queue.keep_partition_count());
+        }
         let entry =
             alone.map(|put| placer.enter_now(context, &queue, requested, &put.selection.former, &put.batch, &put.options));
         match (entry, put) {
             (Some(Ok(Entry::Now(partition, guard))), Ok(put)) => {
-                if put.options.partitions.is_some() && same_count.is_none() {
-                    same_count = Some(queue.keep_partition_count());
-                }
                 match admit(&placer.memory, context, &queue, partition, &put.batch, &put.options) {
                     Ok(tags) => round.add(index, put, partition, guard, &tags),
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),

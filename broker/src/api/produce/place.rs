@@ -16,10 +16,12 @@ use super::forward::EncodedPut;
 use super::outbox::Outbox;
 use super::patience::{Obstacle, Patience, patience};
 use super::put_order::{PutOrder, Stage, Ticket};
+use super::select::Selector;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
+use crate::delayed::partitions_added;
 use crate::memory::PutBudget;
 use crate::peer::{Access, Origin, PeerError, Route, not_owner};
 use crate::refusal::Refusal;
@@ -28,12 +30,15 @@ use crate::refusal::Refusal;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which [`Patience::Return`] returns a put.
 const RETURN_AFTER: Duration = Duration::from_millis(200);
+/// How long a put waits for this broker to open partitions that the owner already has. A put to such a partition waits as long.
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct DeferredPut {
     pub(super) context: RequestContext,
     pub(super) requested: Option<i16>,
     /// The other partitions that may have an earlier attempt, or the pending put of its name.
     pub(super) former: Vec<i16>,
+    selector: Option<Selector>,
     pub(super) batch: PutBatch,
     pub(super) options: PublishOptions,
     pub(super) transport: Transport,
@@ -51,8 +56,17 @@ pub(super) enum Transport {
 
 impl DeferredPut {
     pub(super) fn new(context: RequestContext, put: CheckedPut, transport: Transport) -> Self {
-        let CheckedPut { selection, batch, options } = put;
-        Self { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None }
+        let CheckedPut { selection, selector, batch, options } = put;
+        Self {
+            context,
+            requested: selection.partition,
+            former: selection.former,
+            selector,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// Whether it comes from a producer or an enqueue, which repeat a put that is refused.
@@ -60,17 +74,40 @@ impl DeferredPut {
         self.options.producer_id.is_some() || self.options.ordered_by_key
     }
 
+    /// Whether the refusal says that the partition of this idempotent put was selected by an outdated count.
+    fn is_outdated_by(&self, refusal: &Refusal) -> bool {
+        self.options.partitions.is_some() && refusal.reason == Some(TErrorReason::EARLIER_FAILED)
+    }
+
     /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
         options.lookup_only = true;
-        Self { context: self.context, requested: Some(partition), former: Vec::new(), batch, options, transport, ticket: None }
+        Self {
+            context: self.context,
+            requested: Some(partition),
+            former: Vec::new(),
+            selector: None,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// A put of other messages to the same place. It has no ticket, so the caller keeps it in order.
     pub(super) fn with_batch(&self, batch: PutBatch) -> Self {
         let (options, transport) = (self.options.clone(), self.transport.clone());
-        Self { context: self.context, requested: self.requested, former: Vec::new(), batch, options, transport, ticket: None }
+        Self {
+            context: self.context,
+            requested: self.requested,
+            former: Vec::new(),
+            selector: None,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// Reserves its place among the connection's puts. One that is ordered by its key needs none, since its lane keeps the order.
@@ -140,6 +177,8 @@ impl Placer {
         queue: Arc<Queue>,
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
+        let placed_in = put.options.partitions.map(|_| Arc::clone(&queue));
+        let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
         match self.enter_now(context, &queue, put.requested, &put.former, &put.batch, &put.options) {
             Ok(Entry::Now(partition, guard)) => {
                 store(&self.memory, context, queue, partition, guard, put.batch, &put.options).left_future()
@@ -164,6 +203,7 @@ impl Placer {
         options: &PublishOptions,
     ) -> Result<Entry, Refusal> {
         let is_next = former.is_empty()
+            && !is_outdated(queue, options)
             && last_partition(requested, options) < Some(queue.partitions())
             && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested));
         if !is_next {
@@ -213,8 +253,47 @@ impl Placer {
         (!is_lost && (batch.count() == 0 || queue.store.ready(partition, batch.count()).is_none())).then_some(guard)
     }
 
-    /// Stores the put, unless a former partition has it. `picked` is the partition to try first.
-    pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>) -> PutResult {
+    /// Stores the put, and places it again whenever partitions were added meanwhile. `picked` is the partition to try first.
+    pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, mut picked: Option<i16>) -> PutResult {
+        let mut barrier = None;
+        loop {
+            let refusal = match self.store_unless_found(&queue, &mut put, picked.take()).await {
+                Err(refusal) if put.is_outdated_by(&refusal) => refusal,
+                result => return result,
+            };
+            if barrier.is_none() {
+                // The connection's next puts would select the new partition, and get there first.
+                barrier = Some(self.order.join(put.context.peer, queue.name.as_str().as_bytes(), Stage::Queue));
+            }
+            if !self.select_again(&queue, &mut put).await {
+                return Err(rejected(&queue, refusal));
+            }
+        }
+    }
+
+    /// Waits for a higher partition count, and selects by it. Returns false if the put has to fail instead.
+    ///
+    /// The put keeps its ticket, so those that were refused together stay in order.
+    async fn select_again(&self, queue: &Queue, put: &mut DeferredPut) -> bool {
+        let Some(selector) = &put.selector else { return false };
+        if let Some(ticket) = &mut put.ticket {
+            ticket.returned();
+        }
+        let outdated = put.options.partitions;
+        if !self.broker.registry.wait_until(GROWTH_TIMEOUT, || outdated < Some(queue.partitions())).await {
+            return false;
+        }
+        let selection = selector.select(&self.broker.router, queue, &put.batch, &put.options);
+        let has_moved = selection.partition != put.requested;
+        put.requested = selection.partition;
+        put.former = selection.former;
+        put.options.partitions = selection.among;
+        put.turn(None).await;
+        has_moved || !put.ticket.as_ref().is_some_and(Ticket::is_overtaken)
+    }
+
+    /// Stores the put, unless a former partition has it.
+    async fn store_unless_found(&self, queue: &Arc<Queue>, put: &mut DeferredPut, picked: Option<i16>) -> PutResult {
         // Waiting for its turn counts, or each of a connection's puts for a dead owner would add its own timeout.
         let arrived = Instant::now();
         if put.options.naming.is_some() {
@@ -222,7 +301,7 @@ impl Placer {
             put.turn(None).await;
         }
         for partition in std::mem::take(&mut put.former) {
-            let found = match self.complete(Arc::clone(&queue), put.lookup(partition), None, arrived).await {
+            let found = match self.complete(queue, &mut put.lookup(partition), None, arrived).await {
                 Err(refusal) if put.options.naming.is_none() => return Err(refusal.not_stored()),
                 found => TPublishResult::from(found?),
             };
@@ -233,16 +312,27 @@ impl Placer {
         self.complete(queue, put, picked, arrived).await
     }
 
-    async fn complete(&self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>, arrived: Instant) -> PutResult {
-        match self.place(&queue, &mut put, picked, arrived).await.map_err(|refusal| rejected(&queue, refusal))? {
-            Placed::Forwarded(result) => Ok(PutReceipt::Complete(TPublishResult {
+    /// A put with an outdated count keeps its batch and its ticket, and is not yet counted as rejected.
+    async fn complete(&self, queue: &Arc<Queue>, put: &mut DeferredPut, picked: Option<i16>, arrived: Instant) -> PutResult {
+        match self.place(queue, put, picked, arrived).await {
+            Err(refusal) if put.is_outdated_by(&refusal) => Err(refusal),
+            Err(refusal) => Err(rejected(queue, refusal)),
+            Ok(Placed::Forwarded(result)) => Ok(PutReceipt::Complete(TPublishResult {
                 forwarded: Some(true),
                 partitions: Some(queue.partitions().into()),
                 ..result
             })),
-            Placed::Local(partition, guard) => {
-                let durable = store(&self.memory, put.context, queue, partition, guard, put.batch, &put.options);
-                drop(put.ticket);
+            Ok(Placed::Local(partition, guard)) => {
+                let durable = {
+                    let _same_count = queue.keep_partition_count();
+                    if is_outdated(queue, &put.options) {
+                        return Err(partitions_added(&queue.name));
+                    }
+                    let batch = std::mem::take(&mut put.batch);
+                    store(&self.memory, put.context, Arc::clone(queue), partition, guard, batch, &put.options)
+                };
+                put.selector = None;
+                put.ticket = None;
                 durable.await
             }
         }
@@ -342,6 +432,10 @@ impl Placer {
         put.turn(Some(address)).await;
         encoded.send(&peer).await
     }
+}
+
+fn is_outdated(queue: &Queue, options: &PublishOptions) -> bool {
+    options.partitions.is_some_and(|count| count < queue.partitions())
 }
 
 /// The last partition that this broker must know of before it serves a put.

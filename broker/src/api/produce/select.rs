@@ -2,12 +2,12 @@
 //!
 //! After partitions were added, an idempotent put first looks for an earlier attempt under each former count. It carries the count that it
 //! used: the owner waits until it knows that count, and refuses a lower one. So once a lookup has found nothing in a partition, no attempt
-//! through a slower broker can be stored there.
+//! through a slower broker can be stored there. The slower broker waits for the new count, and [selects again](Selector::select).
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::key::{is_invented, partition_of_key};
-use hqueue_protocol::stored::{PublishPart, PutBatch};
+use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 
 use crate::catalog::Queue;
 use crate::peer::{Origin, Router};
@@ -20,6 +20,21 @@ pub(super) struct Selection {
     pub(super) former: Vec<i16>,
     /// For a named or idempotent put, the partition count by which they were chosen.
     pub(super) among: Option<i16>,
+}
+
+/// What an idempotent put keeps if this broker has selected its partition.
+pub(super) struct Selector {
+    /// The request's key, which is no longer among its options.
+    pub(super) key: Option<Vec<u8>>,
+}
+
+impl Selector {
+    /// Selects by the current partition count.
+    pub(super) fn select(&self, router: &Router, queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Selection {
+        let idempotency_key = options.idempotency_key.as_deref().unwrap_or_default();
+        let key = self.key.as_deref().or_else(|| common_key(batch)).unwrap_or(idempotency_key);
+        select_idempotent(router, queue, key, idempotency_key, self.key.is_some())
+    }
 }
 
 pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &PublishPart) -> Selection {
@@ -42,12 +57,18 @@ pub(super) fn select(router: &Router, queue: &Queue, origin: Origin, part: &Publ
     let Some(key) = options.key.as_deref().or_else(in_headers).filter(selects).or(options.idempotency_key.as_deref()) else {
         return Selection::default();
     };
+    match &options.idempotency_key {
+        Some(idempotency_key) => select_idempotent(router, queue, key, idempotency_key, options.key.is_some()),
+        None => only(partition_of_key(key, queue.partitions().unsigned_abs())),
+    }
+}
+
+fn select_idempotent(router: &Router, queue: &Queue, key: &[u8], idempotency_key: &[u8], is_request_key: bool) -> Selection {
     let among = |count: i16| partition_of_key(key, count.unsigned_abs());
     let count = queue.partitions();
     let partition = among(count);
-    let Some(idempotency_key) = options.idempotency_key.as_deref() else { return only(partition) };
     // Version 0.1.0 ignores the header, and stores such a put by its idempotency key.
-    let may_be_unrouted = options.key.is_none() && queue.may_have_keys_from_before(router.upgraded_at());
+    let may_be_unrouted = !is_request_key && queue.may_have_keys_from_before(router.upgraded_at());
     let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, count.unsigned_abs()));
     let former = queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition);
     Selection { partition: Some(partition), former: former.collect(), among: Some(count) }
