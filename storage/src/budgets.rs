@@ -10,14 +10,14 @@ pub struct StoreBudgets {
     pub(crate) receipts: ReceiptMemory,
     pub(crate) journals: Budget,
     pub(crate) compression: Budget,
-    /// Limits the appends that wait for a lock in a database, over all queues.
-    pub locked: Option<Budget>,
+    /// Those to which the broker charges the appends that wait. The store only reads them.
+    pub puts: Vec<Budget>,
 }
 
 impl StoreBudgets {
     /// `keys` must track its tenants, so its share cannot be [`All`](hqueue_budget::Share::All).
     #[must_use]
     pub fn new(keys: Budget, producers: Budget, journals: Budget, compression: Budget) -> Self {
-        Self { receipts: ReceiptMemory::new(keys, producers), journals, compression, locked: None }
+        Self { receipts: ReceiptMemory::new(keys, producers), journals, compression, puts: Vec::new() }
     }
 }

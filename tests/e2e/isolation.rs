@@ -88,8 +88,6 @@ fn stalled_uploads_give_way_to_other_puts() {
     let long_name = [&[11, 0, 1][..], &12_000_000_u32.to_be_bytes(), &vec![b'q'; 9_000_000]].concat();
     let _thrift = send(broker.port(), &binary_call("publish", &long_name));
     wait("the upload holds the memory", PATIENCE, || used(&broker, "requests") >= 8_900_000.0);
-    let _bypassing = send(broker.port(), &binary_call("publish", &long_name[..100_000]));
-    wait("another one holds the bypass", PATIENCE, || used(&broker, "bypassing_requests") > 0.0);
     put_for_ids(&mut broker.gateway(), "q", 0, vec![to_put("t", vec![7; LARGE])]).unwrap();
     wait("the stalled upload is closed", PATIENCE, || broker.log().contains("its request has stalled, and others need"));
 
@@ -97,6 +95,17 @@ fn stalled_uploads_give_way_to_other_puts() {
     let body = format!(r#"{{"messages":[{{"topic":"t","value":"{}"}}]}}"#, "x".repeat(100_000));
     Http::new(&broker).post("queues/q/messages", body);
     assert_eq!(rejections(&broker, "http_bodies"), 0.0);
+}
+
+#[test]
+fn a_stalled_upload_on_the_bypass_gives_way_too() {
+    let broker = limited_broker(&["q"]);
+    let long_name = [&[11, 0, 1][..], &12_000_000_u32.to_be_bytes(), &vec![b'q'; 9_000_000]].concat();
+    let _thrift = send(broker.port(), &binary_call("publish", &long_name));
+    wait("the upload holds the memory", PATIENCE, || used(&broker, "requests") >= 8_900_000.0);
+    let _bypassing = send(broker.port(), &binary_call("publish", &long_name[..100_000]));
+    wait("another one holds the bypass", PATIENCE, || used(&broker, "bypassing_requests") > 0.0);
+    put_for_ids(&mut broker.gateway(), "q", 0, vec![to_put("t", vec![7; LARGE])]).unwrap();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Puts that wait for one queue's table leave the broker's memory to other queues.
 
 use std::io::Write;
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 
 use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TPublishRequest};
 use hqueue_protocol::rpc::{Method, Publish, PublishArgs};
@@ -33,6 +33,24 @@ fn put(broker: &Broker, queue: &str, bytes: usize) -> thrift::Result<()> {
     broker.gateway().put_message(queue.into(), to_put("t", vec![0; bytes]))
 }
 
+/// Makes a large put, which may get `BUSY`.
+fn is_stored(broker: &Broker, queue: &str) -> bool {
+    let result = put(broker, queue, LARGE);
+    if result.is_ok() {
+        return true;
+    }
+    assert_eq!(refusal(result).code, TErrorCode::BUSY);
+    false
+}
+
+fn unanswered(puts: &[ScopedJoinHandle<'_, bool>]) -> usize {
+    puts.iter().filter(|put| !put.is_finished()).count()
+}
+
+fn count_stored(puts: Vec<ScopedJoinHandle<'_, bool>>) -> usize {
+    puts.into_iter().map(|put| usize::from(put.join().unwrap())).sum()
+}
+
 fn used(broker: &Broker, pool: &str) -> usize {
     broker.metrics().sum("hqueue_memory_used_bytes", &[&format!("pool=\"{pool}\"")]) as usize
 }
@@ -43,27 +61,34 @@ fn locked_queues_refuse_what_does_not_fit_and_store_the_rest_later() {
     let queues: Vec<_> = (0..24).map(|n| format!("locked{n}")).collect();
     let tables: Vec<_> = queues.iter().map(|queue| create(broker, queue)).collect();
     server.sql(&format!("BEGIN; LOCK {}; PREPARE TRANSACTION 'rewrite'", tables.join(", ")));
-    thread::scope(|scope| {
-        for queue in queues.iter().chain(&queues) {
-            scope.spawn(move || assert_eq!(refusal(put(broker, queue, LARGE)).code, TErrorCode::BUSY));
-        }
+    let stored = thread::scope(|scope| {
+        let puts: Vec<_> = queues.iter().chain(&queues).map(|queue| scope.spawn(move || is_stored(broker, queue))).collect();
         for _ in 0..10 {
             put(broker, "healthy", LARGE).unwrap();
         }
-    });
-    thread::scope(|scope| {
-        wait("the refused puts hold nothing", PATIENCE, || used(broker, "requests") == 0);
-        scope.spawn(|| put(broker, "locked0", 100_000).unwrap());
-        wait("a smaller put waits", PATIENCE, || used(broker, "requests") > 80_000);
+        wait("half of the memory is free", PATIENCE, || unanswered(&puts) <= 2);
         server.sql("COMMIT PREPARED 'rewrite'");
+        count_stored(puts)
     });
     for queue in &queues {
-        wait("the queue takes large puts again", PATIENCE, || put(broker, queue, LARGE).is_ok());
-        assert_eq!(broker.scan(queue, 0).len(), if queue == "locked0" { 3 } else { 2 });
+        put(broker, queue, LARGE).unwrap();
     }
+    assert_eq!(queues.iter().map(|queue| broker.scan(queue, 0).len()).sum::<usize>(), 2 * queues.len() + stored);
 }
 
-/// The store cannot tell this from a slow write, so the puts wait.
+#[test]
+fn a_large_put_waits_for_a_lock_while_there_is_memory() {
+    let (server, broker) = &start();
+    server.sql(&format!("BEGIN; LOCK {}; PREPARE TRANSACTION 'rewrite'", create(broker, "q")));
+    thread::scope(|scope| {
+        scope.spawn(|| put(broker, "q", LARGE).unwrap());
+        wait("the lock has lasted for seconds", PATIENCE, || broker.log().contains("a queue's table is locked"));
+        server.sql("COMMIT PREPARED 'rewrite'");
+    });
+    assert_eq!(broker.scan("q", 0).len(), 2);
+}
+
+/// The store cannot tell this from a slow write, so the puts that it has taken wait.
 #[test]
 fn large_puts_bypass_those_of_a_queue_that_hangs() {
     let (server, broker) = &start();
@@ -74,18 +99,20 @@ fn large_puts_bypass_those_of_a_queue_that_hangs() {
          CREATE TRIGGER hang BEFORE INSERT ON {} FOR EACH ROW EXECUTE FUNCTION hang()",
         create(broker, "hanging")
     ));
-    thread::scope(|scope| {
-        for _ in 0..12 {
-            scope.spawn(|| put(broker, "hanging", LARGE).unwrap());
-        }
+    let stored = thread::scope(|scope| {
+        let puts: Vec<_> = (0..12).map(|_| scope.spawn(|| is_stored(broker, "hanging"))).collect();
         wait("the queue has taken all that it can", PATIENCE, || used(broker, "bypassing_requests") >= 2 * LARGE);
         for _ in 0..3 {
             put(broker, "healthy", LARGE).unwrap();
         }
-        assert!(used(broker, "bypassing_requests") < 3 * LARGE && used(broker, "requests") < 8 * LARGE);
+        wait("the puts without memory are refused", PATIENCE, || unanswered(&puts) < 8);
+        wait("they hold nothing", PATIENCE, || {
+            used(broker, "bypassing_requests") < 3 * LARGE && used(broker, "requests") < 8 * LARGE
+        });
         server.sql("INSERT INTO public.gate DEFAULT VALUES");
+        count_stored(puts)
     });
-    assert_eq!(broker.scan("hanging", 0).len(), 13);
+    assert_eq!(broker.scan("hanging", 0).len(), 1 + stored);
     assert_eq!(used(broker, "bypassing_requests"), 0);
 }
 

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use hqueue_protocol::rpc;
 use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session, serve_channels};
+use hqueue_protocol::stored::queue_of_put;
 
-use super::{ThriftGateway, codec, is, split_origin};
+use super::{ThriftGateway, codec, is, is_put, split_origin};
 use crate::api::Caller;
 use crate::memory::limit::Limit;
 use crate::memory::{Reservation, cost};
@@ -135,6 +136,16 @@ impl Service for Connection {
 
     fn waits(&self, method: &[u8]) -> bool {
         self.gateway.waits(method)
+    }
+
+    fn call_overdue(&self, call: Call) -> ReplyFuture {
+        match queue_of_put(call.protocol, &call.args) {
+            Some(queue) if is_put(&call.method) && self.client.authorize_put(queue).is_ok() => {
+                let message = format!("not stored: an earlier put to queue {} has stalled", String::from_utf8_lossy(queue));
+                Box::pin(ready(codec::failure(call.protocol, Limit::StalledPuts.busy(None, message).not_stored())))
+            }
+            _ => self.call(call),
+        }
     }
 
     fn call(&self, call: Call) -> ReplyFuture {

@@ -92,8 +92,7 @@ impl MemoryBudgets {
         let [keys, producers, journals, compression] =
             [Use::Deduplication, Use::Producers, Use::DelayJournals, Use::Compression].map(|of| self.budget(of));
         let mut budgets = StoreBudgets::new(keys, producers, journals, compression);
-        // These puts also hold the memory of their requests. That of HTTP is the smaller one and counts a body twice, so this is half of it.
-        budgets.locked = Some(Budget::new(self.plan.max(Use::HttpUploads) / 4, Share::All));
+        budgets.puts = [Use::Requests, Use::HttpUploads, Use::AbandonedPuts].map(|of| self.budget(of)).into();
         budgets
     }
 

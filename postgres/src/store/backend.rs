@@ -42,8 +42,8 @@ impl Backend for PostgresBackend {
         takeover::acquire(&self.queue, owned, range, claim.session).await
     }
 
-    fn admit(&self, waiting_bytes: usize) -> Result<(), StoreError> {
-        self.queue.lock.hold(waiting_bytes)
+    fn admit(&self, owned: &Owned, bytes: usize) -> Result<(), StoreError> {
+        self.queue.lock.admit(&self.queue.shared, owned, bytes)
     }
 
     async fn write(&self, owned: &Owned, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {

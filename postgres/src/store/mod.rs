@@ -199,9 +199,7 @@ impl MessageStore for PostgresStore {
     }
 
     fn use_budgets(&self, budgets: StoreBudgets) {
-        if let Some(locked) = &budgets.locked {
-            self.shared.locked.get_or_init(|| locked.clone());
-        }
+        self.shared.put_budgets.get_or_init(|| budgets.puts.clone());
         self.engine.use_budgets(budgets);
     }
 

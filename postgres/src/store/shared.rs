@@ -1,10 +1,12 @@
 //! What all queues of a store share.
 
-use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
+use std::sync::{OnceLock, Weak};
 
 use hqueue_budget::Budget;
 use hqueue_storage::store::StoreError;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::pool::Pool;
 use super::reserve::Reserve;
@@ -16,8 +18,10 @@ pub(super) struct Shared {
     pub(super) pool: Pool,
     pub(super) reserve: Reserve,
     pub(super) witness_file: OnceLock<WitnessFile>,
-    /// For the appends that wait for a [lock](super::lock).
-    pub(super) locked: OnceLock<Budget>,
+    /// The broker's memory that appends hold while they wait.
+    pub(super) put_budgets: OnceLock<Vec<Budget>>,
+    /// Since when some queue or other has been [locked](super::lock). The locked queues keep it alive.
+    pub(super) any_locked_since: Mutex<Weak<Instant>>,
     pub(super) reads: AtomicU64,
     pub(super) read_bytes: AtomicU64,
     pub(super) expired: AtomicU64,
@@ -30,7 +34,8 @@ impl Shared {
             pool,
             reserve: Reserve::new(reserves_space),
             witness_file: OnceLock::new(),
-            locked: OnceLock::new(),
+            put_budgets: OnceLock::new(),
+            any_locked_since: Mutex::default(),
             reads: 0.into(),
             read_bytes: 0.into(),
             expired: 0.into(),

@@ -52,13 +52,7 @@ pub(super) async fn write(queue: &Queue, owned: &Owned, chunks: &[Chunk], deadli
         appends.iter().for_each(|append| append.fail(fenced(append.partition)));
         Ok(())
     };
-    let outcome = timeout_at(deadline, attempts).await;
-    if !appends.is_empty() {
-        // If the rest does not fit, the next write refuses it.
-        let ended: usize = chunks.iter().map(|chunk| chunk.slice.bytes.len()).sum();
-        drop(queue.lock.hold(owned.waiting_bytes().saturating_sub(ended)));
-    }
-    let error = match outcome {
+    let error = match timeout_at(deadline, attempts).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(error)) if error.kind() == ErrorKind::Missing => {
             StoreError::Remote { what: WHAT, reason: format!("{error}: restore it from a backup"), retryable: true }
@@ -85,9 +79,9 @@ fn note_lock(queue: &Queue, appends: &[&Pending], error: &Error) {
     }
 }
 
-/// Fails the appends if the table is locked and the queue has more than may wait for that. Returns whether it has.
+/// Fails the appends if the table is locked and they may not wait for that any longer. Returns whether it did.
 fn refuse_if_locked_out(queue: &Queue, owned: &Owned, appends: &[&Pending]) -> bool {
-    let Err(busy) = queue.lock.hold(owned.waiting_bytes()) else { return false };
+    let Err(busy) = queue.lock.admit(&queue.shared, owned, 0) else { return false };
     for append in appends {
         // `Busy` promises that nothing was stored.
         if owned.with(append.partition, |held| held.state.is_uncertain).unwrap_or(true) {
@@ -118,7 +112,7 @@ async fn attempt(queue: &Queue, owned: &Owned, appends: &mut Vec<&Pending>) -> R
     if appends.is_empty() {
         return Ok(());
     }
-    if let Some(error) = queue.lock.wait().await {
+    if let Some(error) = queue.lock.error() {
         // Without the server's code, because the lock may have ended.
         return Err(Error::new(ErrorKind::Unavailable, error.to_string()));
     }

@@ -294,6 +294,7 @@ impl Connection {
             self.allowance.request_complete();
             if let Some(passage) = &mut self.allowance.passage {
                 passage.arrived(request.args.len());
+                self.shared.throttle.for_requests.note_bypass(now);
             }
             self.is_broker |= request.head.is_forwarded();
             let order = match &request.head.method {
@@ -331,10 +332,15 @@ impl Connection {
         let bytes = args.len();
         let hurry = if self.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
         let call = Call { method: head.method.clone(), protocol: dialect.protocol, args, peer: self.peer, hurry: hurry.clone() };
-        let mut reply = self.service.call(call);
-        if let Some(Passage::Granted(pass)) = self.allowance.passage.take() {
-            reply = Box::pin(reply.inspect(move |_| drop(pass)));
-        }
+        let reply = match self.allowance.passage.take() {
+            // A long poll must not keep its queue's turn.
+            Some(Passage::Granted(pass)) if !self.service.waits(&head.method) => {
+                pass.begin();
+                let reply = if pass.is_overdue() { self.service.call_overdue(call) } else { self.service.call(call) };
+                reply.inspect(move |_| drop(pass)).boxed()
+            }
+            _ => self.service.call(call),
+        };
         self.pipeline.begin(head, order, bytes, hurry, reply);
     }
 
@@ -442,7 +448,7 @@ impl Connection {
             (None, None) => return Ok(NEVER),
         };
         let due = pace.last_step() + CONTENDED_STALL_MS;
-        if due <= now && waiters.any() { Err(End::Late(why)) } else { Ok(due) }
+        if due <= now && waiters.any_since(pace.last_step()) { Err(End::Late(why)) } else { Ok(due) }
     }
 
     fn deadline(&self) -> (u64, End) {

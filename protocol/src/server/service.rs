@@ -37,6 +37,12 @@ pub trait Service: Debug + Send + Sync + 'static {
     /// Answers a call. Reads the arguments before it returns: they stand in the connection's buffer. The future is dropped where it
     /// stands if its connection breaks, or is cut off at a stop. It has no deadline but the service's own.
     fn call(&self, call: Call) -> ReplyFuture;
+
+    /// Answers a call that has waited in vain for memory, because earlier requests for its queue hang. It should not join them.
+    #[doc(hidden)]
+    fn call_overdue(&self, call: Call) -> ReplyFuture {
+        self.call(call)
+    }
 }
 
 /// One request. Its bytes are complete, well-formed Thrift of allowed depth and size.

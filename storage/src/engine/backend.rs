@@ -31,8 +31,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         claim: Claim,
     ) -> impl Future<Output = Result<Vec<Acquired<Self::State>>, StoreError>> + Send;
 
-    /// May refuse an append before it gets ids. With it, `waiting_bytes` of this queue would be waiting to be written.
-    fn admit(&self, _waiting_bytes: usize) -> Result<(), StoreError> {
+    /// May refuse an append of this size before it gets ids.
+    fn admit(&self, _partitions: &Partitions<Self::State>, _bytes: usize) -> Result<(), StoreError> {
         Ok(())
     }
 

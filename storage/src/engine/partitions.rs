@@ -145,6 +145,11 @@ impl<S: PartitionState> Partitions<S> {
         self.waiting_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether the appends of all queues take more than half of the limit for waiting bytes.
+    pub fn is_store_crowded(&self) -> bool {
+        self.context.waiting_bytes.load(Ordering::Relaxed) > self.context.options.waiting_bytes / 2
+    }
+
     /// Counts an append against the limit for waiting bytes, until it is answered.
     pub(super) fn add_waiting(&self, pending: &Pending) {
         self.waiting_bytes.fetch_add(pending.slice.bytes.len(), Ordering::Relaxed);

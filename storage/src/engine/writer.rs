@@ -23,7 +23,7 @@ pub(super) fn append<B: Backend>(
     let (partitions, context, messages) = (&queue.partitions, &queue.partitions.context, batch.count());
     partitions.check(partition)?;
     partitions.check_waiting()?;
-    queue.backend.admit(partitions.waiting_bytes() + batch.byte_len())?;
+    queue.backend.admit(partitions, batch.byte_len())?;
     let mut new_writer = None;
     let appended = partitions.with(partition, |held| {
         if messages == 0 {

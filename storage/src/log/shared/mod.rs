@@ -63,7 +63,7 @@ impl Shared {
     /// The broker's budgets, or those of a store that runs without one.
     pub(super) fn budgets(&self) -> &StoreBudgets {
         self.budgets.get_or_init(|| StoreBudgets {
-            locked: None,
+            puts: Vec::new(),
             receipts: ReceiptMemory::default(),
             journals: Budget::new(self.options.window_cache_bytes / 2, Share::All),
             compression: Budget::new(usize::MAX, Share::All),
