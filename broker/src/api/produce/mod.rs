@@ -12,6 +12,7 @@ mod delay;
 pub mod forward;
 mod lanes;
 mod many;
+mod outages;
 mod outbox;
 mod patience;
 mod place;

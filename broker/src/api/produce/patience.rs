@@ -27,7 +27,8 @@ pub(super) enum Patience {
     Return,
 }
 
-/// `put_timeout` is the time allowed for a partition to get an owner. `is_retried`: the client repeats a put that is refused.
+/// `put_timeout` is the time allowed for a partition to get an owner. `is_retried`: the client repeats a put that is refused, or had better,
+/// because earlier puts have waited for this owner in vain.
 pub(super) fn patience(
     obstacle: Obstacle,
     origin: Origin,

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::append::{PutReceipt, PutResult, rejected, store};
 use super::checks::CheckedPut;
 use super::forward::EncodedPut;
+use super::outages::Outages;
 use super::outbox::Outbox;
 use super::patience::{Obstacle, Patience, patience};
 use super::put_order::{PutOrder, Stage, Ticket};
@@ -23,7 +24,7 @@ use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::delayed::partitions_added;
 use crate::memory::PutBudget;
-use crate::peer::{Access, Origin, PeerError, Route, not_owner};
+use crate::peer::{Access, CLAIM_TIMEOUT, Origin, PeerError, Route, not_owner};
 use crate::refusal::Refusal;
 
 /// The longest pause before a waiting put tries an unchanged route again.
@@ -166,6 +167,8 @@ impl From<PeerError> for Setback {
 pub(super) struct Placer {
     pub(super) broker: Arc<Context>,
     pub(super) order: Arc<PutOrder>,
+    /// Kept only for delayed and named puts.
+    pub(super) outages: Arc<Outages>,
     pub(super) memory: PutBudget,
 }
 
@@ -359,7 +362,11 @@ impl Placer {
                 Err(Setback { refusal, obstacle: None }) => return Err(refusal),
                 Err(Setback { refusal, obstacle: Some(obstacle) }) => (refusal.not_stored(), obstacle),
             };
+            let mut is_retried = put.is_retried();
             if let Route::Remote(address) = &route {
+                if obstacle == Obstacle::Unreachable && put.options.is_delayed() {
+                    is_retried |= self.outages.confirm(address, Instant::now()).elapsed() >= CLAIM_TIMEOUT;
+                }
                 put.ticket.iter_mut().for_each(Ticket::returned);
                 if obstacle == Obstacle::Unreachable && put.requested.is_none() && !unreachable.contains(address) {
                     unreachable.push(address.clone());
@@ -367,7 +374,7 @@ impl Placer {
                 }
             }
             let (moves, timeout) = (self.broker.router.expects_new_owners(queue), self.broker.router.put_timeout(queue));
-            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, put.is_retried()) {
+            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, is_retried) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.
                 Patience::Return => {
@@ -407,7 +414,13 @@ impl Placer {
                     .ok_or_else(|| setback(misrouted(queue, put), Obstacle::Unclaimed))
             }
             Route::Remote(_) if put.context.origin == Origin::Broker => Err(setback(misrouted(queue, put), Obstacle::Misrouted)),
-            Route::Remote(address) => Ok(Placed::Forwarded(self.forward(queue, put, address).await?)),
+            Route::Remote(address) => {
+                let result = self.forward(queue, put, address).await?;
+                if put.options.is_delayed() {
+                    self.outages.end(address);
+                }
+                Ok(Placed::Forwarded(result))
+            }
             Route::Pending(reason) => Err(setback(Refusal::offline(reason), Obstacle::Unclaimed)),
             Route::Offline(reason) => Err(self.broker.router.offline(reason).into()),
         }

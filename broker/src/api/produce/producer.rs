@@ -37,7 +37,7 @@ impl Producer {
     pub fn new(broker: Arc<Context>) -> Self {
         let bulk = broker.memory.budget(Use::LargeBatches);
         let memory = PutBudget(broker.memory.budget(Use::AbandonedPuts));
-        Self { placer: Placer { broker, order: Arc::default(), memory }, bulk }
+        Self { placer: Placer { broker, order: Arc::default(), outages: Arc::default(), memory }, bulk }
     }
 
     /// Stores one request. Its place among the connection's puts is fixed when this returns; the future resolves once it is durable.
