@@ -1,5 +1,6 @@
 //! Messages and metadata in a real PostgreSQL.
 
+mod alter;
 mod attempts;
 mod clock;
 mod cluster;
@@ -15,6 +16,7 @@ mod identity;
 mod listings;
 mod manual;
 mod migrate;
+mod neighbours;
 mod operating;
 mod outbox;
 mod pooler;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
-use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutName, Rejection, Schedule, Scheduled};
+use hqueue_protocol::names::QueueName;
+use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -133,13 +134,12 @@ impl Worker {
             return requests.into_iter().for_each(|request| request.fail(refusal.clone()));
         }
         let mut puts = Vec::new();
+        let mut lookups = Vec::new();
         let mut cancellations = Vec::new();
         let mut named_cancellations = Vec::new();
         for request in requests {
             if request.among().is_some_and(|count| count < self.context.ownership.partitions()) {
-                let queue = &self.context.queue;
-                let message = format!("nothing was changed, because partitions were added to queue {queue} meanwhile; retry");
-                request.fail(Refusal::busy(message).because(TErrorReason::EARLIER_FAILED));
+                request.fail(partitions_added(&self.context.queue));
                 continue;
             }
             match request {
@@ -149,16 +149,18 @@ impl Worker {
                 Request::Name { name, action, reply, .. } => drop(reply.send(self.find(&name, action).await)),
                 Request::List(listed, after, limit, reply) => drop(reply.send(self.list(listed, after, limit).await)),
                 Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
-                Request::Lookup(key, reply) => {
-                    let found = self.schedule.lookup(key, self.now_ms()).await.map_err(Refusal::from);
-                    drop(reply.send(found.and_then(|found| found.transpose().map_err(Refusal::invalid))));
-                }
+                Request::Lookup(key, reply) => lookups.push((key, reply)),
             }
         }
         if !puts.is_empty() {
             let (puts, replies) = puts.into_iter().unzip();
             let results = self.put(puts).await;
             self.reply(replies, results);
+        }
+        // A lookup must find the puts that arrived before it.
+        for (key, reply) in lookups {
+            let found = self.lookup(key).await;
+            drop(reply.send(found));
         }
         if !cancellations.is_empty() {
             let (handles, replies) = cancellations.into_iter().unzip();
@@ -170,6 +172,12 @@ impl Worker {
             let results = self.cancel_named(names).await;
             self.reply(replies, results);
         }
+    }
+
+    async fn lookup(&mut self, key: PutKey) -> Result<Option<Scheduled>, Refusal> {
+        // A failed put may have left the schedule in doubt.
+        self.prepare().await?;
+        self.schedule.lookup(key, self.now_ms()).await?.transpose().map_err(Refusal::invalid)
     }
 
     async fn find(&self, name: &PutName, action: NameAction) -> Result<Found, Refusal> {
@@ -283,4 +291,10 @@ impl Worker {
         let error = self.failure.as_ref().map(|failure| failure.message.clone()).or_else(|| self.schedule.renewal_error());
         self.mailbox.set_report(Report { totals, next_due_ms: self.schedule.next_due_ms(), error });
     }
+}
+
+/// Refuses a request whose partition was chosen by an outdated count.
+pub fn partitions_added(queue: &QueueName) -> Refusal {
+    let message = format!("nothing was changed, because partitions were added to queue {queue} meanwhile; retry");
+    Refusal::busy(message).because(TErrorReason::EARLIER_FAILED)
 }

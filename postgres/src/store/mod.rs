@@ -8,6 +8,7 @@ mod expiry;
 mod health;
 mod insert;
 pub(crate) mod load;
+mod lock;
 mod lost;
 mod owner;
 mod page;
@@ -198,6 +199,7 @@ impl MessageStore for PostgresStore {
     }
 
     fn use_budgets(&self, budgets: StoreBudgets) {
+        self.shared.put_budgets.get_or_init(|| budgets.puts.clone());
         self.engine.use_budgets(budgets);
     }
 

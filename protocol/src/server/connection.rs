@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BufMut;
+use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::oneshot;
 
 use super::budget::{Buffers, FREE_BYTES};
+use super::bypass::Passage;
 use super::contention::CONTENDED_STALL_MS;
 use super::handshake::{Established, Probation};
 use super::pace::Pace;
@@ -211,12 +213,19 @@ impl Connection {
         if self.is_broker {
             return Poll::Ready(usize::MAX);
         }
+        if self.allowance.passage.as_ref().is_some_and(Passage::is_granted) {
+            return Poll::Ready(self.input.room());
+        }
         let room = self.allowance.poll_room(cx);
-        if room.is_pending() && self.input.head().is_some_and(|head| head.is_forwarded()) {
+        if room.is_ready() {
+            return room;
+        }
+        if self.input.head().is_some_and(|head| head.is_forwarded()) {
             self.allowance.stop_waiting();
             return Poll::Ready(usize::MAX);
         }
-        room
+        let Some(queue) = self.input.queue() else { return Poll::Pending };
+        self.allowance.poll_bypass(cx, queue).map(|()| self.input.room())
     }
 
     /// Reads once; true if something came.
@@ -283,6 +292,10 @@ impl Connection {
             };
             self.arriving = None;
             self.allowance.request_complete();
+            if let Some(passage) = &mut self.allowance.passage {
+                passage.arrived(request.args.len());
+                self.shared.throttle.for_requests.note_bypass(now);
+            }
             self.is_broker |= request.head.is_forwarded();
             let order = match &request.head.method {
                 method if !self.service.overlaps(method) => Order::Exclusive,
@@ -319,7 +332,15 @@ impl Connection {
         let bytes = args.len();
         let hurry = if self.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
         let call = Call { method: head.method.clone(), protocol: dialect.protocol, args, peer: self.peer, hurry: hurry.clone() };
-        let reply = self.service.call(call);
+        let reply = match self.allowance.passage.take() {
+            // A long poll must not keep its queue's turn.
+            Some(Passage::Granted(pass)) if !self.service.waits(&head.method) => {
+                pass.begin();
+                let reply = if pass.is_overdue() { self.service.call_overdue(call) } else { self.service.call(call) };
+                reply.inspect(move |_| drop(pass)).boxed()
+            }
+            _ => self.service.call(call),
+        };
         self.pipeline.begin(head, order, bytes, hurry, reply);
     }
 
@@ -330,6 +351,7 @@ impl Connection {
         }
         self.phase = Phase::Finishing { refused: true };
         self.input.discard();
+        self.allowance.passage = None;
         self.buffers.hold(self.output.len());
     }
 
@@ -426,7 +448,7 @@ impl Connection {
             (None, None) => return Ok(NEVER),
         };
         let due = pace.last_step() + CONTENDED_STALL_MS;
-        if due <= now && waiters.any() { Err(End::Late(why)) } else { Ok(due) }
+        if due <= now && waiters.any_since(pace.last_step()) { Err(End::Late(why)) } else { Ok(due) }
     }
 
     fn deadline(&self) -> (u64, End) {

@@ -6,13 +6,13 @@
 //! for that put (`put_order`). `publishMany` (`many`) appends what it can in one `round`. The rest runs in `lanes`, which forward the puts
 //! for one owner together. Messages in the binary protocol are forwarded without being decoded.
 
-mod abandoned;
 mod append;
 mod checks;
 mod delay;
 pub mod forward;
 mod lanes;
 mod many;
+mod outages;
 mod outbox;
 mod patience;
 mod place;
@@ -20,5 +20,4 @@ pub mod producer;
 mod put_order;
 mod round;
 mod select;
-pub mod stalled;
 mod step;

@@ -10,30 +10,36 @@ use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
-use super::abandoned::AbandonedPuts;
 use super::append::{PutReceipt, PutResult, rejected, store};
 use super::checks::CheckedPut;
 use super::forward::EncodedPut;
+use super::outages::Outages;
 use super::outbox::Outbox;
 use super::patience::{Obstacle, Patience, patience};
 use super::put_order::{PutOrder, Stage, Ticket};
+use super::select::Selector;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
-use crate::peer::{Access, Origin, PeerError, Route, not_owner};
+use crate::delayed::partitions_added;
+use crate::memory::PutBudget;
+use crate::peer::{Access, CLAIM_TIMEOUT, Origin, PeerError, Route, not_owner};
 use crate::refusal::Refusal;
 
 /// The longest pause before a waiting put tries an unchanged route again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which [`Patience::Return`] returns a put.
 const RETURN_AFTER: Duration = Duration::from_millis(200);
+/// How long a put waits for this broker to open partitions that the owner already has. A put to such a partition waits as long.
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct DeferredPut {
     pub(super) context: RequestContext,
     pub(super) requested: Option<i16>,
     /// The other partitions that may have an earlier attempt, or the pending put of its name.
     pub(super) former: Vec<i16>,
+    selector: Option<Selector>,
     pub(super) batch: PutBatch,
     pub(super) options: PublishOptions,
     pub(super) transport: Transport,
@@ -51,13 +57,17 @@ pub(super) enum Transport {
 
 impl DeferredPut {
     pub(super) fn new(context: RequestContext, put: CheckedPut, transport: Transport) -> Self {
-        let CheckedPut { selection, batch, options } = put;
-        Self { context, requested: selection.partition, former: selection.former, batch, options, transport, ticket: None }
-    }
-
-    /// The last partition that this broker must know of. For a named put, that is the last of those that it was placed among.
-    fn last_partition(&self) -> Option<i16> {
-        self.requested.max(self.options.naming.as_ref().and_then(|naming| Some(naming.partitions? - 1)))
+        let CheckedPut { selection, selector, batch, options } = put;
+        Self {
+            context,
+            requested: selection.partition,
+            former: selection.former,
+            selector,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// Whether it comes from a producer or an enqueue, which repeat a put that is refused.
@@ -65,17 +75,40 @@ impl DeferredPut {
         self.options.producer_id.is_some() || self.options.ordered_by_key
     }
 
+    /// Whether the refusal says that the partition of this idempotent put was selected by an outdated count.
+    fn is_outdated_by(&self, refusal: &Refusal) -> bool {
+        self.options.partitions.is_some() && refusal.reason == Some(TErrorReason::EARLIER_FAILED)
+    }
+
     /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
         options.lookup_only = true;
-        Self { context: self.context, requested: Some(partition), former: Vec::new(), batch, options, transport, ticket: None }
+        Self {
+            context: self.context,
+            requested: Some(partition),
+            former: Vec::new(),
+            selector: None,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// A put of other messages to the same place. It has no ticket, so the caller keeps it in order.
     pub(super) fn with_batch(&self, batch: PutBatch) -> Self {
         let (options, transport) = (self.options.clone(), self.transport.clone());
-        Self { context: self.context, requested: self.requested, former: Vec::new(), batch, options, transport, ticket: None }
+        Self {
+            context: self.context,
+            requested: self.requested,
+            former: Vec::new(),
+            selector: None,
+            batch,
+            options,
+            transport,
+            ticket: None,
+        }
     }
 
     /// Reserves its place among the connection's puts. One that is ordered by its key needs none, since its lane keeps the order.
@@ -94,6 +127,14 @@ impl DeferredPut {
             self.ticket = None;
         }
     }
+}
+
+/// Whether a put can be appended without waiting.
+pub(super) enum Entry {
+    /// To this partition, under this ownership guard.
+    Now(i16, Stay),
+    /// With the partition to try first, if one was picked.
+    Later(Option<i16>),
 }
 
 enum Placed {
@@ -126,7 +167,9 @@ impl From<PeerError> for Setback {
 pub(super) struct Placer {
     pub(super) broker: Arc<Context>,
     pub(super) order: Arc<PutOrder>,
-    pub(super) abandoned: AbandonedPuts,
+    /// Kept only for delayed and named puts.
+    pub(super) outages: Arc<Outages>,
+    pub(super) memory: PutBudget,
 }
 
 impl Placer {
@@ -137,36 +180,43 @@ impl Placer {
         queue: Arc<Queue>,
         mut put: DeferredPut,
     ) -> impl Future<Output = PutResult> + Send + use<> {
-        let is_known = put.last_partition() < Some(queue.partitions());
-        if put.former.is_empty() && is_known && self.is_next(context, &queue, put.requested) {
-            let partition = match self.pick(context.origin, &queue, put.requested, &[]) {
-                Ok(partition) => partition,
-                Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
-            };
-            if let Some(guard) = self.enter(&queue, partition, &put.batch) {
-                return store(&self.abandoned, context, queue, partition, guard, put.batch, &put.options).left_future();
+        let placed_in = put.options.partitions.map(|_| Arc::clone(&queue));
+        let _same_count = placed_in.as_deref().map(Queue::keep_partition_count);
+        match self.enter_now(context, &queue, put.requested, &put.former, &put.batch, &put.options) {
+            Ok(Entry::Now(partition, guard)) => {
+                store(&self.memory, context, queue, partition, guard, put.batch, &put.options).left_future()
             }
-            put.join(&self.order, &queue);
-            return self.clone().deliver(queue, put, Some(partition)).boxed().right_future();
+            Ok(Entry::Later(picked)) => {
+                put.join(&self.order, &queue);
+                self.clone().deliver(queue, put, picked).boxed().right_future()
+            }
+            Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
         }
-        put.join(&self.order, &queue);
-        self.clone().deliver(queue, put, None).boxed().right_future()
     }
 
-    /// Returns the partition and its ownership guard, if [`start`](Self::start) would append the put at once.
-    pub(super) fn enter_now(&self, context: RequestContext, queue: &Queue, put: &CheckedPut) -> Option<(i16, Stay)> {
-        let requested = put.selection.partition;
-        if !put.selection.former.is_empty() || !self.is_next(context, queue, requested) {
-            return None;
+    /// A put has to wait for its lookups, for partitions that were just added through another broker, and for earlier puts.
+    #[inline]
+    pub(super) fn enter_now(
+        &self,
+        context: RequestContext,
+        queue: &Queue,
+        requested: Option<i16>,
+        former: &[i16],
+        batch: &PutBatch,
+        options: &PublishOptions,
+    ) -> Result<Entry, Refusal> {
+        let is_next = former.is_empty()
+            && !is_outdated(queue, options)
+            && last_partition(requested, options) < Some(queue.partitions())
+            && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested));
+        if !is_next {
+            return Ok(Entry::Later(None));
         }
-        let partition = self.pick(context.origin, queue, requested, &[]).ok()?;
-        Some((partition, self.enter(queue, partition, &put.batch)?))
-    }
-
-    /// Whether a put has neither to wait for an earlier one, nor for a partition that may have just been added through another broker.
-    fn is_next(&self, context: RequestContext, queue: &Queue, requested: Option<i16>) -> bool {
-        requested < Some(queue.partitions())
-            && self.order.is_clear(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(requested))
+        let partition = self.pick(context.origin, queue, requested, &[])?;
+        Ok(match self.enter(queue, partition, batch) {
+            Some(guard) => Entry::Now(partition, guard),
+            None => Entry::Later(Some(partition)),
+        })
     }
 
     /// Validates a put and returns its partition: the requested one, or a random one that a reachable broker serves.
@@ -206,8 +256,47 @@ impl Placer {
         (!is_lost && (batch.count() == 0 || queue.store.ready(partition, batch.count()).is_none())).then_some(guard)
     }
 
-    /// Stores the put, unless a former partition has it. `picked` is the partition to try first.
-    pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>) -> PutResult {
+    /// Stores the put, and places it again whenever partitions were added meanwhile. `picked` is the partition to try first.
+    pub(super) async fn deliver(self, queue: Arc<Queue>, mut put: DeferredPut, mut picked: Option<i16>) -> PutResult {
+        let mut barrier = None;
+        loop {
+            let refusal = match self.store_unless_found(&queue, &mut put, picked.take()).await {
+                Err(refusal) if put.is_outdated_by(&refusal) => refusal,
+                result => return result,
+            };
+            if barrier.is_none() {
+                // The connection's next puts would select the new partition, and get there first.
+                barrier = Some(self.order.join(put.context.peer, queue.name.as_str().as_bytes(), Stage::Queue));
+            }
+            if !self.select_again(&queue, &mut put).await {
+                return Err(rejected(&queue, refusal));
+            }
+        }
+    }
+
+    /// Waits for a higher partition count, and selects by it. Returns false if the put has to fail instead.
+    ///
+    /// The put keeps its ticket, so those that were refused together stay in order.
+    async fn select_again(&self, queue: &Queue, put: &mut DeferredPut) -> bool {
+        let Some(selector) = &put.selector else { return false };
+        if let Some(ticket) = &mut put.ticket {
+            ticket.returned();
+        }
+        let outdated = put.options.partitions;
+        if !self.broker.registry.wait_until(GROWTH_TIMEOUT, || outdated < Some(queue.partitions())).await {
+            return false;
+        }
+        let selection = selector.select(&self.broker.router, queue, &put.batch, &put.options);
+        let has_moved = selection.partition != put.requested;
+        put.requested = selection.partition;
+        put.former = selection.former;
+        put.options.partitions = selection.among;
+        put.turn(None).await;
+        has_moved || !put.ticket.as_ref().is_some_and(Ticket::is_overtaken)
+    }
+
+    /// Stores the put, unless a former partition has it.
+    async fn store_unless_found(&self, queue: &Arc<Queue>, put: &mut DeferredPut, picked: Option<i16>) -> PutResult {
         // Waiting for its turn counts, or each of a connection's puts for a dead owner would add its own timeout.
         let arrived = Instant::now();
         if put.options.naming.is_some() {
@@ -215,7 +304,7 @@ impl Placer {
             put.turn(None).await;
         }
         for partition in std::mem::take(&mut put.former) {
-            let found = match self.complete(Arc::clone(&queue), put.lookup(partition), None, arrived).await {
+            let found = match self.complete(queue, &mut put.lookup(partition), None, arrived).await {
                 Err(refusal) if put.options.naming.is_none() => return Err(refusal.not_stored()),
                 found => TPublishResult::from(found?),
             };
@@ -226,16 +315,27 @@ impl Placer {
         self.complete(queue, put, picked, arrived).await
     }
 
-    async fn complete(&self, queue: Arc<Queue>, mut put: DeferredPut, picked: Option<i16>, arrived: Instant) -> PutResult {
-        match self.place(&queue, &mut put, picked, arrived).await.map_err(|refusal| rejected(&queue, refusal))? {
-            Placed::Forwarded(result) => Ok(PutReceipt::Complete(TPublishResult {
+    /// A put with an outdated count keeps its batch and its ticket, and is not yet counted as rejected.
+    async fn complete(&self, queue: &Arc<Queue>, put: &mut DeferredPut, picked: Option<i16>, arrived: Instant) -> PutResult {
+        match self.place(queue, put, picked, arrived).await {
+            Err(refusal) if put.is_outdated_by(&refusal) => Err(refusal),
+            Err(refusal) => Err(rejected(queue, refusal)),
+            Ok(Placed::Forwarded(result)) => Ok(PutReceipt::Complete(TPublishResult {
                 forwarded: Some(true),
                 partitions: Some(queue.partitions().into()),
                 ..result
             })),
-            Placed::Local(partition, guard) => {
-                let durable = store(&self.abandoned, put.context, queue, partition, guard, put.batch, &put.options);
-                drop(put.ticket);
+            Ok(Placed::Local(partition, guard)) => {
+                let durable = {
+                    let _same_count = queue.keep_partition_count();
+                    if is_outdated(queue, &put.options) {
+                        return Err(partitions_added(&queue.name));
+                    }
+                    let batch = std::mem::take(&mut put.batch);
+                    store(&self.memory, put.context, Arc::clone(queue), partition, guard, batch, &put.options)
+                };
+                put.selector = None;
+                put.ticket = None;
                 durable.await
             }
         }
@@ -249,7 +349,7 @@ impl Placer {
         mut picked: Option<i16>,
         arrived: Instant,
     ) -> Result<Placed, Refusal> {
-        if let Some(partition) = put.last_partition() {
+        if let Some(partition) = last_partition(put.requested, &put.options) {
             self.broker.registry.find_partition(queue, partition).await.map_err(Refusal::not_stored)?;
         }
         let mut unreachable = Vec::new();
@@ -262,7 +362,11 @@ impl Placer {
                 Err(Setback { refusal, obstacle: None }) => return Err(refusal),
                 Err(Setback { refusal, obstacle: Some(obstacle) }) => (refusal.not_stored(), obstacle),
             };
+            let mut is_retried = put.is_retried();
             if let Route::Remote(address) = &route {
+                if obstacle == Obstacle::Unreachable && put.options.is_delayed() {
+                    is_retried |= self.outages.confirm(address, Instant::now()).elapsed() >= CLAIM_TIMEOUT;
+                }
                 put.ticket.iter_mut().for_each(Ticket::returned);
                 if obstacle == Obstacle::Unreachable && put.requested.is_none() && !unreachable.contains(address) {
                     unreachable.push(address.clone());
@@ -270,7 +374,7 @@ impl Placer {
                 }
             }
             let (moves, timeout) = (self.broker.router.expects_new_owners(queue), self.broker.router.put_timeout(queue));
-            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, put.is_retried()) {
+            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, is_retried) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.
                 Patience::Return => {
@@ -310,7 +414,13 @@ impl Placer {
                     .ok_or_else(|| setback(misrouted(queue, put), Obstacle::Unclaimed))
             }
             Route::Remote(_) if put.context.origin == Origin::Broker => Err(setback(misrouted(queue, put), Obstacle::Misrouted)),
-            Route::Remote(address) => Ok(Placed::Forwarded(self.forward(queue, put, address).await?)),
+            Route::Remote(address) => {
+                let result = self.forward(queue, put, address).await?;
+                if put.options.is_delayed() {
+                    self.outages.end(address);
+                }
+                Ok(Placed::Forwarded(result))
+            }
             Route::Pending(reason) => Err(setback(Refusal::offline(reason), Obstacle::Unclaimed)),
             Route::Offline(reason) => Err(self.broker.router.offline(reason).into()),
         }
@@ -335,6 +445,15 @@ impl Placer {
         put.turn(Some(address)).await;
         encoded.send(&peer).await
     }
+}
+
+fn is_outdated(queue: &Queue, options: &PublishOptions) -> bool {
+    options.partitions.is_some_and(|count| count < queue.partitions())
+}
+
+/// The last partition that this broker must know of before it serves a put.
+fn last_partition(requested: Option<i16>, options: &PublishOptions) -> Option<i16> {
+    requested.max(options.placed_among().map(|count| count - 1))
 }
 
 fn misrouted(queue: &Queue, put: &DeferredPut) -> Refusal {
