@@ -61,7 +61,8 @@ impl Batch {
     /// The batch of a job that is already running.
     pub fn adopted(request: &Request, ids: &[MessageId]) -> Self {
         let Request { call, attempts, suspicion, is_redelivery, .. } = *request;
-        let (messages, first) = (ids.len().try_into().unwrap_or(u32::MAX), ids.first().copied().unwrap_or(MessageId::MIN));
+        let messages = ids.len().try_into().unwrap_or(u32::MAX);
+        let first = ids.first().copied().unwrap_or(MessageId::MIN);
         Self {
             call,
             messages,
@@ -119,7 +120,9 @@ impl Batch {
     pub fn skip(&mut self, count: u32) {
         self.ids = self.free_bodies().get(count as usize..).unwrap_or_default().to_vec();
         self.messages = self.messages.saturating_sub(count);
-        (self.first, self.attempts, self.suspicion) = (self.ids.first().copied().unwrap_or(self.first), 0, Suspicion::default());
+        self.first = self.ids.first().copied().unwrap_or(self.first);
+        self.attempts = 0;
+        self.suspicion = Suspicion::default();
     }
 
     /// Frees the bodies and returns the ids, which are all that is needed to apply a reply.

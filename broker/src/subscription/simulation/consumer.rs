@@ -42,7 +42,8 @@ impl Transport for SimulatedCaller {
             if state.has_proxy && !matches!(outcome, Outcome::Consumed(_)) {
                 // Through a proxy, an innocent message looks like poison if it fails again after others were accepted.
                 let first = slices[0].messages().next().unwrap().unwrap();
-                let (place, accepted) = ((first.partition, first.id), state.accepted.values().sum::<u32>());
+                let place = (first.partition, first.id);
+                let accepted = state.accepted.values().sum::<u32>();
                 if *state.first_failures.entry(place).or_insert(accepted) < accepted && call.messages == 1 {
                     state.blamed.insert(place);
                 }

@@ -124,7 +124,9 @@ impl Simulation {
     async fn restart(&mut self) {
         self.kill();
         let tokens = self.world.lock().table.tokens();
-        tokens.into_iter().for_each(|(partition, token)| check_record(&mut self.world.lock(), partition, token));
+        for (partition, token) in tokens {
+            check_record(&mut self.world.lock(), partition, token);
+        }
         for partition in 0..self.partitions {
             let first = Checkpoint::at(MessageId::MIN).to_payload();
             self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
@@ -142,7 +144,9 @@ impl Simulation {
         let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
         let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
-        (0..self.partitions).for_each(|partition| ownership.claimed(partition, 1));
+        for partition in 0..self.partitions {
+            ownership.claimed(partition, 1);
+        }
         let unread = Arc::new(Unread::new(Arc::clone(&store)));
         let readers = |p| (p, Readers::from([(NAME, self.node(p).id.successor())]));
         unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
@@ -199,7 +203,8 @@ impl Simulation {
 
     fn record(&self) -> SubscriptionRecord {
         let mut record = SubscriptionRecord::default();
-        (record.options.base, record.options.connections) = (self.options.clone(), self.connections);
+        record.options.base = self.options.clone();
+        record.options.connections = self.connections;
         record.options.set("give-up-after", self.give_up_after).unwrap();
         record
     }
@@ -223,7 +228,9 @@ impl Simulation {
     /// What is unread is kept: by what is stored, and by what is wanted again. `exactly`: and nothing else.
     fn check_unread(&self, exactly: bool) {
         for worker in self.broker().subscription.workers() {
-            let (partition, node, here) = (worker.partition(), self.node(worker.partition()).id, worker.checkpoint().id);
+            let partition = worker.partition();
+            let node = self.node(worker.partition()).id;
+            let here = worker.checkpoint().id;
             let told = self.broker().unread.told(partition);
             let lowest = node.min(here).successor();
             if told > lowest || (exactly && told != lowest) {

@@ -12,7 +12,9 @@ async fn start(ordering: MessageOrder, instances: usize, has_proxy: bool) -> Sim
 }
 
 fn put(simulation: &Simulation) {
-    (0..simulation.partitions).for_each(|partition| simulation.put(partition, &[Fate::Good; 15]));
+    for partition in 0..simulation.partitions {
+        simulation.put(partition, &[Fate::Good; 15]);
+    }
 }
 
 /// Puts messages, and returns how long it takes until everything is finished.
@@ -49,7 +51,9 @@ fn restarts_and_redeployments_during_an_outage_add_no_dead_letters() {
                 }
                 sleep(Duration::from_secs(1200)).await;
                 let mut state = simulation.world.lock().fates.clone();
-                state.values_mut().step_by(4).for_each(|fate| *fate = Fate::Flaky(1, Misbehavior::MinusOne));
+                for fate in state.values_mut().step_by(4) {
+                    *fate = Fate::Flaky(1, Misbehavior::MinusOne);
+                }
                 simulation.world.lock().fates = state;
                 simulation.world.lock().trouble = Trouble::None;
                 deliver(&simulation).await;
@@ -105,7 +109,9 @@ fn a_success_wakes_the_messages_that_wait_for_the_endpoint() {
             on_own_clock(async {
                 let simulation = start(ordering, 1, true).await;
                 simulation.world.lock().trouble = trouble;
-                (1..4).for_each(|partition| simulation.put(partition, &[Fate::Good; 15]));
+                for partition in 1..4 {
+                    simulation.put(partition, &[Fate::Good; 15]);
+                }
                 sleep(Duration::from_secs(135)).await;
                 simulation.world.lock().trouble = Trouble::None;
                 assert!(deliver(&simulation).await < Duration::from_secs(4), "{ordering:?} {trouble:?}");
@@ -119,7 +125,9 @@ fn poison_in_every_partition_is_dead_lettered_despite_the_guard() {
     on_own_clock(async {
         let mut simulation = Simulation { partitions: 32, ..Simulation::new(1, SubscriptionOptions::default(), true) };
         simulation.restart().await;
-        (0..32).for_each(|partition| simulation.put(partition, &[Fate::Poison(Misbehavior::MinusOne), Fate::Good]));
+        for partition in 0..32 {
+            simulation.put(partition, &[Fate::Poison(Misbehavior::MinusOne), Fate::Good]);
+        }
         sleep(Duration::from_secs(3600)).await;
         assert_eq!((letters(&simulation), simulation.unfinished()), (32, 0));
     });

@@ -33,7 +33,8 @@ fn successes_wake_a_failing_message_at_most_once() {
     for ordering in OVERTAKING {
         for (fate, seconds) in [(NOT_FOUND, 1), (NOT_FOUND, 10), (ERROR, 1), (ERROR, 10)] {
             on_own_clock(async {
-                let (simulation, good) = (webhook(ordering, 16).await, usize::try_from(90 / seconds).unwrap());
+                let simulation = webhook(ordering, 16).await;
+                let good = usize::try_from(90 / seconds).unwrap();
                 simulation.put(0, &[fate; 20]);
                 traffic(&simulation, Fate::Good, good, seconds).await;
                 // The backoff allows 7 tries in 90 s.
@@ -75,7 +76,8 @@ fn delivery_finds_the_good_messages_after_thousands_of_failing_ones() {
         on_own_clock(async {
             let simulation = webhook(ordering, 16).await;
             simulation.put(0, &[[NOT_FOUND; 2010].as_slice(), &[Fate::Good; 100]].concat());
-            let (started, accepted) = (Instant::now(), || simulation.world.lock().accepted.len());
+            let started = Instant::now();
+            let accepted = || simulation.world.lock().accepted.len();
             while accepted() == 0 {
                 assert!(started.elapsed() < Duration::from_secs(120), "{ordering:?}");
                 sleep(Duration::from_secs(1)).await;

@@ -10,13 +10,16 @@ async fn start(ordering: MessageOrder, partitions: i16, threads: usize, handler_
     simulation.world.lock().threads = Arc::new(Semaphore::new(threads));
     simulation.world.lock().time_per_message = Some(Duration::from_millis(handler_ms));
     simulation.restart().await;
-    (0..partitions).for_each(|partition| simulation.put(partition, &vec![Fate::Good; backlog]));
+    for partition in 0..partitions {
+        simulation.put(partition, &vec![Fate::Good; backlog]);
+    }
     simulation
 }
 
 /// The average number of busy handlers from the first call to the last.
 async fn concurrency(simulation: &Simulation) -> f64 {
-    let (started, total) = (Instant::now(), simulation.world.lock().fates.len());
+    let started = Instant::now();
+    let total = simulation.world.lock().fates.len();
     while simulation.world.lock().accepted.len() < total {
         assert!(started.elapsed() < PATIENCE);
         sleep(Duration::from_millis(20)).await;
@@ -77,8 +80,11 @@ fn a_small_budget_limits_connections_and_runs_but_delivers_everything() {
             let mut simulation = Simulation { partitions: 8, keys: 100, budget, ..Simulation::new(1, options, true) };
             simulation.world.lock().time_per_message = Some(Duration::from_millis(50));
             simulation.restart().await;
-            (0..8).for_each(|partition| simulation.put(partition, &[Fate::Good; 300]));
-            let (started, mut connections) = (Instant::now(), 0);
+            for partition in 0..8 {
+                simulation.put(partition, &[Fate::Good; 300]);
+            }
+            let started = Instant::now();
+            let mut connections = 0;
             while simulation.world.lock().accepted.len() < 2400 {
                 assert!(started.elapsed() < Duration::from_secs(600));
                 assert!(simulation.budget.used() <= bytes.max(8192), "{} of {bytes} bytes", simulation.budget.used());

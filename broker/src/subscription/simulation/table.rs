@@ -59,7 +59,9 @@ impl FaultyTable {
             };
         }
         if rows.len() <= MAX_CHECKED_ROWS || !self.broker.world.calm {
-            tokens.into_iter().for_each(|token| check_record(&mut state, partition, token));
+            for token in tokens {
+                check_record(&mut state, partition, token);
+            }
         }
     }
 }

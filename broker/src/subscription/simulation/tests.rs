@@ -98,7 +98,9 @@ fn a_commit_writes_its_own_checkpoint() {
         simulation.restart().await;
         simulation.broker().subscription.set_paused(true);
         let partitions = [0, 1];
-        partitions.iter().for_each(|p| simulation.put(*p, &[Fate::Good; 10]));
+        for p in partitions.iter() {
+            simulation.put(*p, &[Fate::Good; 10]);
+        }
         let workers = partitions.map(|p| simulation.broker().subscription.worker(p).unwrap());
         let last = partitions.map(|p| simulation.broker().store.committed(p).unwrap().last.unwrap());
         simulation.world.lock().accept_all();

@@ -440,7 +440,8 @@ impl Coordinator for Incarnation {
 /// A checkpoint that is about to be written: it passes nothing that is not finished, and never falls by itself.
 fn check_checkpoint(state: &mut State, path: &str, payload: &[u8], before: &[u8]) {
     let partition: i16 = path.split('/').nth_back(1).unwrap().parse().unwrap();
-    let (new, old) = (Checkpoint::from_payload(payload, 0).unwrap(), Checkpoint::from_payload(before, 0).unwrap());
+    let new = Checkpoint::from_payload(payload, 0).unwrap();
+    let old = Checkpoint::from_payload(before, 0).unwrap();
     if let Some(first) = state.first_unfinished(partition)
         && first <= new.id
     {

@@ -122,7 +122,9 @@ impl Jobs {
     /// A message that is now ordered after another one waits for that one instead.
     pub(super) fn set_ordering(&mut self, ordering: MessageOrder) {
         let is_stricter = ordering != self.ordering && ordering != MessageOrder::None && self.ordering != MessageOrder::Partition;
-        self.all.values_mut().for_each(|job| job.may_lose_wait |= is_stricter);
+        for job in self.all.values_mut() {
+            job.may_lose_wait |= is_stricter;
+        }
         self.ordering = ordering;
     }
 
@@ -130,7 +132,9 @@ impl Jobs {
     fn answer(&mut self, ids: &[MessageId], attempt: u32, state: &mut State) -> Outcome {
         let now = Instant::now();
         for (index, id) in ids.iter().enumerate() {
-            self.check(*id, (index == 0).then_some(attempt)).into_iter().for_each(|wrong| state.note(format!("{wrong}: {id}")));
+            if let Some(wrong) = self.check(*id, (index == 0).then_some(attempt)) {
+                state.note(format!("{wrong}: {id}"));
+            }
             let job = self.all.get_mut(id).unwrap();
             let is_due = now + TOLERANCE >= job.not_before;
             let is_accepted = !job.is_owed || (is_due && job.failures == 0);

@@ -134,7 +134,9 @@ fn a_record_that_lags_is_found() {
 fn a_new_filter_that_starts_at_the_checkpoint_is_found() {
     let start_again = |scenario: &Scenario| {
         // Only the filter is to blame for what follows.
-        scenario.jobs.lock().all.values_mut().for_each(|job| job.has_seen_crash = false);
+        for job in scenario.jobs.lock().all.values_mut() {
+            job.has_seen_crash = false;
+        }
         let worker = scenario.subscription().worker(0).unwrap();
         worker.seek(Checkpoint::at(worker.checkpoint().id));
     };
