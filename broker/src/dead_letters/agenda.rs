@@ -16,7 +16,7 @@ use super::selection::Letter;
 
 /// A quarter of a redrive's memory, since an offer copies the window twice. The last letter may exceed it.
 const WINDOW_BYTES: usize = 2 << 20;
-/// Enough to share a round and its sync among many letters of one key.
+/// Enough to share a cycle and its sync among many letters of one key.
 const QUOTA: usize = 100;
 /// These ids take 1 MiB.
 pub(super) const MAX_HELD: usize = 1 << 16;

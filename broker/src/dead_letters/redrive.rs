@@ -1,6 +1,6 @@
 //! Pushes dead letters to their subscriber again.
 //!
-//! A redrive tries every dead letter once, in calls of a few seconds that each say where the next one resumes. A call works in rounds:
+//! A redrive tries every dead letter once, in calls of a few seconds that each say where the next one resumes. A call works in cycles:
 //! it offers the window of its [`Agenda`] to the partitions' workers, which do the sending, and removes the letters that were accepted.
 //! A worker removes an accepted letter itself if the command does not.
 //!
@@ -31,10 +31,10 @@ use crate::subscription::{NO_ANSWER, REDELIVERY_PATIENCE};
 use crate::wire::{read_id, to_i32, wire_id};
 
 const TIME_LIMIT: Duration = Duration::from_secs(5);
-/// A round ends early only if all of its letters have results. So it is short while some do, and letters that wait delay no others.
-const SHORTEST_ROUND: Duration = Duration::from_millis(10);
-/// Rounds without a result grow to this length, because each one copies the window.
-const LONGEST_ROUND: Duration = Duration::from_millis(200);
+/// A cycle ends early only if all of its letters have results. So it is short while some do, and letters that wait delay no others.
+const SHORTEST_CYCLE: Duration = Duration::from_millis(10);
+/// Cycles without a result grow to this length, because each one copies the window.
+const LONGEST_CYCLE: Duration = Duration::from_millis(200);
 /// Clients resume at once, so the oldest agendas are those of commands that were interrupted.
 const MAX_SUSPENDED: usize = 32;
 
@@ -84,7 +84,7 @@ impl Redrives {
         let mut owners = Owners::new(router, queue, selection.subscriber);
         let deadline = Instant::now() + TIME_LIMIT;
         let mut moved_at = Instant::now();
-        let mut wait = SHORTEST_ROUND;
+        let mut wait = SHORTEST_CYCLE;
         loop {
             totals.accepted += fill(&mut agenda, &mut selection).await?;
             if moved_at.elapsed() >= REDELIVERY_PATIENCE {
@@ -93,27 +93,27 @@ impl Redrives {
             let is_stopping = totals.obstacle.is_some();
             let letters = selection.letters;
             let replies = owners.offer(agenda.window().collect(), |letter| is_kept(letters, letter), wait, is_stopping).await;
-            let mut round = totals.apply(&mut agenda, replies);
+            let mut cycle = totals.apply(&mut agenda, replies);
             let gone = forget_removed(&mut agenda, letters);
-            round.has_results |= !gone.is_empty();
+            cycle.has_results |= !gone.is_empty();
             totals.accepted += count_accepted(letters, gone);
-            store::remove(selection.letters, &round.accepted, Removal::Accepted).await?;
+            store::remove(selection.letters, &cycle.accepted, Removal::Accepted).await?;
             let is_late = Instant::now() >= deadline;
             let Some(oldest) = agenda.oldest() else { return Ok(totals.result(None)) };
             if is_stopping {
                 // Calls in flight get the rest of the time. Their workers remove the letters of those that take longer.
-                if is_late || !round.is_moving {
+                if is_late || !cycle.is_moving {
                     return Ok(totals.result(None));
                 }
-            } else if (round.has_results || round.is_moving) && totals.obstacle.is_none() {
+            } else if (cycle.has_results || cycle.is_moving) && totals.obstacle.is_none() {
                 if is_late {
                     self.suspend(Bookmark::new(&selection, oldest), agenda);
                     return Ok(totals.result(Some(oldest)));
                 }
                 moved_at = Instant::now();
             }
-            let is_busy = round.has_results || agenda.next_unread().is_some();
-            wait = if is_busy { SHORTEST_ROUND } else { (2 * wait).min(LONGEST_ROUND) };
+            let is_busy = cycle.has_results || agenda.next_unread().is_some();
+            wait = if is_busy { SHORTEST_CYCLE } else { (2 * wait).min(LONGEST_CYCLE) };
         }
     }
 
@@ -135,7 +135,7 @@ impl Redrives {
     }
 }
 
-/// Fills the window. Reading on behind letters that have to wait gets the time of a short round, so that it does not delay the offer.
+/// Fills the window. Reading on behind letters that have to wait gets the time of a short cycle, so that it does not delay the offer.
 ///
 /// Returns how many letters were accepted and removed since the previous call of the redrive.
 async fn fill(agenda: &mut Agenda, selection: &mut Selection<'_>) -> Result<usize, Refusal> {
@@ -143,7 +143,7 @@ async fn fill(agenda: &mut Agenda, selection: &mut Selection<'_>) -> Result<usiz
     while let Some(from) = agenda.next_held() {
         gone.extend(agenda.add(from, selection.read(from).await?));
     }
-    let deadline = Instant::now() + SHORTEST_ROUND;
+    let deadline = Instant::now() + SHORTEST_CYCLE;
     while let Some(from) = agenda.next_unread() {
         gone.extend(agenda.add(from, selection.read(from).await?));
         if agenda.held() > 0 && Instant::now() >= deadline {
@@ -170,7 +170,7 @@ fn count_accepted(letters: &Queue, gone: BTreeSet<MessageId>) -> usize {
 }
 
 #[derive(Debug, Default)]
-struct RoundResults {
+struct CycleResults {
     accepted: Vec<Key>,
     has_results: bool,
     is_moving: bool,
@@ -188,19 +188,19 @@ struct Totals {
 }
 
 impl Totals {
-    fn apply(&mut self, agenda: &mut Agenda, replies: Vec<TOffered>) -> RoundResults {
-        let mut round = RoundResults::default();
+    fn apply(&mut self, agenda: &mut Agenda, replies: Vec<TOffered>) -> CycleResults {
+        let mut cycle = CycleResults::default();
         let mut failures = 0;
         for TOffered { accepted, failed, error, obstacle, moving } in replies {
-            round.accepted.extend(origins(accepted).filter_map(|origin| agenda.remove(origin)).map(|letter| letter.key));
+            cycle.accepted.extend(origins(accepted).filter_map(|origin| agenda.remove(origin)).map(|letter| letter.key));
             failures += origins(failed).filter_map(|origin| agenda.remove(origin)).count();
-            round.is_moving |= moving == Some(true);
+            cycle.is_moving |= moving == Some(true);
             self.error = self.error.take().or(error);
             self.obstacle = self.obstacle.take().or(obstacle);
         }
-        self.accepted += round.accepted.len();
+        self.accepted += cycle.accepted.len();
         self.failed += failures;
-        RoundResults { has_results: round.accepted.len() + failures > 0, ..round }
+        CycleResults { has_results: cycle.accepted.len() + failures > 0, ..cycle }
     }
 
     fn result(self, resume_at: Option<MessageId>) -> TRedriven {

@@ -1,7 +1,7 @@
 //! Relays messages from an outbox in an application's PostgreSQL database.
 //!
 //! ```text
-//! election --takes the lock--> relay --polls--> lanes --one step per queue--> read, claim, put, delete
+//! election --takes the lock--> relay --polls--> feeds --one step per queue--> read, claim, put, delete
 //!                             survey --sweeps-----^
 //! ```
 //!
@@ -19,7 +19,7 @@
 //! slow the relay.
 
 mod election;
-mod lanes;
+mod feeds;
 mod message;
 mod progress;
 mod relay;

@@ -10,7 +10,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::election::{Candidate, RETRY_DELAY};
-use super::lanes::Lanes;
+use super::feeds::Feeds;
 use super::progress::Progress;
 use super::step::{Host, Step, Term};
 use super::survey::survey;
@@ -104,16 +104,16 @@ impl Relay {
         if matches!(session.owner().await?, Owner::Unsupported) {
             self.host.report.warn_of_old_schema();
         }
-        let lanes = Mutex::new(Lanes::new(session.inherit_claims().await?));
+        let feeds = Mutex::new(Feeds::new(session.inherit_claims().await?));
         let term = Arc::new(Term::new(session, self.host.clone()));
         tokio::select! {
-            result = self.lead(&term, &lanes, steps) => result,
+            result = self.lead(&term, &feeds, steps) => result,
             result = watch_owner(candidate, &term.session) => Ok(result?),
-            Err(error) = survey(&self.source, &term.session, &self.host, &lanes) => Err(error.into()),
+            Err(error) = survey(&self.source, &term.session, &self.host, &feeds) => Err(error.into()),
         }
     }
 
-    async fn lead(&self, term: &Arc<Term>, lanes: &Mutex<Lanes>, steps: &mut Steps) -> Result<(), Failure> {
+    async fn lead(&self, term: &Arc<Term>, feeds: &Mutex<Feeds>, steps: &mut Steps) -> Result<(), Failure> {
         let Context { router, registry, .. } = &*self.host.broker;
         let mut watcher = Watcher::default();
         let [mut next_poll, mut last_batch, mut last_overflow_check] = [Instant::now(); 3];
@@ -121,20 +121,20 @@ impl Relay {
             if next_poll <= Instant::now() {
                 let began = Instant::now();
                 let mut queues = watcher.poll(&term.session).await?;
-                let mut lanes = lanes.lock();
-                if lanes.has_overflowed() && last_overflow_check.elapsed() >= OVERFLOW_INTERVAL {
+                let mut feeds = feeds.lock();
+                if feeds.has_overflowed() && last_overflow_check.elapsed() >= OVERFLOW_INTERVAL {
                     last_overflow_check = began;
                     queues.extend(registry.queues().iter().map(|queue| queue.name.to_string()));
                 }
                 for queue in queues {
                     let exists = registry.contains(&queue);
-                    lanes.wake(queue, exists);
+                    feeds.wake(queue, exists);
                 }
-                lanes.set_floor(watcher.floor());
+                feeds.set_floor(watcher.floor());
                 let pause = (last_batch.elapsed() / 20).max(began.elapsed());
                 next_poll = Instant::now() + pause.clamp(MIN_POLL_PAUSE, MAX_POLL_PAUSE);
             }
-            for (queue, mut progress) in lanes.lock().start_due() {
+            for (queue, mut progress) in feeds.lock().start_due() {
                 let term = Arc::clone(term);
                 let floor = watcher.floor();
                 steps.spawn(async move {
@@ -142,7 +142,7 @@ impl Relay {
                     (queue, progress, step)
                 });
             }
-            let next_due = lanes.lock().next_due().unwrap_or(next_poll);
+            let next_due = feeds.lock().next_due().unwrap_or(next_poll);
             tokio::select! {
                 biased;
                 Some(finished) = steps.join_next() => {
@@ -153,7 +153,7 @@ impl Relay {
                             last_batch = Instant::now();
                             next_poll = next_poll.min(last_batch + MIN_POLL_PAUSE);
                         }
-                        lanes.lock().finish(&queue, progress, step?);
+                        feeds.lock().finish(&queue, progress, step?);
                     }
                 }
                 () = sleep_until(next_poll.min(next_due)) => {}

@@ -10,7 +10,7 @@ use hqueue_protocol::text::sanitized;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::lanes::Lanes;
+use super::feeds::Feeds;
 use super::step::Host;
 use crate::api::RelayState;
 
@@ -20,7 +20,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 const NAMELESS: &str = "the queue name is empty";
 
-pub async fn survey(source: &Source, session: &Session, host: &Host, lanes: &Mutex<Lanes>) -> Result<Infallible, Error> {
+pub async fn survey(source: &Source, session: &Session, host: &Host, feeds: &Mutex<Feeds>) -> Result<Infallible, Error> {
     // A relay that fails at once keeps showing its error.
     sleep(COUNT_INTERVAL).await;
     let mut census = Census::open(source).await?;
@@ -41,15 +41,15 @@ pub async fn survey(source: &Source, session: &Session, host: &Host, lanes: &Mut
             let began = Instant::now();
             for (queue, first_id) in census.sweep().await? {
                 let exists = host.broker.registry.contains(&queue);
-                lanes.lock().find(queue, first_id, exists);
+                feeds.lock().find(queue, first_id, exists);
             }
             next_sweep = Instant::now() + SWEEP_INTERVAL.max(99 * began.elapsed());
         }
-        let ranges = lanes.lock().ranges();
+        let ranges = feeds.lock().ranges();
         let began = Instant::now();
         let backlogs = census.count(ranges).await?;
         let describe = |Backlog { queue, waiting, oldest_seconds, failed }| {
-            let refusal = lanes.lock().cause(&queue).filter(|_| waiting > 0);
+            let refusal = feeds.lock().cause(&queue).filter(|_| waiting > 0);
             TOutboxBacklog {
                 database: Some(host.report.database.clone()),
                 code: refusal.as_ref().map(|refusal| refusal.code.0),

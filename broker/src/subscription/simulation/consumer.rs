@@ -12,7 +12,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::{Incarnation, Lane, Misbehavior, Place, Trouble};
+use super::world::{Incarnation, LaneName, Misbehavior, Place, Trouble};
 use crate::subscription::outcome::{Doubt, Outcome};
 use crate::subscription::transport::{Connector, EndpointSpec, Outgoing, PingError, Transport, Transports, outcome_of};
 
@@ -89,7 +89,7 @@ impl SimulatedCaller {
         }
         let places: Vec<Place> =
             batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
-        let lanes: HashSet<Lane> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
+        let lanes: HashSet<LaneName> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
         for lane in lanes.iter().filter(|lane| !self.broker.busy_lanes.lock().unwrap().insert(**lane)) {
             world.lock().note(format!("{lane:?} is in two calls at once"));
         }

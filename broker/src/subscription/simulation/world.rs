@@ -62,7 +62,7 @@ impl StoreTrouble {
 /// A message by its place.
 pub(super) type Place = (i16, MessageId);
 /// A partition and a key.
-pub(super) type Lane = (i16, usize);
+pub(super) type LaneName = (i16, usize);
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -98,8 +98,8 @@ pub(super) struct State {
     /// Everything before it is finished.
     finished_to: HashMap<i16, MessageId>,
     /// For each message, its lane and its predecessor in that lane. A lane is what the ordering policy keeps in order.
-    pub(super) lanes: HashMap<Place, (Lane, Option<Place>)>,
-    pub(super) last_in_lane: HashMap<Lane, Place>,
+    pub(super) lanes: HashMap<Place, (LaneName, Option<Place>)>,
+    pub(super) last_in_lane: HashMap<LaneName, Place>,
     /// The server's thread pool. A connection occupies a thread until it is closed.
     pub(super) threads: Arc<Semaphore>,
     /// `None`: calls take a random time.
@@ -255,7 +255,7 @@ pub(super) struct Incarnation {
     pub(super) world: Arc<World>,
     pub(super) lives: Arc<AtomicBool>,
     session: watch::Receiver<SessionState>,
-    pub(super) busy_lanes: Arc<Mutex<HashSet<Lane>>>,
+    pub(super) busy_lanes: Arc<Mutex<HashSet<LaneName>>>,
     /// The names of its ephemeral nodes.
     suspects: watch::Sender<Observed<Option<Vec<String>>>>,
 }
