@@ -18,7 +18,7 @@ use crate::ids::{id_of, ordinal};
 use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
-use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Token, WriteRule};
+use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
 use crate::tasks::{Recipient, Wanted};
@@ -43,11 +43,8 @@ pub struct Delivery {
     retry: RetryState,
     /// Set with `--rate-per-key`.
     pacer: Option<Box<Pacer>>,
-    record: Option<Box<Record>>,
-    write_rule: WriteRule,
+    recorder: Recorder,
     redrives: Option<Box<Redrives>>,
-    /// Chooses the tokens of records.
-    random: fastrand::Rng,
     /// Endpoints that appear before this time are returning after a restart, and end no wait.
     returning_until: Option<Instant>,
     last_resume: i64,
@@ -91,10 +88,8 @@ impl Delivery {
             occurrences: Occurrences::default(),
             retry: RetryState::new(options.retry_min, options.retry_max, random.fork()),
             pacer: None,
-            record: None,
-            write_rule: WriteRule::default(),
+            recorder: Recorder::new(random),
             redrives: None,
-            random,
             returning_until: None,
             last_resume,
             allowance: MAX_ALLOWANCE,
@@ -107,7 +102,7 @@ impl Delivery {
         let mut losses = Losses::default();
         // The most frequent event finishes no message, so it leaves nothing to settle.
         let is_tick = matches!(event, Event::Tick { .. });
-        let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.pacer.as_deref() };
+        let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
         match event {
             Event::Tick { memory } => self.limit_memory(memory),
             Event::Review { wall_ms } => self.review(wall_ms),
@@ -131,7 +126,7 @@ impl Delivery {
             Event::Expiring(below) => poison::set_running_aside(&mut self.lanes, &mut self.calls, ordinal(below)),
             Event::Renumbered(number) => {
                 self.cursor.renumber(number);
-                if let Some(record) = &mut self.record {
+                if let Some(record) = self.recorder.record_mut() {
                     record.outdate_head();
                 }
             }
@@ -160,7 +155,7 @@ impl Delivery {
             Event::Scanned { query, rows, .. } => losses.damage = self.load(query, rows).err(),
             Event::Written { token, occasion, is_stored } => self.end_write(token, occasion, is_stored),
             Event::RecordLost => match self.usable_record() {
-                Some(record) if record.is_in_memory(&self.lanes) => record::forget(&mut self.record, &mut self.lanes),
+                Some(record) if record.is_in_memory(&self.lanes) => self.recorder.forget(&mut self.lanes),
                 Some(_) => self.phase = Phase::Abandoning,
                 None => {}
             },
@@ -168,7 +163,7 @@ impl Delivery {
             Event::CheckpointStored(id) => {
                 let passed = ordinal(id).min(self.floor.mark().after);
                 if self.usable_record().is_some_and(|record| record.end().after <= passed && record.absent().is_empty()) {
-                    record::forget(&mut self.record, &mut self.lanes);
+                    self.recorder.forget(&mut self.lanes);
                 }
             }
 
@@ -214,14 +209,14 @@ impl Delivery {
                 self.wake(Cause::Resume);
             }
             Event::ResumeKey(page) => {
-                for id in page.lanes(&self.lanes, self.record.as_deref(), self.cursor.mark().after).0 {
+                for id in page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after).0 {
                     self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
                 }
             }
             Event::ResumeMessage(id) => single::resume(&mut self.lanes, ordinal(id)),
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
             Event::SkipKey(page) => {
-                let (ids, _) = page.lanes(&self.lanes, self.record.as_deref(), self.cursor.mark().after);
+                let (ids, _) = page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after);
                 poison::skip_key(&mut self.lanes, &ids, self.cursor.mark());
             }
             Event::SkipRedriven(key) => {
@@ -253,12 +248,12 @@ impl Delivery {
             }
             Demand::LetterAdoption(_) if !self.phase.sends() => Some(Action::Refuse(Unadopted::NotYet)),
             Demand::LetterAdoption(slice) => {
-                let intake = Intake { lanes: &mut self.lanes, record: self.record.as_deref(), pacer: self.pacer.as_deref() };
+                let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
                 let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
                 Some(redrives.adopt(slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send))
             }
             Demand::ReadAhead { can_read } => match self.wanted_ahead(can_read) {
-                0 => regroup::range(&self.lanes, self.record.as_deref(), self.regroup_depth()?).map(Action::Regroup),
+                0 => regroup::range(&self.lanes, self.recorder.record(), self.regroup_depth()?).map(Action::Regroup),
                 messages => Some(Action::Read(messages)),
             },
             Demand::GivenUp => self.needs(Need::GivenUp).then(|| Action::Read(self.room().wanted_to_give_up())),
@@ -289,7 +284,7 @@ impl Delivery {
                 None => matches!(self.phase, Phase::Opening { .. }),
             },
             Need::Lookup => self.usable_record().is_some() && self.lanes.index().needing_lookups().len() > 0,
-            Need::Write => self.phase.uses_record() && record::has_changes(&self.lanes, self.record.as_deref(), self.extent()),
+            Need::Write => self.phase.uses_record() && record::has_changes(&self.lanes, self.recorder.record(), self.extent()),
             Need::Eviction => self.phase.uses_record() && self.room().needs_eviction(),
             Need::Letters => self.lanes.index().classes().has(Class::DEAD),
             Need::Removals => self.redrives.as_ref().is_some_and(|redrives| !redrives.results().unremoved().is_empty()),
@@ -316,27 +311,27 @@ impl Delivery {
 
     /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let absent = self.record.as_ref().and_then(|record| record.next_due(self.lanes.rules()));
+        let absent = self.recorder.record().and_then(|record| record.next_due(self.lanes.rules()));
         let redriven = self.redrives.as_ref().and_then(|redrives| redrives.deadline());
         let throttle = choose::throttled_until(&self.lanes, &self.retry);
-        let sorting = overflow::postponed_until(&self.lanes, self.record.as_deref());
+        let sorting = overflow::postponed_until(&self.lanes, self.recorder.record());
         [self.lanes.next_due(), absent, sorting, redriven, throttle].into_iter().flatten().min()
     }
 
     // Most callers read one field. Computing the others would cost about 2,000 instructions for each call to a subscriber.
     #[inline(always)]
     pub fn report(&self) -> Report {
-        let unfinished = record::unfinished(&self.lanes, self.record.as_deref());
+        let unfinished = record::unfinished(&self.lanes, self.recorder.record());
         let finished_unread = self.cursor.restored().map_or(0, Restored::count);
         let token = match self.phase {
             Phase::Opening { token, .. } | Phase::Stopped { token } => Some(token),
-            _ => self.record.as_ref().map(|record| record.token()),
+            _ => self.recorder.record().map(|record| record.token()),
         };
         Report {
             phase: self.phase,
             checkpoint: self.floor.checkpoint(),
             token,
-            stored_token: if self.record.as_deref().is_none_or(Record::is_stored) { token } else { None },
+            stored_token: if self.recorder.record().is_none_or(Record::is_stored) { token } else { None },
             read_position: self.cursor.end(),
             oldest: self.floor.oldest(),
             unfinished,
@@ -369,7 +364,7 @@ impl Delivery {
         self.lanes.check(ordinal(self.floor.checkpoint().id), self.cursor.mark().after)?;
         self.calls.check(&self.lanes, false)?;
         self.bodies.check()?;
-        if let Some(record) = &self.record {
+        if let Some(record) = self.recorder.record() {
             record.absent().check()?;
         }
         match &self.redrives {
@@ -377,7 +372,7 @@ impl Delivery {
             None if self.lanes.iter().any(|(_, lane)| lane.is_lent) => return Err("a lane is lent to no redrive"),
             None => {}
         }
-        if self.phase.reads() && record::has_former(&self.lanes, self.record.as_deref()) {
+        if self.phase.reads() && record::has_former(&self.lanes, self.recorder.record()) {
             return Err("new messages could overtake those of a former lane");
         }
         Ok(())
@@ -386,7 +381,7 @@ impl Delivery {
     /// Checks a complete count of the due lanes against the rows of the table.
     #[cfg(test)]
     pub(crate) fn check_due(&self, rows: &std::collections::BTreeMap<bytes::Bytes, bytes::Bytes>, now: Instant) {
-        if let Some(record) = &self.record {
+        if let Some(record) = self.recorder.record() {
             record.due().check(record.token(), rows, &self.lanes, now);
         }
     }
@@ -398,7 +393,7 @@ impl Delivery {
         Room {
             policy: &self.policy,
             lanes: &self.lanes,
-            record: self.record.as_deref(),
+            record: self.recorder.record(),
             cursor: &self.cursor,
             allowance: self.allowance,
             span: self.cursor.offset().saturating_sub(self.floor.mark().offset),
@@ -411,7 +406,7 @@ impl Delivery {
 
     #[inline]
     fn usable_record(&self) -> Option<&Record> {
-        if self.phase.uses_record() { self.record.as_deref() } else { None }
+        if self.phase.uses_record() { self.recorder.record() } else { None }
     }
 
     #[inline]
@@ -424,7 +419,7 @@ impl Delivery {
     /// The memory of everything but the lanes and the bodies.
     #[inline]
     fn other_memory(&self) -> usize {
-        self.record.as_ref().map_or(0, |record| record.bytes())
+        self.recorder.record().map_or(0, |record| record.bytes())
             + self.lanes.index().groups().map_or(0, |groups| groups.parking().bytes())
             + self.lanes.index().topics().bytes()
             + self.occurrences.bytes()
@@ -451,15 +446,15 @@ impl Delivery {
             _ => {}
         }
         if self.phase.sends() {
-            self.phase = if record::has_former(&self.lanes, self.record.as_deref()) { Phase::Regrouping } else { Phase::Running };
+            self.phase = if record::has_former(&self.lanes, self.recorder.record()) { Phase::Regrouping } else { Phase::Running };
         }
         if let Some(pending) = self.cursor.replay()
             && self.phase.reads()
         {
-            replay::finish(pending, &mut self.lanes, self.record.as_deref_mut(), &mut self.cursor);
+            replay::finish(pending, &mut self.lanes, self.recorder.record_mut(), &mut self.cursor);
         }
         if self.phase.uses_record() {
-            self.floor.advance(&mut self.lanes, self.record.as_deref(), &self.cursor);
+            self.floor.advance(&mut self.lanes, self.recorder.record(), &self.cursor);
             // Once nothing waits before its position, a replay is a seek.
             if let Some(pending) = self.cursor.replay().filter(|pending| pending.after <= self.floor.mark().after) {
                 self.restart(replay::position(pending));
@@ -584,7 +579,7 @@ impl Delivery {
             self.floor.forget_attempts();
         }
         fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
-        if let Some(record) = &mut self.record {
+        if let Some(record) = self.recorder.record_mut() {
             record.note(cause);
         }
         if let Some(redrives) = &mut self.redrives {
@@ -629,7 +624,7 @@ impl Delivery {
         self.lanes = self.lanes.emptied(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
         self.cursor.open(&head);
         self.floor.open(head.checkpoint_offset);
-        self.record = Some(Box::new(record));
+        self.recorder.open(record);
         self.returning_until = Some(rules.now + RETURN_TIME);
         if head.last_resume < self.last_resume {
             self.wake(Cause::Resume);
@@ -649,7 +644,7 @@ impl Delivery {
 
     fn load(&mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
         let now = self.lanes.rules().now;
-        match &mut self.record {
+        match self.recorder.record_mut() {
             Some(record) if record.token() == query.token && self.phase.uses_record() => {
                 let catch_up = |lane: &mut _, cause| fail::wake(lane, cause, &mut self.retry, self.poison, now);
                 Loader { record, lanes: &mut self.lanes, allowance: self.allowance, catch_up }.apply(query, rows)
@@ -666,20 +661,17 @@ impl Delivery {
             record::park(&mut self.lanes, self.allowance);
         }
         let extent = self.extent();
-        let mut write = None;
-        if let Some(target) = self.write_rule.due(occasion, &self.lanes, self.record.as_deref(), extent) {
-            let context = HeadContext {
-                subscriber,
-                wall_ms,
-                checkpoint_offset: extent.checkpoint.offset,
-                filter: self.cursor.filter().fingerprint,
-                filter_offset: self.cursor.filter().since,
-                last_resume: self.last_resume,
-                replay: self.cursor.replay(),
-            };
-            let record = self.record.get_or_insert_with(|| Box::new(Record::new(self.random.u64(..), extent.checkpoint)));
-            write = record::begin_write(record, &mut self.lanes, target, context, |end| self.cursor.position_at(end).number);
-        }
+        let context = HeadContext {
+            subscriber,
+            wall_ms,
+            checkpoint_offset: extent.checkpoint.offset,
+            filter: self.cursor.filter().fingerprint,
+            filter_offset: self.cursor.filter().since,
+            last_resume: self.last_resume,
+            replay: self.cursor.replay(),
+        };
+        let number_at = |end| self.cursor.position_at(end).number;
+        let write = self.recorder.begin_write(occasion, &mut self.lanes, extent, context, number_at);
         if write.is_none() && occasion == Occasion::Memory {
             self.evict(true);
         }
@@ -687,27 +679,21 @@ impl Delivery {
     }
 
     fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) {
-        let Some(record) = self.record.as_mut().filter(|record| record.token() == token) else { return };
-        if is_stored {
-            record::confirm(record, &mut self.lanes);
-        } else if !record.is_stored() {
-            // No checkpoint names it, so it would only keep finished lanes in memory. Any other write is repeated until it succeeds.
-            record::forget(&mut self.record, &mut self.lanes);
-        }
-        if occasion == Occasion::Memory {
+        let is_current = self.recorder.end_write(token, is_stored, &mut self.lanes);
+        if is_current && occasion == Occasion::Memory {
             self.evict(false);
         }
     }
 
     fn evict(&mut self, is_complete: bool) {
         let classes = self.room().evictable();
-        if let Some(record) = &mut self.record {
+        if let Some(record) = self.recorder.record_mut() {
             record::evict(record, &mut self.lanes, classes, self.allowance, is_complete);
         }
     }
 
     fn review(&mut self, wall_ms: i64) {
-        if let Some(record) = &mut self.record {
+        if let Some(record) = self.recorder.record_mut() {
             record::refresh(record, &self.lanes, self.cursor.mark(), wall_ms);
         }
         if self.lanes.release_if_empty() {
@@ -748,7 +734,7 @@ impl Delivery {
     }
 
     fn apply(&mut self, change: Change) {
-        let end = record::passed(&self.lanes, self.record.as_deref());
+        let end = record::passed(&self.lanes, self.recorder.record());
         self.lanes.rewind(end);
         self.cursor.rewind(end);
         self.occurrences = Occurrences::default();
@@ -756,7 +742,7 @@ impl Delivery {
         if change == Change::Regroup {
             self.lanes.begin_generation(self.policy.ordering, self.policy.parallelism.sorting());
         }
-        match &mut self.record {
+        match self.recorder.record_mut() {
             Some(record) if change == Change::Regroup => record.find_former(),
             Some(record) => record.outdate_head(),
             None => {}
@@ -767,7 +753,7 @@ impl Delivery {
     fn replay(&mut self, to: Checkpoint) {
         if to.id <= self.floor.checkpoint().id {
             self.restart(to);
-        } else if replay::begin(to, &mut self.lanes, self.record.as_deref_mut(), &mut self.cursor) {
+        } else if replay::begin(to, &mut self.lanes, self.recorder.record_mut(), &mut self.cursor) {
             self.phase = self.phase.with(Change::Regroup);
         }
     }
@@ -781,8 +767,7 @@ impl Delivery {
         self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);
         self.bodies = Bodies::default();
         self.calls.untrack_all();
-        self.record = None;
-        self.write_rule = WriteRule::default();
+        self.recorder.restart();
         self.retry = self.retry.fork();
     }
 }

@@ -161,19 +161,3 @@ pub fn refresh(record: &mut Record, lanes: &Lanes, read: Mark, wall_ms: i64) {
     let has_drifted = wall_ms.abs_diff(written_ms.saturating_add(elapsed_ms)) > MAX_DRIFT_MS;
     record.is_head_outdated |= has_drifted || target(lanes, Some(record), read) > record.end;
 }
-
-/// Continues without the record, whose rows are then garbage. Memory must have every unfinished message.
-pub fn forget(record: &mut Option<Box<Record>>, lanes: &mut Lanes) {
-    *record = None;
-    lanes.end_overflow();
-    lanes.adjust_where(
-        |_| true,
-        |lane| {
-            lane.stored = None;
-            lane.is_resolved = true;
-            lane.is_in_write = false;
-            lane.is_linked = false;
-            lane.backlog.forget_pieces();
-        },
-    );
-}
