@@ -2,6 +2,18 @@
 //!
 //! The dead letters of queue `q` are stored in `q.dlq`, which has one partition and the same TTL, is created on first use and is dropped
 //! with `q`. A dead letter's topic is the subscriber's name, and its headers describe the failure ([`letter_format`]).
+//!
+//! # A redrive
+//!
+//! A redrive sends letters to their subscriber again. Nothing is put into `q`, so no other subscriber sees them and no checkpoint moves.
+//!
+//! 1. The command runs on the broker that owns `q.dlq` (`redrive`). `selection` reads the letters, and `agenda` picks the next ones.
+//! 2. `offers` hands each letter to the `SubscriptionWorker` of its original partition, which may be on another broker. It repeats this
+//!    *offer* until there is a result. A letter that is no longer offered is withdrawn, so an interrupted command stops further letters.
+//! 3. That worker's `Delivery` sends the letter in turn with ordinary messages, and gives it one attempt.
+//! 4. If the subscriber accepts it, `store` removes the letter by appending a tombstone. If the command has ended by then, the worker asks
+//!    for the removal (`subscription/worker/removal.rs`). A crash before the removal leaves the letter, which the next redrive sends again.
+//! 5. If it fails, the letter stays. The command reports how many failed, and the first error.
 
 mod agenda;
 mod former;

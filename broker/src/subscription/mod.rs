@@ -11,6 +11,22 @@
 //! endpoint. The endpoint runs one `MessageSender` per busy connection, and lends it to a worker for one call at a time. The senders of a
 //! stream share one task.
 //!
+//! The module `worker` is about this *partition's worker*. Where jobs are concerned, as in `transport`, a [`Worker`] is a consumer.
+//!
+//! # A failed job
+//!
+//! 1. The consumer reports its handler's error, and `transport` returns that as the call's `Outcome`.
+//! 2. `endpoint/conclusion.rs` ends the call, and `health` turns the outcome into a `Reply`. It decides whether the failure is an
+//!    *attempt*, which counts toward the job's limit, or the fault of the endpoint.
+//! 3. `worker/source.rs` gives the reply to the partition's `Delivery`, which sends the job again after a backoff. Only the messages that
+//!    are ordered after it wait with it. `worker/keeper.rs` stores the attempts and the due time, so that they survive a restart.
+//! 4. After the last attempt, `worker/dead_letter.rs` copies the job to the dead-letter queue. The checkpoint can pass the job once that
+//!    copy is durable. With `--on-poison block`, the job waits for an operator instead.
+//!
+//! The header of [`hqueue_delivery`] has the details of steps 3 and 4, and that of `dead_letters` follows a redrive.
+//!
+//! # Modules
+//!
 //! Each module imports only those below it:
 //!
 //! | Module | Owns |

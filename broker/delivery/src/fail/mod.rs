@@ -1,4 +1,8 @@
 //! What a consumer's reply does to its messages: they finish, wait for another call, or are given up as poison.
+//!
+//! `replies` blames a failure on the call's first message, and `retry` chooses its backoff. The caller has already decided whether the
+//! failure counts as an attempt. A message is *poison* once it is rejected, or fails its last attempt alone in a call. `poison` then
+//! blocks its lane, or keeps it unfinished until its dead letter is stored. `wake` and `single` end a wait early.
 
 pub mod poison;
 mod replies;

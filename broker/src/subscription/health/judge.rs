@@ -1,4 +1,12 @@
 //! Turns the [`Outcome`] of a call into the [`Reply`] for its messages.
+//!
+//! An outage must not turn a whole backlog into dead letters. So a failure counts as an *attempt* of the call's first message only if:
+//!
+//! - there is *evidence*: the endpoint has accepted another message since this one's previous failure, or
+//! - it is the handler's own error, and few other messages have been charged without evidence (`streak.rs`), or
+//! - it is an error or a timeout of a task that sets its own number of attempts.
+//!
+//! A crash counts only if no other suspect was running in that consumer. A message whose failure does not count is still retried.
 
 use std::time::Duration;
 
