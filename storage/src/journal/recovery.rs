@@ -1,8 +1,7 @@
-//! Reading a journal from its beginning, and telling a torn tail from damage.
+//! Reads a journal from its beginning, and tells a torn tail from damage.
 //!
-//! An append begins only once the one before is synced. So a power cut can leave one block that is not whole, and only at the very end:
-//! that one was never acknowledged, and is cut. A block that is not whole while something comes behind it was whole once: that is
-//! damage, and what it held is not guessed.
+//! An append begins only after the previous one is synced. So a power cut can tear only the last block, which was never acknowledged
+//! and is discarded. An invalid block that is followed by another was once intact. That is damage, and recovery fails.
 
 use std::path::Path;
 
@@ -10,20 +9,20 @@ use super::JournalError;
 use super::format::{BLOCK_HEADER_LEN, BlockHeader, FILE_HEADER_LEN, decode_file_header, find_block, unknown_magic};
 use crate::disk::{DiskFile, read_exact_at};
 
-/// Takes the records one after the other; an error says why a record cannot be.
+/// Receives the records in order. An error says why a record is invalid.
 pub type Replay<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), String>;
 
 /// What is in a journal.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) epoch: u64,
-    /// Where the next block goes; behind it lies the torn tail.
+    /// Where the next block goes. Any bytes from here on are the torn tail.
     pub(super) end: u64,
     /// The number of the next block.
     pub(super) next_number: u64,
     /// The bytes of the last block.
     pub(super) last_block: Vec<u8>,
-    /// Why what lies behind `end`, if anything does, is no block.
+    /// Why the bytes after `end` are not a valid block, if there are any.
     pub(super) torn: Option<&'static str>,
 }
 
@@ -39,7 +38,7 @@ pub(super) fn recover(file: &dyn DiskFile, path: &Path, replay: Replay<'_>) -> R
             Ok((header, block)) => {
                 let records = header.records(block.get(BLOCK_HEADER_LEN..).unwrap_or_default());
                 let Some(records) = records else {
-                    // The header says where the block ends: is there more?
+                    // Only the last block can be torn.
                     if reader.at < len {
                         return Err(reader.damaged(found.end, "the checksum of a block is wrong"));
                     }
@@ -65,7 +64,7 @@ pub(super) fn recover(file: &dyn DiskFile, path: &Path, replay: Replay<'_>) -> R
                         reader.damaged(found.end, format!("unsupported block version {magic}, which needs a newer release"))
                     );
                 }
-                // Not at 0: a good header there, with the rest of its block missing, is the torn one itself.
+                // The search skips offset 0, where a valid header would be that of the torn block itself.
                 if let Some(at) = rest.get(1..).and_then(|behind| find_block(behind, epoch)) {
                     let reason = format!("{why}, but a good one follows at byte {}", found.end + at as u64 + 1);
                     return Err(reader.damaged(found.end, reason));
@@ -93,7 +92,7 @@ impl Reader<'_> {
         Ok(bytes)
     }
 
-    /// The next block, its header decoded, its body unchecked; the inner error says why there is none.
+    /// Reads the next block without checking its body. The inner error says why there is no block.
     fn block(&mut self, epoch: u64) -> Result<Result<(BlockHeader, Vec<u8>), &'static str>, JournalError> {
         let left = self.len - self.at;
         if left < BLOCK_HEADER_LEN as u64 {

@@ -1,7 +1,6 @@
-//! What a start finds in the folder of a queue.
+//! Recovers a queue's log from its directory at startup.
 //!
-//! The newest segment is read from its header to its end; of all others the headers suffice, as each says how the one before ended. So
-//! a start takes as long for a terabyte as for one segment.
+//! Only the newest segment is read in full. For the others the headers suffice, because each records how the previous segment ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +25,7 @@ use crate::log::layout::scan::{body_of, lone_block_at};
 use crate::log::layout::segment::{Segment, SegmentIndex};
 use crate::store::{Committed, MissingReason, QueueSpec};
 
-/// One segment as its header and its successor's tell.
+/// A segment's file, with its header if that is readable.
 #[derive(Debug)]
 struct Known {
     file: Arc<dyn DiskFile>,
@@ -200,7 +199,7 @@ impl<'a> Scan<'a> {
         self.log.marks.get_mut(index)
     }
 
-    /// Takes the ends of all segments from the headers behind them; reads what no header tells of: the newest segment, and those
+    /// Takes each segment's end from the next segment's header. Replays the segments whose end no header records: the newest, and those
     /// before it whose successor's header is damaged.
     fn read_segments(&mut self, known: &BTreeMap<u64, Known>, ending: Ending) -> io::Result<()> {
         let mut from = None;
@@ -320,8 +319,8 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// Moves a partition on behind a block. False if the block is none that was committed: a group that failed and was overwritten by a
-    /// shorter one has left it.
+    /// Advances a partition past a block. Returns false if the block was never committed: it is left from a failed group that a shorter
+    /// one has partly overwritten.
     fn advance(&mut self, header: &BlockHeader) -> bool {
         let Some(mark) = self.mark_mut(header.partition) else { return false };
         if header.number < mark.committed.next_number {
@@ -394,7 +393,7 @@ impl<'a> Scan<'a> {
         self.disk.sync_dir(self.dir)
     }
 
-    /// What the oldest segment's header counts as there before it is gone.
+    /// Marks the messages that precede the oldest segment as expired.
     fn trim_to_oldest(&mut self, known: &BTreeMap<u64, Known>) -> io::Result<()> {
         let Some(oldest) = known.range(self.log.floor_epoch..).next().map(|(_, oldest)| oldest) else { return Ok(()) };
         let mut source = Source::plain(Arc::clone(&oldest.file), oldest.file_len.min(MAX_LEN));

@@ -1,7 +1,8 @@
-//! Going through the blocks of a segment when a start does not know where they end.
+//! Reads a segment block by block at startup, to find where its blocks end.
 //!
-//! Where no block stands is either the end or damage: if there is a block behind, it is damage, which stays and is passed over. Blocks
-//! of groups that failed do not count: groups are numbered, rising with every try, so what was left by an earlier try shows.
+//! Bytes that are not a valid block are either the end or damage. If a valid block follows, they are damage: a *hole*, which is skipped
+//! and left in place. A *group* is the blocks of one commit. Each attempt to commit has a higher group number, so the leftovers of a
+//! failed attempt are recognised by their lower number and ignored.
 //!
 //! A stop, a backup or the next segment's header may have recorded an end. Whatever is wrong before that end is damage too.
 
@@ -12,27 +13,27 @@ use crate::log::format::block::{BlockHeader, Place};
 use crate::log::layout::ending::Ending;
 use crate::log::layout::scan::{block_at, body_of, next_block, torn_len};
 
-/// Behind what is no block, so many bytes are searched for one: more than the longest block takes.
+/// How far past invalid bytes to search for the next block. It exceeds the largest block, so one damaged block cannot hide the rest.
 const SEARCHED: u64 = 32 << 20;
 
-/// What was found.
+/// The end and the damage that [`replay`] found.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replay {
     /// Blocks end here.
     pub(crate) end: u64,
     /// Where the blocks would end if no end was recorded.
     pub(crate) found_end: u64,
-    /// Bytes behind that were to become blocks.
+    /// The length of the incomplete write after `end`.
     pub(crate) torn_bytes: u64,
-    /// There are whole blocks behind the end, which a start that knows of no power cut would keep.
+    /// Intact blocks after `end` were discarded because of a power cut. Any other start would have kept them.
     pub(crate) has_cut_blocks: bool,
-    /// Damage between blocks: where, and how many bytes.
+    /// The offset and length of each hole.
     pub(crate) holes: Vec<(u64, u64)>,
-    /// The whole blocks of the last group: where, and how many bytes.
+    /// The offset and length of each intact block of the last group.
     pub(crate) last_group: Vec<(u64, u64)>,
 }
 
-/// Shows every block from `start` on to `visit`. Bytes below `used_len` may be of an earlier use of the file. The blocks
+/// Calls `visit` for every block from `start` on. Bytes below `used_len` may be left from an earlier use of the file. The blocks
 /// are known to reach `known_end`, which may be 0.
 pub(crate) fn replay(
     source: &mut Source<'_>,
@@ -77,7 +78,7 @@ pub(crate) fn replay(
     Ok(Replay { end, found_end, torn_bytes, has_cut_blocks, holes: state.holes, last_group })
 }
 
-/// How far the blocks have been gone through.
+/// The progress of a replay.
 struct State {
     at: u64,
     known_end: u64,
@@ -85,7 +86,7 @@ struct State {
     holes: Vec<(u64, u64)>,
 }
 
-/// The blocks of the group that was met last; they are shown when the next one is met.
+/// The latest group. Its blocks are visited only once the next group or the end is found, because they may yet be discarded.
 #[derive(Default)]
 struct LastGroup {
     number: u64,
@@ -94,7 +95,7 @@ struct LastGroup {
     first_hole: Option<u64>,
 }
 
-/// The next whole block behind damage.
+/// The first intact block after a hole.
 struct Behind {
     offset: u64,
     group: u64,
@@ -106,7 +107,7 @@ impl State {
         self.whole(source, self.at, header, ending)
     }
 
-    /// After a power cut any block of the last groups may be torn, so that bodies are looked at too.
+    /// Returns the header if its block is intact. The body is checked only after a power cut, which can tear any recent block.
     fn whole(
         &self,
         source: &mut Source<'_>,
@@ -119,7 +120,7 @@ impl State {
         Ok(is_whole.then_some(header))
     }
 
-    /// Collects the blocks on the way that have lost their messages. Their headers still say which numbers and ids are taken.
+    /// Finds the next intact block. Blocks with a damaged body go to `damaged`, since their headers still say which ids are taken.
     fn block_behind(
         &self,
         source: &mut Source<'_>,
@@ -160,7 +161,7 @@ impl State {
         self.last.first_hole = inside;
     }
 
-    /// Notes the damage before the next block, and goes on there.
+    /// Records a hole, and continues at the block after it.
     fn pass_hole(&mut self, damaged: Vec<(u64, BlockHeader)>, behind: Behind, visit: &mut impl FnMut(u64, &BlockHeader)) {
         for (offset, header) in damaged {
             let hole = if header.group == self.last.number { self.at } else { offset };
@@ -175,10 +176,10 @@ impl State {
         self.at = behind.offset;
     }
 
-    /// Where the blocks end, once it is known that nothing comes behind `at`.
+    /// Where the blocks end, given that none follows `at`.
     ///
-    /// Of the last group nobody knows whether it was synced. A part of it that is no whole block, with nothing behind, was not: it is
-    /// cut. With a block behind it was not either if the power was cut, as a disk writes in any order; otherwise it is damage.
+    /// The last group may not have been synced, so torn blocks at its end are discarded. After a power cut, so is everything from its
+    /// first hole on, because a disk writes in any order. Without a power cut, a hole before an intact block is damage.
     fn end_of_last_group(&self, source: &mut Source<'_>, ending: Ending) -> io::Result<u64> {
         if ending == Ending::PowerCut {
             return Ok(self.last.first_hole.unwrap_or(self.at));
@@ -192,12 +193,12 @@ impl State {
     }
 }
 
-/// Bytes behind the end that were to become blocks, as far as that can be told.
+/// Estimates the length of the incomplete write after `end`.
 fn torn_bytes(source: &mut Source<'_>, place: &Place, end: u64, used_len: u64) -> io::Result<u64> {
     if end < used_len {
         return torn_len(source, place, end);
     }
-    // The zeros that a commit puts behind its blocks are no loss.
+    // A commit pads its blocks with zeros, which are not lost data.
     let mut torn = 0;
     let mut at = end;
     while at < source.end() {
