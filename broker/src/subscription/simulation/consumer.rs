@@ -12,7 +12,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::{Incarnation, Lane, Misbehavior, Place, Trouble};
+use super::world::{Incarnation, LaneName, Misbehavior, Place, Trouble};
 use crate::subscription::outcome::{Doubt, Outcome};
 use crate::subscription::transport::{Connector, EndpointSpec, Outgoing, PingError, Transport, Transports, outcome_of};
 
@@ -42,7 +42,8 @@ impl Transport for SimulatedCaller {
             if state.has_proxy && !matches!(outcome, Outcome::Consumed(_)) {
                 // Through a proxy, an innocent message looks like poison if it fails again after others were accepted.
                 let first = slices[0].messages().next().unwrap().unwrap();
-                let (place, accepted) = ((first.partition, first.id), state.accepted.values().sum::<u32>());
+                let place = (first.partition, first.id);
+                let accepted = state.accepted.values().sum::<u32>();
                 if *state.first_failures.entry(place).or_insert(accepted) < accepted && call.messages == 1 {
                     state.blamed.insert(place);
                 }
@@ -88,7 +89,7 @@ impl SimulatedCaller {
         }
         let places: Vec<Place> =
             batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
-        let lanes: HashSet<Lane> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
+        let lanes: HashSet<LaneName> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
         for lane in lanes.iter().filter(|lane| !self.broker.busy_lanes.lock().unwrap().insert(**lane)) {
             world.lock().note(format!("{lane:?} is in two calls at once"));
         }

@@ -62,7 +62,7 @@ impl StoreTrouble {
 /// A message by its place.
 pub(super) type Place = (i16, MessageId);
 /// A partition and a key.
-pub(super) type Lane = (i16, usize);
+pub(super) type LaneName = (i16, usize);
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -98,8 +98,8 @@ pub(super) struct State {
     /// Everything before it is finished.
     finished_to: HashMap<i16, MessageId>,
     /// For each message, its lane and its predecessor in that lane. A lane is what the ordering policy keeps in order.
-    pub(super) lanes: HashMap<Place, (Lane, Option<Place>)>,
-    pub(super) last_in_lane: HashMap<Lane, Place>,
+    pub(super) lanes: HashMap<Place, (LaneName, Option<Place>)>,
+    pub(super) last_in_lane: HashMap<LaneName, Place>,
     /// The server's thread pool. A connection occupies a thread until it is closed.
     pub(super) threads: Arc<Semaphore>,
     /// `None`: calls take a random time.
@@ -255,7 +255,7 @@ pub(super) struct Incarnation {
     pub(super) world: Arc<World>,
     pub(super) lives: Arc<AtomicBool>,
     session: watch::Receiver<SessionState>,
-    pub(super) busy_lanes: Arc<Mutex<HashSet<Lane>>>,
+    pub(super) busy_lanes: Arc<Mutex<HashSet<LaneName>>>,
     /// The names of its ephemeral nodes.
     suspects: watch::Sender<Observed<Option<Vec<String>>>>,
 }
@@ -440,7 +440,8 @@ impl Coordinator for Incarnation {
 /// A checkpoint that is about to be written: it passes nothing that is not finished, and never falls by itself.
 fn check_checkpoint(state: &mut State, path: &str, payload: &[u8], before: &[u8]) {
     let partition: i16 = path.split('/').nth_back(1).unwrap().parse().unwrap();
-    let (new, old) = (Checkpoint::from_payload(payload, 0).unwrap(), Checkpoint::from_payload(before, 0).unwrap());
+    let new = Checkpoint::from_payload(payload, 0).unwrap();
+    let old = Checkpoint::from_payload(before, 0).unwrap();
     if let Some(first) = state.first_unfinished(partition)
         && first <= new.id
     {
