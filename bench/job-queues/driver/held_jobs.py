@@ -1,4 +1,4 @@
-"""The case `held` of `backlogs`: what the waiting jobs of a paused or unknown task cost. docs/benchmarks.md describes the method."""
+"""The case `held` of `backlogs`: what the waiting jobs of a paused or unknown task cost. bench/README.md describes the method."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""One measurement of `sustained`. docs/benchmarks.md describes the method."""
+"""One measurement of `sustained`. bench/README.md describes the method."""
 
 import json
 import os

@@ -60,7 +60,7 @@ fn environment(reports: &[Report]) -> Outcome<String> {
     let [machine] = machines.as_slice() else {
         return Err(Failure::Usage(format!("the page needs results of one version on one machine, and these have {machines:?}")));
     };
-    let mut text = format!("\n## Environment\n\nAll figures are from {machine}.\n");
+    let mut text = format!("\n## Environment\n\nThe figures from here to the plots are from {machine}.\n");
     let peers = reports.iter().flat_map(|report| &report.peers);
     let peers = distinct(peers.map(|peer| format!("| {} | {} | {} |", wording::side(&peer.name), peer.version, peer.client)));
     if !peers.is_empty() {

@@ -1,9 +1,9 @@
-//! The tables of one section of the results page.
+//! The table of one section of the results page.
 
 use super::figures::HIGHEST_RATE;
 use super::sections::Section;
 use super::summary::sides;
-use super::{Ratio, ScenarioReport, wording};
+use super::{ScenarioReport, wording};
 
 #[derive(Debug)]
 struct Row<'a> {
@@ -18,17 +18,8 @@ pub(super) fn section(section: &Section, scenarios: &[&ScenarioReport]) -> Strin
     let Some(first) = rows.first() else { return String::new() };
     let mut sides = sides(&rows.iter().map(|row| row.scenario).collect::<Vec<_>>());
     sides.sort_by_key(|side| (*side == "floor", !side.starts_with("hqueue")));
-    let columns: Vec<String> = sides.iter().map(|side| wording::side(side).to_owned()).collect();
     let mut text = format!("\n## {}\n\n{}\n{}\n", section.title, section.introduction, first.method());
-    text.push_str(&table(&columns, &rows, |row| sides.iter().map(|side| row.median(side)).collect()));
-
-    let mut pairs: Vec<String> = rows.iter().flat_map(Row::ratios).map(|(pair, _)| pair).collect();
-    pairs.sort();
-    pairs.dedup();
-    text.push_str(&table(&pairs, &rows, |row| {
-        let ratios = row.ratios();
-        pairs.iter().map(|pair| ratios.iter().find(|(own, _)| own == pair).map(|(_, cell)| cell.clone())).collect()
-    }));
+    text.push_str(&table(&sides, &rows));
     text
 }
 
@@ -46,10 +37,11 @@ fn rows<'a>(section: &Section, scenarios: &[&'a ScenarioReport]) -> Vec<Row<'a>>
 }
 
 /// Leaves out empty rows, and is empty itself if all are.
-fn table(columns: &[String], rows: &[Row<'_>], cells: impl Fn(&Row<'_>) -> Vec<Option<String>>) -> String {
+fn table(sides: &[&str], rows: &[Row<'_>]) -> String {
+    let columns: Vec<&str> = sides.iter().copied().map(wording::side).collect();
     let mut lines = Vec::new();
     for row in rows {
-        let cells = cells(row);
+        let cells: Vec<Option<String>> = sides.iter().map(|side| row.median(side)).collect();
         if cells.iter().any(Option::is_some) {
             let cells: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
             lines.push(format!("| {} | {} |\n", row.label, cells.join(" | ")));
@@ -83,44 +75,22 @@ impl Row<'_> {
             _ => wording::rounded(median),
         })
     }
-
-    /// The column and the cell of each ratio between two sides that both kept up.
-    fn ratios(&self) -> Vec<(String, String)> {
-        let describe = |ratio: &Ratio| {
-            let (side, over) = (ratio.side.as_str(), ratio.over.as_deref()?);
-            if ratio.figure != self.figure
-                || side == over
-                || self.scenario.is_overloaded(side)
-                || self.scenario.is_overloaded(over)
-            {
-                return None;
-            }
-            Some((format!("{} / {}", wording::side(side), wording::side(over)), wording::ratio(ratio.values.clone())?))
-        };
-        self.scenario.ratios.iter().filter_map(describe).collect()
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::sections::SECTIONS;
-    use super::super::{Bound, Figures, Goal, OVERLOADED, Round};
+    use super::super::{Figures, OVERLOADED, Round};
     use super::*;
 
     #[test]
-    fn an_overloaded_side_has_neither_a_latency_nor_a_ratio() {
+    fn an_overloaded_side_has_no_latency() {
         let (mut round, figure) = (Round::default(), "age p50 us");
         round.add("hqueue-sdk", Figures::default().with(figure, 478.0));
         round.add("redis", Figures::default().with(figure, 956.0));
         round.add("kafka", Figures::default().with(figure, 9e5).with(OVERLOADED, 1.0));
-        let goals =
-            ["redis", "kafka"].map(|peer| Goal { side: "hqueue-sdk", figure, over: Some((peer, figure)), bound: Bound::None });
-        let scenario = ScenarioReport::new("e2e-fixed, 5000/s, sync", serde_json::json!({}), vec![round; 3], Vec::new(), &goals);
+        let scenario = ScenarioReport::new("e2e-fixed, 5000/s, sync", serde_json::json!({}), vec![round; 3], Vec::new(), &[]);
         let text: String = SECTIONS.iter().map(|each| section(each, &[&scenario])).collect();
-        assert!(text.contains("| 5,000 per second, median | 0.48 ms | 0.96 ms | overloaded |\n"), "{text}");
-        assert!(
-            text.ends_with("| | HQueue / Redis |\n|---|---|\n| 5,000 per second, median | 0.50 (0.50 to 0.50) |\n"),
-            "{text}"
-        );
+        assert!(text.ends_with("| 5,000 per second, median | 0.48 ms | 0.96 ms | overloaded |\n"), "{text}");
     }
 }

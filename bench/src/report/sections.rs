@@ -55,18 +55,6 @@ pub(super) const SECTIONS: &[Section] = &[
         figures: &[(HIGHEST_RATE, "")],
     },
     Section {
-        title: "Latency with many partitions and queues",
-        introduction: "The time from put to listener when one producer puts single 1 KiB messages at a fixed rate, by default 20,000 per \
-            second (`spread`). Lower is better.",
-        workloads: &[
-            ("spread, 1 partition", "1 partition"),
-            ("spread, 32 partitions", "32 partitions"),
-            ("spread, 256 partitions", "256 partitions"),
-            ("spread, 128 queues", "128 queues"),
-        ],
-        figures: &[("age p50 us", ", median"), ("age p99 us", ", p99")],
-    },
-    Section {
         title: "Slow handlers",
         introduction: "32 handlers that sleep for each message drain a backlog (`handlers`). The table shows their rate as a percentage of \
             the highest possible one.",
