@@ -22,7 +22,7 @@ use crate::values;
 /// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
 /// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
 /// --address, --match, --secret-file and --header-file each replace the whole list. --topic and --topic-prefix together replace all
-/// topics and prefixes. A new filter applies from the checkpoint on. If it skips unfinished messages, the command says how many, and
+/// topics and prefixes. A new filter applies to the unfinished messages. If it skips some of them, the command says how many, and
 /// how to get them back.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
