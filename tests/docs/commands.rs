@@ -10,7 +10,7 @@ use crate::session::Session;
 #[test]
 fn every_command_of_the_documents_does_as_they_say() {
     let documents: Vec<Document> = Document::all().into_iter().filter(Document::is_run_here).collect();
-    let run = |document: &Document| catch_unwind(AssertUnwindSafe(|| follow(document, &mut Session::start()))).is_err();
+    let run = |document: &Document| catch_unwind(AssertUnwindSafe(|| follow_alone(document))).is_err();
     let failed: Vec<&str> = std::thread::scope(|scope| {
         // Two at a time: each has a broker, and starts many programs.
         let halves = documents.chunks(documents.len().div_ceil(2).max(1));
@@ -24,25 +24,41 @@ fn every_command_of_the_documents_does_as_they_say() {
     assert!(failed.is_empty(), "not as they say: {failed:?}");
 }
 
-/// A new user goes from the README to the tour, in one directory and with the same data.
+/// A new user goes from the README through the contents, in one directory and with one broker, as `docs/README.md` describes.
 #[test]
-fn the_readme_and_the_tour_work_in_order() {
+fn every_command_works_in_the_order_of_the_contents() {
     let mut session = Session::start();
-    for name in ["README.md", "docs/tour.md"] {
-        follow(&Document::read(name), &mut session);
+    follow(&Document::read("README.md"), &mut session);
+    for document in Document::in_reading_order().into_iter().filter(Document::is_run_here) {
+        follow(&document, &mut session);
     }
+    session.all_end();
 }
 
+/// A reader can also start at any page.
+fn follow_alone(document: &Document) {
+    let mut session = Session::start();
+    follow(document, &mut session);
+    session.all_end();
+}
+
+/// Stops the programs that the page starts. A broker that it only asks for keeps running for the next page.
 fn follow(document: &Document, session: &mut Session) {
     let steps = steps(document);
     if steps.is_empty() {
         return;
     }
     let began = Instant::now();
-    if !steps.iter().any(starts_a_broker) {
+    if steps.iter().any(starts_a_broker) {
+        session.all_end();
+    } else {
         assert!(document.text.contains("`hqueue standalone`"), "{}: tell the reader to run `hqueue standalone`", document.name);
-        session.start_broker();
+        if session.running() == 0 {
+            session.go_on("hqueue standalone");
+            session.wait_until_it_prints("serving on");
+        }
     }
+    let shared = session.running();
     if document.text.contains("pip install ./sdk/python") {
         session.add_python();
     }
@@ -69,7 +85,7 @@ fn follow(document: &Document, session: &mut Session) {
             What::AllEnd => session.all_end(),
         }
     }
-    session.all_end();
+    session.end_all_but(shared);
     println!("{}: {} steps in {:?}", document.name, steps.len(), began.elapsed());
 }
 

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Documents whose commands are not run from here, and who runs them.
 const ELSEWHERE: &[(&str, &str)] = &[
-    ("README.md", "it is run together with the tour"),
-    ("docs/tour.md", "it is run after the README"),
+    ("README.md", "it is run before the pages of the contents"),
     ("docs/commands.md", "it is made from the table of commands; its examples are those of --help, see help.rs"),
     ("docs/go.md", "it needs Go: sdk/go/manual_test.go"),
     ("docs/hbase.md", "it needs HBase: tests/hbase"),
@@ -36,6 +35,14 @@ impl Document {
         }
         names.sort();
         names.iter().map(|name| Self::read(name)).collect()
+    }
+
+    /// The pages that the list in `docs/README.md` links to.
+    pub(crate) fn in_reading_order() -> Vec<Self> {
+        let contents = Self::read("docs/README.md").text;
+        let entries = contents.lines().filter(|line| line.starts_with("- "));
+        let targets = entries.flat_map(|line| line.split("](").skip(1)).filter_map(|rest| rest.split(')').next());
+        targets.filter(|target| !target.starts_with("../")).map(|file| Self::read(&format!("docs/{file}"))).collect()
     }
 
     pub(crate) fn is_run_here(&self) -> bool {

@@ -34,13 +34,11 @@ fn headings(path: &std::path::Path) -> Vec<String> {
     text.lines().filter(|line| line.starts_with('#')).map(name).collect()
 }
 
-/// The table of contents has every document.
 #[test]
-fn no_document_is_missing_in_the_table_of_contents() {
-    let contents = Document::read("README.md").text;
-    for document in Document::all() {
-        if let Some(file) = document.name.strip_prefix("docs/").filter(|file| *file != "README.md") {
-            assert!(contents.contains(&format!("](docs/{file})")), "README.md does not name {file}");
-        }
+fn the_contents_list_every_page_once() {
+    let listed = Document::in_reading_order();
+    for document in Document::all().iter().filter(|document| !document.name.ends_with("README.md")) {
+        let entries = listed.iter().filter(|page| page.name == document.name).count();
+        assert_eq!(entries, 1, "the entries for {} in docs/README.md", document.name);
     }
 }

@@ -29,7 +29,7 @@ fn every_metric_is_in_the_document() {
             continue;
         }
         assert!(several.insert(name.clone(), said.clone()).is_none(), "{name} stands there twice");
-        if !meaning.starts_with("With ZooKeeper:") {
+        if !meaning.starts_with("In a cluster:") {
             alone.insert(name.clone(), said);
         }
     }

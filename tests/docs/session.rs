@@ -160,9 +160,19 @@ impl Session {
         });
     }
 
-    /// Stops the running programs, the last first. An example's web server need not handle the signal, but HQueue must.
+    /// The number of programs that were left running.
+    pub(crate) fn running(&self) -> usize {
+        self.goes_on.len()
+    }
+
     pub(crate) fn all_end(&mut self) {
-        while let Some((text, mut child)) = self.goes_on.pop() {
+        self.end_all_but(0);
+    }
+
+    /// Stops all but the first `kept` programs, the last first. An example's web server need not handle the signal, but HQueue must.
+    pub(crate) fn end_all_but(&mut self, kept: usize) {
+        while self.running() > kept {
+            let (text, mut child) = self.goes_on.pop().expect("a program is running");
             signal(&child, Signal::TERM);
             let code = ended(&mut child, &text, LIMIT);
             let stopped = code == Some(0) || (code == Some(ENDED_BY_SIGTERM) && !text.contains("hqueue "));
