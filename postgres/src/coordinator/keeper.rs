@@ -12,7 +12,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::calls::{Call, Calls, GROUP};
+use super::calls::{Call, Calls};
+use super::tree::GROUP;
 use super::expiry::Expiry;
 use super::session::Session;
 use super::watches::Watches;
