@@ -132,3 +132,22 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HQueueEndpointsFailing"}', value: 1}
+  # One paused topic is forgotten, one is unpaused after 10 minutes, and one is a customer's.
+  - interval: 1m
+    input_series:
+      - series: hqueue_problem{instance="b",queue="q",subscriber="tasks",kind="task_paused",severity="notice",topic="mail"}
+        values: 1x20
+      - series: hqueue_problem{instance="b",queue="q",subscriber="tasks",kind="task_paused",severity="notice",topic="resize"}
+        values: 1x10 stale
+      - series: hqueue_problem{instance="b",queue="q",subscriber="a",kind="task_paused",severity="notice",topic="mail"}
+        values: 1x20
+      - series: hqueue_subscriber_notifies{instance="b",queue="q",subscriber="a"}
+        values: 1x20
+    alert_rule_test:
+      - {alertname: HQueueMessagesHeldBack, eval_time: 14m, exp_alerts: []}
+      - alertname: HQueueMessagesHeldBack
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {instance: b, queue: q, subscriber: tasks, topic: mail, cause: task_paused, severity: warning}
+            exp_annotations:
+              summary: Broker b holds back messages (task_paused) of queue q for subscriber tasks, topic mail

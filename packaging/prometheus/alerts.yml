@@ -63,12 +63,14 @@ groups:
         expr: >-
           hqueue_held_back{cause!~"offline|puts_rejected|delayed|failing|blocked|broken|keys_waiting"} == 1
           unless on (queue, subscriber) hqueue_subscriber_notifies
+          or label_replace(max without (kind, severity) (hqueue_problem{kind="task_paused"} == 1), "cause", "task_paused", "", "")
+          unless on (queue, subscriber) hqueue_subscriber_notifies
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: >-
             Broker {{ $labels.instance }} holds back messages ({{ $labels.cause }}){{ with $labels.queue }} of queue {{ . }}{{ end }}
-            {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}
+            {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}{{ with $labels.topic }}, topic {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
         expr: hqueue_ready_age_seconds > 900 unless on (queue, subscriber) hqueue_subscriber_notifies
         for: 5m
