@@ -127,11 +127,27 @@ pub struct SubscriberTotals {
 
 impl SubscriberTotals {
     pub fn of<'a>(subscribers: impl Iterator<Item = &'a TSubscriptionStatus>) -> Self {
-        subscribers.fold(Self::default(), |totals, status| Self {
-            subscribers: totals.subscribers + 1,
-            lag_messages: totals.lag_messages.saturating_add(status.lag_messages.unwrap_or_default()),
-            lag_seconds: totals.lag_seconds.max(status.lag_seconds.map_or(0.0, f64::from)),
-        })
+        let mut totals = Self::default();
+        for status in subscribers {
+            totals.include(&Self::of_one(status.lag_messages.unwrap_or_default(), status.lag_seconds.map_or(0.0, f64::from)));
+        }
+        totals
+    }
+
+    #[must_use]
+    pub const fn of_one(lag_messages: i64, lag_seconds: f64) -> Self {
+        Self { subscribers: 1, lag_messages, lag_seconds }
+    }
+
+    pub fn include(&mut self, other: &Self) {
+        self.subscribers += other.subscribers;
+        self.lag_messages = self.lag_messages.saturating_add(other.lag_messages);
+        self.lag_seconds = self.lag_seconds.max(other.lag_seconds);
+    }
+
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.subscribers == 0
     }
 }
 

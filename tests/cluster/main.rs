@@ -17,6 +17,7 @@ mod http;
 mod idle;
 mod layout;
 mod lost_replies;
+mod many_subscribers;
 mod member_topics;
 mod missing_data;
 mod mixed_versions;

@@ -1,9 +1,13 @@
 //! A cluster rejects a feature until every broker supports it.
 
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
-use hqueue_protocol::generated::{THQueueServiceSyncClient, TRegistration};
+use hqueue_protocol::generated::{
+    TClusterStatus, THQueueServiceSyncClient, TQueueStatus, TQueueSummary, TRegistration, TSubscriptionStatus,
+};
+use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::wire::Protocol;
 use hqueue_tests::gateway::registration;
 use hqueue_tests::{Broker, Cluster, Done, PATIENCE, refusal, wait};
 use serde_json::json;
@@ -34,24 +38,40 @@ fn run(broker: &Broker, line: &str) -> Done {
 
 /// A server that knows no method, which is how the first release answers the probe. Returns its address.
 fn first_release() -> String {
+    older_broker(|_| None)
+}
+
+/// An exception with its message and its kind.
+const UNKNOWN_METHOD: &[u8] = b"\x0b\0\x01\0\0\0\x14there is no method m\x08\0\x02\0\0\0\x01\0";
+
+/// Gives the encoded result of a method, if it is known.
+type Results = fn(&[u8]) -> Option<Vec<u8>>;
+
+fn older_broker(results: Results) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut length = [0; 4];
-            if stream.read_exact(&mut length).is_err() {
-                continue;
-            }
-            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-            stream.read_exact(&mut frame).unwrap();
-            // The call's header with the type EXCEPTION, and the kind UNKNOWN_METHOD.
-            frame[3] = 3;
-            frame.truncate(12 + usize::from(frame[7]));
-            frame.extend([8, 0, 2, 0, 0, 0, 1, 0]);
-            stream.write_all(&[&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat()).unwrap();
+        for stream in listener.incoming().flatten() {
+            std::thread::spawn(move || answer(stream, results));
         }
     });
     address
+}
+
+fn answer(mut stream: TcpStream, results: Results) -> std::io::Result<()> {
+    loop {
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut frame)?;
+        let name_end = 8 + usize::from(frame[7]);
+        let result = results(&frame[8..name_end]);
+        // The call's header with the type REPLY, or with EXCEPTION.
+        frame[3] = if result.is_some() { 2 } else { 3 };
+        frame.truncate(name_end + 4);
+        frame.extend(result.unwrap_or_else(|| UNKNOWN_METHOD.to_vec()));
+        stream.write_all(&[&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat())?;
+    }
 }
 
 /// One real broker, with queue `q` and its subscriber `s`.
@@ -165,4 +185,38 @@ fn a_current_broker_that_is_down_blocks_nothing() {
     cluster.brokers[0].restart();
     run(&cluster.brokers[0], LONG_BACKOFF).text();
     assert_eq!(cluster.hand.json("/queues/q/subscribers/s")["options"]["retry-max"], 86_400_000);
+}
+
+/// Ten subscribers are paused, and the summary leaves out the eleventh, which is blocked.
+fn cut_status(method: &[u8]) -> Option<Vec<u8>> {
+    let subscriber = |n: usize| TSubscriptionStatus {
+        name: Some(format!("s{n}").into()),
+        state: Some(if n < 10 { "paused" } else { "blocked" }.to_owned()),
+        lag_messages: Some(1),
+        problems: None,
+        ..Default::default()
+    };
+    let name = Some(b"q".to_vec());
+    match method {
+        b"owner:clusterStatus" => {
+            let queue = TQueueSummary { name, unhealthy: Some((0..10).map(subscriber).collect()), ..Default::default() };
+            let status = TClusterStatus { queues: Some(vec![queue]), problems: None, ..Default::default() };
+            Some(rpc::ClusterStatus::encode_result(Protocol::Binary, &Ok(status)))
+        }
+        b"owner:queueStatus" => {
+            let subscriptions = Some((0..11).map(subscriber).collect());
+            let status = TQueueStatus { name, subscriptions, problems: None, ..Default::default() };
+            Some(rpc::QueueStatus::encode_result(Protocol::Binary, &Ok(status)))
+        }
+        _ => None,
+    }
+}
+
+#[test]
+fn paused_subscribers_on_an_older_broker_do_not_hide_a_blocked_one() {
+    let cluster = cluster();
+    join(&cluster, &older_broker(cut_status));
+    let status = hqueue_tests::http::Http::new(&cluster.brokers[0]).get("status");
+    let worst = &status["problems"][0];
+    assert!(worst["kind"] == "blocked" && worst["subscriber"] == "s10", "{status}");
 }

@@ -1,7 +1,7 @@
 //! An open queue.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueState};
@@ -53,6 +53,8 @@ pub struct Queue {
     /// Stops puts and pushes. Shared with the subscriptions.
     pub disabled: Arc<AtomicBool>,
     pub puts: PutCounters,
+    /// How often a report or a survey has computed the status of a subscriber.
+    pub statuses_computed: AtomicU64,
     /// Set for a dead-letter queue.
     pub letters: Option<Arc<LetterIndex>>,
     /// What a size limit with `keep_unread` must not drop.
@@ -122,6 +124,7 @@ impl Queue {
             former_owners: RwLock::default(),
             subscriptions: RwLock::default(),
             puts: PutCounters::default(),
+            statuses_computed: AtomicU64::default(),
             name,
             store,
             waiters,
@@ -212,7 +215,12 @@ impl Queue {
 
     /// The store, `waiters` and `ownership` must already have the record's partitions.
     pub fn set_record(&self, record: QueueRecord, version: i32) {
-        self.disabled.store(record.state != QueueState::Enabled, Ordering::Release);
+        let is_disabled = record.state != QueueState::Enabled;
+        if self.disabled.swap(is_disabled, Ordering::AcqRel) != is_disabled {
+            for subscription in self.subscriptions() {
+                subscription.digest().clear();
+            }
+        }
         let mut current = self.record.lock();
         self.partitions.fetch_max(record.partitions, Ordering::AcqRel);
         *current = (record, version);

@@ -90,6 +90,7 @@ impl Feature {
     pub const SKIP_KEY: Self = Self::new("skip --key", Release::V0_1_3);
     pub const WORKER_TIMEOUT: Self = Self::new("the worker-timeout option", Release::V0_1_3);
     pub const CONCURRENCY_PER_KEY: Self = Self::new("the concurrency-per-key option", Release::V0_1_4);
+    pub const DIGESTS: Self = Self::new("reports from digests", Release::V0_1_4);
     pub const KEYLESS: Self = Self::new("the keyless option", Release::V0_1_4);
     pub const FORMER_CALLS: Self = Self::new("calls that outlast a handover", Release::V0_1_4);
     pub const GIVE_UP_AFTER: Self = Self::new("the give-up-after option", Release::V0_1_4);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hqueue_metadata::{FormerTopics, PassedMessages};
-use hqueue_protocol::generated::TDelayedPut;
+use hqueue_protocol::generated::{TClusterStatus, TDelayedPut, TQueueStatus};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, Method};
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,8 @@ questions! {
     ReadHistory = "readHistory" -> Vec<Sample>;
     ReadJobs = "readJobs" -> Jobs;
     ReadLag = "readLag" -> BTreeMap<i16, PartitionLag>;
+    /// The answer leaves out the subscribers that are active, have caught up and have no problem.
+    ReadOutlines = "readOutlines" -> Vec<(String, Outline)>;
     ReadSighting = "readSighting" -> Sighting;
     ReadTaskHistory = "readTaskHistory" -> Vec<TaskSamples>;
     ReadUsage = "readUsage" -> Usage;
@@ -77,6 +79,10 @@ methods! {
     FindLeftover = "findLeftover" (rpc::DescribeQueueArgs) -> String;
     ForwardedRenew = "renew" (RegistrationArgs) -> ();
     ForwardedUnsubscribe = "unsubscribe" (RegistrationArgs) -> ();
+    /// Like `clusterStatus`, but large queues are summarized from digests.
+    Overview = "overview" (rpc::ClusterStatusArgs) -> TClusterStatus;
+    /// Like `queueStatus`, but lists only these subscribers.
+    PartialStatus = "partialStatus" (JsonArgs<Shown>) -> TQueueStatus;
     /// The result is the messages in stored form, followed by a summary as JSON.
     SearchMessages = "searchMessages" (JsonArgs<Search>) -> Vec<Vec<u8>>;
     /// The result is the pending put, or empty.
@@ -260,6 +266,26 @@ pub struct PartitionLag {
     pub is_estimate: bool,
     /// The age of the oldest unconsumed message.
     pub age_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadOutlines {
+    pub queue: String,
+}
+
+/// What decides a subscriber's place in a list.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Outline {
+    /// `None` if it is active.
+    pub state: Option<String>,
+    pub lag: u64,
+    pub age_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Shown {
+    pub queue: String,
+    pub subscribers: BTreeSet<String>,
 }
 
 /// Asks whether a subscriber that seems to be failing is so in the other broker's partitions too.

@@ -7,7 +7,7 @@ use hqueue_protocol::generated::TProblem;
 use super::{Kind, Severity, released, sentence};
 
 /// Keeps a status small when thousands of a queue's subscribers fail at once.
-const MAX_PER_QUEUE: usize = 100;
+pub const MAX_PER_QUEUE: usize = 100;
 
 /// The worst first.
 pub fn rank(problem: &TProblem) -> (Severity, Kind) {

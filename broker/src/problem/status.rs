@@ -16,7 +16,8 @@ pub fn finish_queue(status: &mut TQueueStatus) {
         problems.extend(subscription.problems.iter().flatten().cloned());
     }
     list::arrange(problems);
-    status.omitted_problems = Some(to_i64(list::cut(problems).into_values().sum::<usize>()));
+    let omitted: usize = list::cut(problems).into_values().sum();
+    status.omitted_problems = status.omitted_problems.max(Some(to_i64(omitted)));
     status.warnings = Some(released::shared_warnings(problems));
 }
 

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | `repair` | Replacing a damaged table of waiting messages |
 //! | `subscription`, `parts` | Construction, reconfiguration and shutdown |
-//! | `status`, `problems` | What operators are told |
+//! | `status`, `problems`, `digest` | What operators are told |
 //! | `worker` | Reading, scheduling and dead-lettering of one partition |
 //! | `endpoint` | Routing, connections and calls |
 //! | `transport` | Thrift calls, streams and webhooks, behind one trait |
@@ -31,6 +31,7 @@
 //! `health` does no I/O and reads no clock. Locks are taken in this order: worker, endpoint group, scheduler.
 
 mod checkpoint;
+mod digest;
 mod endpoint;
 mod flow;
 mod gate;
@@ -52,6 +53,7 @@ mod transport;
 mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
+pub use digest::{Behind, Digest};
 #[cfg(test)]
 pub use endpoint::{ADDS_AN_ATTEMPT, IGNORES_TASKS, IGNORES_WORKERS};
 pub use endpoint::{Owners, Reservations};

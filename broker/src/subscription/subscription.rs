@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::checkpoint::Checkpointed;
+use super::digest::DigestCell;
 use super::endpoint::{Endpoint, EndpointGroup, EndpointSet};
 use super::gate::Gate;
 use super::health::Evidence;
@@ -42,6 +43,7 @@ pub struct Subscription {
     /// Until when a record may still be on its way. `None` once it has been found missing after that.
     record_expected_until: Mutex<Option<Instant>>,
     conditions: Conditions,
+    digest: DigestCell,
     task_rows: Budget,
     /// Locked while a worker starts, so that it misses none.
     resumes: Mutex<Resumes>,
@@ -67,6 +69,7 @@ impl Subscription {
             is_record_stored: false.into(),
             record_expected_until: Mutex::new(Some(Instant::now() + RECORD_DELAY)),
             conditions: Conditions::default(),
+            digest: DigestCell::default(),
             task_rows: broker.task_rows.clone(),
             resumes: Mutex::default(),
         }
@@ -114,6 +117,7 @@ impl Subscription {
 
     /// Commands return once they see their record here, so its options and filter have to be applied first.
     pub fn set_record(&self, record: SubscriptionRecord, is_stored: bool) {
+        self.digest.clear();
         *self.record.lock() = record;
         self.is_record_stored.store(is_stored, Ordering::Release);
     }
@@ -168,6 +172,7 @@ impl Subscription {
         worker.set_has_workers(self.has_workers());
         self.workers.write().insert(worker.partition(), Arc::clone(worker));
         worker.follow_roster();
+        self.digest.clear();
         self.queue.waiters.add_worker(worker.partition(), worker, &self.filter(), &*self.queue.store);
         worker.wake();
     }
@@ -179,6 +184,7 @@ impl Subscription {
         worker.checkpoint_state().detach();
         worker.close();
         self.group().forget(partition);
+        self.digest.clear();
     }
 
     pub fn wake_all(&self) {
@@ -215,6 +221,7 @@ impl Subscription {
             for worker in &self.workers() {
                 worker.handle(Event::Resume(resumes.last));
             }
+            self.digest.clear();
         }
     }
 
@@ -251,6 +258,7 @@ impl Subscription {
         for worker in &self.workers() {
             worker.rescan(true);
         }
+        self.digest.clear();
     }
 
     /// Starts no more calls, and waits for those in flight.
@@ -298,6 +306,7 @@ impl Subscription {
                 worker.set_has_workers(has_workers);
                 worker.handle(Event::EndpointsChanged);
             }
+            self.digest.clear();
         }
     }
 
@@ -398,6 +407,19 @@ impl Subscription {
             lists_keys: false,
             snapshot: OnceLock::new(),
         }
+    }
+
+    #[must_use]
+    pub const fn digest(&self) -> &DigestCell {
+        &self.digest
+    }
+
+    /// Whether its latest status was quiet, no call has failed since, and no message waits for it now.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        let failed_calls = self.reporter().counters.failed.load(Ordering::Relaxed);
+        self.digest.get().is_some_and(|digest| digest.is_quiet() && digest.failed_calls == failed_calls)
+            && self.workers().iter().all(|worker| worker.is_resting())
     }
 
     /// The memory of one connection to each endpoint, which is always allowed.

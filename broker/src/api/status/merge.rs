@@ -10,10 +10,15 @@ use crate::problem::{list, older, released};
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
 
+pub fn state_rank(state: Option<&str>) -> usize {
+    STATES.iter().position(|known| Some(*known) == state).unwrap_or(STATES.len())
+}
+
 /// Adds what another broker says of a queue: each answers for its own partitions.
 pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, mut other: TQueueStatus) {
     older::adapt_queue(&mut other);
     status.problems.get_or_insert_default().extend(other.problems.unwrap_or_default());
+    status.omitted_problems = status.omitted_problems.max(other.omitted_problems);
     status.delayed_messages = status.delayed_messages.into_iter().chain(other.delayed_messages).reduce(i64::saturating_add);
     status.schedules = status.schedules.into_iter().chain(other.schedules).reduce(i64::saturating_add);
     status.delayed_bytes = status.delayed_bytes.into_iter().chain(other.delayed_bytes).reduce(i64::saturating_add);
@@ -79,8 +84,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
     let workload = workload::merge(&a, &b);
     let newer = if b.last_error_time > a.last_error_time { &b } else { &a };
     let (last_error, last_error_time) = (newer.last_error.clone(), newer.last_error_time.clone());
-    let rank = |state: &Option<String>| STATES.iter().position(|s| Some(*s) == state.as_deref()).unwrap_or(STATES.len());
-    let state = if rank(&b.state) < rank(&a.state) { b.state } else { a.state };
+    let state = if state_rank(b.state.as_deref()) < state_rank(a.state.as_deref()) { b.state } else { a.state };
     let mut problems: Vec<_> = a.problems.into_iter().chain(b.problems).flatten().collect();
     list::arrange(&mut problems);
     TSubscriptionStatus {

@@ -1,10 +1,12 @@
 //! Reports on this broker and its cluster.
 
+mod digests;
 pub mod figures;
 pub mod greeter;
 mod keys;
 mod members;
 pub mod merge;
+mod outline;
 pub mod probe;
 pub mod problems;
 pub mod report;

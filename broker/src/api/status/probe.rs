@@ -47,6 +47,10 @@ impl StoreProbe {
         }
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.failure.get().is_some()
+    }
+
     pub fn problem(self, broker: &str) -> Option<TProblem> {
         let failure = self.failure.get()?;
         Some(Kind::Incomplete.problem(format!("message counts and lag from {broker} are incomplete: {failure}")))

@@ -8,23 +8,36 @@ use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TProblem, TQu
 use hqueue_protocol::rpc;
 use hqueue_storage::store::PartitionStatistics;
 
+use super::digests::{self, examine};
 use super::members::members;
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
+use super::outline::{self, Choice};
 use super::probe::StoreProbe;
-use super::subscription_status::{in_detail, lag_among, omits_partitions, or_default_if_unowned};
-use super::{problems, summary};
+use super::problems;
+use super::subscription_status::{in_detail, omits_partitions, or_default_if_unowned};
+use super::summary::{self, Freshness};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
 use crate::cluster::Feature;
-use crate::peer::{Access, Route};
+use crate::peer::calls::{Outline, Overview, PartialStatus, ReadOutlines, Shown};
+use crate::peer::{Access, JsonArgs, Route, ask_all};
 use crate::problem::status::{finish_cluster, finish_queue, shorten_cluster};
 use crate::problem::{Kind, older, released};
 use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The subscribers that the status of a queue lists.
+#[derive(Clone, Copy)]
+enum Listed<'a> {
+    All,
+    One(&'a str),
+    /// The status still has the worst problems of the others.
+    Chosen(&'a BTreeSet<String>),
+}
 
 #[derive(Debug)]
 pub struct Status {
@@ -75,7 +88,56 @@ impl Status {
     pub async fn subscriber_local(&self, _: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
         // Fails for a queue that is not open, whose subscribers are unknown.
         self.broker.registry.find(&args.queue_name).await?;
-        self.report(rpc::QueueStatusArgs { queue_name: args.queue_name }, Some(&String::from_utf8_lossy(&args.subscriber))).await
+        self.report(rpc::QueueStatusArgs { queue_name: args.queue_name }, Listed::One(&String::from_utf8_lossy(&args.subscriber)))
+            .await
+    }
+
+    /// Chooses up to `limit` subscribers for [`Self::partial`]. Returns `None` if the caller has to choose from the whole status.
+    pub async fn choose(
+        &self,
+        context: RequestContext,
+        name: &str,
+        limit: usize,
+        matches: impl Fn(&str, &str) -> bool,
+    ) -> Option<Choice> {
+        let queue = self.broker.registry.get(name.as_bytes())?;
+        if limit >= queue.subscription_count() || !self.uses_digests(&queue) {
+            return None;
+        }
+        let question = ReadOutlines { queue: name.to_owned() };
+        let (local, (mut reports, failures)) =
+            tokio::join!(self.outlines_local(context, question.clone()), ask_all(&self.broker.router, question));
+        reports.push(local.ok()?);
+        failures.is_empty().then(|| outline::choose(&queue, reports, limit, matches))
+    }
+
+    pub async fn outlines_local(&self, _: RequestContext, question: ReadOutlines) -> Result<Vec<(String, Outline)>, Refusal> {
+        let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
+        Ok(outline::of_queue(&queue, &StoreProbe::new(&*self.broker.store)).await)
+    }
+
+    /// The status of a queue that lists only these subscribers.
+    pub async fn partial(
+        &self,
+        context: RequestContext,
+        args: rpc::QueueStatusArgs,
+        subscribers: BTreeSet<String>,
+    ) -> Result<TQueueStatus, Refusal> {
+        let shown = Shown { queue: String::from_utf8_lossy(&args.queue_name).into_owned(), subscribers };
+        let question = JsonArgs(shown.clone());
+        let (local, reports) =
+            tokio::join!(self.partial_local(context, JsonArgs(shown)), self.ask_peers::<PartialStatus>(&question));
+        let mut status = self.merge(&args.queue_name, local?, reports);
+        finish_queue(&mut status);
+        Ok(status)
+    }
+
+    pub async fn partial_local(&self, _: RequestContext, JsonArgs(shown): JsonArgs<Shown>) -> Result<TQueueStatus, Refusal> {
+        self.report(rpc::QueueStatusArgs { queue_name: shown.queue.into() }, Listed::Chosen(&shown.subscribers)).await
+    }
+
+    fn uses_digests(&self, queue: &Queue) -> bool {
+        digests::is_large(queue) && self.broker.router.placement().require_of_running(Feature::DIGESTS).is_ok()
     }
 
     fn merge(
@@ -109,17 +171,18 @@ impl Status {
     }
 
     pub async fn queue_local(&self, _: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
-        self.report(args, None).await
+        self.report(args, Listed::All).await
     }
 
-    /// Reports on this broker's partitions, and on one subscriber or all.
-    async fn report(&self, args: rpc::QueueStatusArgs, subscriber: Option<&str>) -> Result<TQueueStatus, Refusal> {
+    /// Reports on this broker's partitions.
+    async fn report(&self, args: rpc::QueueStatusArgs, listed: Listed<'_>) -> Result<TQueueStatus, Refusal> {
         let mut partitions = Vec::new();
         let mut subscriptions = Vec::new();
         let probe = StoreProbe::new(&*self.broker.store);
         let mut found = problems::broker::of_unserved_data(&self.broker, Some(&args.queue_name)).await;
         found.extend(self.broker.outboxes.queue_problems(&args.queue_name));
         let mut delayed = None;
+        let mut omitted_problems = None;
         let state = match self.broker.registry.find(&args.queue_name).await {
             Ok(queue) => {
                 if !queue.delayed.wait_until_loaded().await {
@@ -129,14 +192,25 @@ impl Status {
                 }
                 delayed = Some(queue.delayed.summary());
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
-                let listed = subscriber.map_or_else(|| queue.subscriptions(), |name| Vec::from_iter(queue.subscription(name)));
-                for subscription in &listed {
-                    let lag = probe.read(lag_among(&queue, subscription, listed.len())).await.unwrap_or_default();
-                    subscriptions.push(in_detail(&queue, subscription, &lag));
+                let rows = match listed {
+                    Listed::All => queue.subscriptions(),
+                    Listed::One(name) => Vec::from_iter(queue.subscription(name)),
+                    Listed::Chosen(names) => names.iter().filter_map(|name| queue.subscription(name).ok()).collect(),
+                };
+                for subscription in &rows {
+                    let (status, _) = examine(&queue, subscription, rows.len(), &probe).await;
+                    subscriptions.push(in_detail(subscription, status));
+                }
+                let subscriber = if let Listed::One(name) = listed { Some(name) } else { None };
+                let letters = problems::queue::of_letters(&self.broker, &queue, subscriber);
+                if let Listed::Chosen(names) = listed {
+                    let all = digests::of_all(&queue, &probe).await;
+                    found.extend(digests::unlisted_problems(&queue, &all, names, &probe).await);
+                    omitted_problems = Some(to_i64(digests::omitted_problems(&all, letters.len())));
                 }
                 found.extend(self.read_problems(&queue, &probe).await);
                 found.extend(problems::queue::known(&self.broker, &queue));
-                found.extend(problems::queue::of_letters(&self.broker, &queue, subscriber));
+                found.extend(letters);
                 found.extend(self.uncounted_letters(&queue));
                 queue.record().0.state
             }
@@ -168,7 +242,7 @@ impl Status {
             subscriptions: Some(subscriptions),
             warnings: Some(released::shared_warnings(&found)),
             problems: Some(found),
-            omitted_problems: None,
+            omitted_problems,
             delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),
             schedules: delayed.as_ref().map(|delayed| to_i64(delayed.schedules)),
             delayed_bytes: delayed.map(|delayed| to_i64(delayed.bytes)),
@@ -176,9 +250,51 @@ impl Status {
     }
 
     pub async fn cluster(&self, context: RequestContext, args: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        let (local, reports) =
+        let (local, mut reports) =
             tokio::join!(self.cluster_local(context, args.clone()), self.ask_peers::<rpc::ClusterStatus>(&args));
-        let mut status = local?;
+        self.find_worst_of_older(&mut reports).await;
+        Ok(self.merge_cluster(local?, reports))
+    }
+
+    /// Like [`Self::cluster`], but large queues are summarized from digests.
+    pub async fn overview(&self, context: RequestContext, args: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
+        if !self.broker.registry.queues().iter().any(|queue| self.uses_digests(queue)) {
+            return self.cluster(context, args).await;
+        }
+        let (local, reports) = tokio::join!(self.overview_local(context, args.clone()), self.ask_peers::<Overview>(&args));
+        Ok(self.merge_cluster(local?, reports))
+    }
+
+    /// A broker before 0.1.4 lists its first unhealthy subscribers instead of the worst, so a full list is chosen again from all.
+    async fn find_worst_of_older(&self, reports: &mut [(String, Result<TClusterStatus, Refusal>)]) {
+        let mut full_lists = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (broker, report) in reports {
+            let Ok(TClusterStatus { problems: None, queues: Some(queues), .. }) = report else { continue };
+            for queue in queues {
+                if let Some(unhealthy) = &mut queue.unhealthy
+                    && unhealthy.len() >= summary::MAX_UNHEALTHY
+                {
+                    full_lists.entry(queue.name.clone().unwrap_or_default()).or_default().insert(broker.clone(), unhealthy);
+                }
+            }
+        }
+        for (queue_name, mut lists) in full_lists {
+            for (broker, report) in self.ask_peers::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name }).await {
+                let (Some(unhealthy), Ok(mut report)) = (lists.remove(&broker), report) else { continue };
+                older::adapt_queue(&mut report);
+                unhealthy.clear();
+                for status in report.subscriptions.unwrap_or_default() {
+                    summary::note_unhealthy(unhealthy, status);
+                }
+            }
+        }
+    }
+
+    fn merge_cluster(
+        &self,
+        mut status: TClusterStatus,
+        reports: Vec<(String, Result<TClusterStatus, Refusal>)>,
+    ) -> TClusterStatus {
         let down =
             status.brokers.iter().flatten().filter_map(|broker| problems::broker::of_pinned(&self.broker, broker.name.as_ref()?));
         status.problems.get_or_insert_default().extend(down);
@@ -204,10 +320,18 @@ impl Status {
             }
         }
         finish_cluster(&mut status);
-        Ok(status)
+        status
     }
 
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
+        Ok(self.summarize(Freshness::Current).await)
+    }
+
+    pub async fn overview_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
+        Ok(self.summarize(Freshness::Recent).await)
+    }
+
+    async fn summarize(&self, freshness: Freshness) -> TClusterStatus {
         let mut queues = BTreeMap::new();
         let mut found = Vec::new();
         let probe = StoreProbe::new(&*self.broker.store);
@@ -217,7 +341,8 @@ impl Status {
         let summarize = |queue: Arc<Queue>| {
             let probe = &probe;
             async move {
-                let (summary, mut problems) = summary::open(&self.broker.registry, &queue, self.unrouted(&queue), probe).await;
+                let (summary, mut problems) =
+                    summary::open(&self.broker.registry, &queue, self.unrouted(&queue), freshness, probe).await;
                 problems.extend(self.read_problems(&queue, probe).await);
                 (queue, summary, problems)
             }
@@ -240,7 +365,7 @@ impl Status {
             problems: Some(found),
         };
         shorten_cluster(&mut status);
-        Ok(status)
+        status
     }
 
     /// The address of the broker that serves each partition. It is empty for an offline partition.

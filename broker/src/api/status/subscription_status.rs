@@ -14,7 +14,7 @@ use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
-use crate::subscription::{Status, Subscription, SubscriptionWorker, Workload, count_due, lag};
+use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, count_due, lag};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -34,6 +34,7 @@ pub struct Lag {
     /// When the oldest unfinished message arrived, leaving out the jobs that are in their first attempt.
     oldest: Option<Moment>,
     workload: Workload,
+    pub behind: Vec<Behind>,
 }
 
 impl Lag {
@@ -62,13 +63,13 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
     Ok(with_lag(queue, subscription, &lag(queue, subscription).await?))
 }
 
-/// One subscription, as `status` and `list_subscribers` show it.
-pub fn in_detail(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+/// Adds the options, which `status` and `list_subscribers` show.
+pub fn in_detail(subscription: &Subscription, status: TSubscriptionStatus) -> TSubscriptionStatus {
     let options = subscription.options().texts().into_iter().filter(|(_, text)| !text.is_empty());
-    TSubscriptionStatus { options: Some(options.collect()), ..with_lag(queue, subscription, lag) }
+    TSubscriptionStatus { options: Some(options.collect()), ..status }
 }
 
-/// The same without the options.
+/// A status without the options.
 pub fn with_lag(queue: &Queue, subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let status = subscription.status().with_keys();
     let blocked = status.blocked_partitions().map(|(partition, blockage)| TBlockedPartition {
@@ -141,11 +142,6 @@ pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refu
     lag_among(queue, subscription, queue.subscription_count()).await
 }
 
-/// The lag for a survey that nobody has asked for, which may take a hundredth of the effort of a report.
-pub async fn rough_lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
-    lag_among(queue, subscription, queue.subscription_count().saturating_mul(100)).await
-}
-
 /// The lag in a report on this many subscribers. Also brings the count of expired messages up to date.
 pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: usize) -> Result<Lag, Refusal> {
     // Nothing below waits if the subscriber has caught up, and a report on thousands must not keep the thread.
@@ -160,7 +156,12 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
     let shares = if subscription.filter().conditions().is_empty() { 1 } else { subscription.workers().len().max(1) as u64 };
     for workers in subscription.workers().chunks(if is_filtered { 1 } else { CONCURRENT_PARTITIONS }) {
         let budget = max_inspected.saturating_sub(if is_filtered { total.messages } else { 0 }).min(max_inspected / shares);
-        for lag in try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget, count_until))).await? {
+        let lags = try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget, count_until))).await?;
+        for (worker, lag) in workers.iter().zip(lags) {
+            if lag.messages > 0 || !lag.exact {
+                let partition = worker.partition();
+                total.behind.push(Behind { partition, messages: lag.messages, is_exact: lag.exact, oldest: lag.oldest });
+            }
             total.messages += lag.messages;
             total.exact &= lag.exact;
             total.oldest = total.oldest.into_iter().chain(lag.oldest).min();
@@ -189,6 +190,7 @@ async fn partition_lag(
             exact: false,
             oldest: known.oldest.map(|id| Moment(id.timestamp)),
             workload,
+            behind: Vec::new(),
         });
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
@@ -207,6 +209,7 @@ async fn partition_lag(
         workload: Workload::of(worker, messages, backlog.oldest, max_inspected).await,
         exact: backlog.count.exact || backlog.count.messages == 0,
         oldest: lag::oldest_waiting(worker, backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
+        behind: Vec::new(),
     })
 }
 

@@ -1,19 +1,23 @@
 //! This broker's share of a queue's entry in the cluster status.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use hqueue_protocol::generated::{TProblem, TQueueSummary, TSubscriptionStatus};
 
+use super::digests::{self, Digested, examine};
 use super::probe::StoreProbe;
-use super::subscription_status::{lag, with_lag};
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{LetterSummary, Queue, QueueRegistry, Unavailable};
 use crate::problem::{list, released};
+use crate::subscription::Subscription;
+use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
 /// Keeps the status small when every subscriber of a queue fails at once.
-const MAX_UNHEALTHY: usize = 10;
+pub const MAX_UNHEALTHY: usize = 10;
 
 pub fn unavailable(queue: &Unavailable) -> TQueueSummary {
     let partitions = Some(queue.record.as_ref().map_or(0, |record| record.partitions.into()));
@@ -21,42 +25,82 @@ pub fn unavailable(queue: &Unavailable) -> TQueueSummary {
     TQueueSummary { name: Some(queue.name.clone().into()), partitions, offline: partitions, state, ..Default::default() }
 }
 
-/// Also returns the problems of all its subscribers.
-pub async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, probe: &StoreProbe) -> (TQueueSummary, Vec<TProblem>) {
-    let subscriptions = queue.subscriptions();
-    let mut lag_messages = 0;
-    let mut lag_seconds = 0.0;
-    let mut delivered = 0;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    Current,
+    /// A large queue is summarized from digests.
+    Recent,
+}
+
+/// Also returns the problems of its subscribers, or at least those that a status has room for.
+pub async fn open(
+    registry: &QueueRegistry,
+    queue: &Queue,
+    offline: i32,
+    freshness: Freshness,
+    probe: &StoreProbe,
+) -> (TQueueSummary, Vec<TProblem>) {
+    let uses_digests = freshness == Freshness::Recent && digests::is_large(queue);
+    let mut all = if uses_digests { digests::of_all(queue, probe).await } else { Vec::new() };
+    let examined = if uses_digests { shown(&all) } else { queue.subscriptions() };
     let mut unhealthy = Vec::new();
     let mut problems = Vec::new();
-    for subscription in &subscriptions {
-        let lag = probe.read(lag(queue, subscription)).await.unwrap_or_default();
-        lag_messages += lag.messages;
-        lag_seconds = lag.seconds().max(lag_seconds);
-        delivered += subscription.reporter().counters.delivered.load(Relaxed);
-        let status = with_lag(queue, subscription, &lag);
+    for subscription in examined {
+        let (status, digest) = examine(queue, &subscription, queue.subscription_count(), probe).await;
         problems.extend(status.problems.iter().flatten().cloned());
-        if status.problems.iter().flatten().any(released::is_unhealthy) {
-            unhealthy.push(without_lists(status));
-            unhealthy.sort_by_key(|status| status.problems.iter().flatten().next().map(list::rank));
-            unhealthy.truncate(MAX_UNHEALTHY);
+        note_unhealthy(&mut unhealthy, status);
+        if !uses_digests {
+            all.push((subscription, digest));
         }
     }
+    let now = Moment::now();
+    let mut lag_messages = 0;
+    let mut age_ms = 0;
+    let mut delivered = 0;
+    for (subscription, digest) in &all {
+        lag_messages += digest.lag();
+        age_ms = digest.age_ms(now).max(age_ms);
+        delivered += subscription.reporter().counters.delivered.load(Relaxed);
+    }
+    let letters = dead_letters(registry, &queue.wire_name());
+    let omitted_problems = uses_digests.then(|| to_i64(digests::omitted_problems(&all, letters.len())));
     let summary = TQueueSummary {
         name: Some(queue.wire_name()),
         state: Some(queue.record().0.state.name().to_owned()),
         partitions: Some(queue.partitions().into()),
         offline: Some(offline),
-        subscriptions: Some(to_i32(subscriptions.len())),
+        subscriptions: Some(to_i32(all.len())),
         lag_messages: Some(to_i64(lag_messages)),
-        lag_seconds: Some(lag_seconds.into()),
+        lag_seconds: Some(Duration::from_millis(age_ms).as_secs_f64().into()),
         put_messages: Some(to_i64(queue.puts.messages.load(Relaxed))),
         delivered_messages: Some(to_i64(delivered)),
-        dead_letters: Some(dead_letters(registry, &queue.wire_name())),
+        dead_letters: Some(letters),
         unhealthy: Some(unhealthy),
-        omitted_problems: None,
+        omitted_problems,
     };
     (summary, problems)
+}
+
+/// The subscribers that have the worst problems, or belong in `unhealthy`.
+fn shown(all: &[Digested]) -> Vec<Arc<Subscription>> {
+    let mut shown = Vec::new();
+    let mut unhealthy = 0;
+    for (subscription, digest) in digests::troubled(all) {
+        if shown.len() < list::MAX_PER_QUEUE || (digest.is_unhealthy && unhealthy < MAX_UNHEALTHY) {
+            shown.push(Arc::clone(subscription));
+            unhealthy += usize::from(digest.is_unhealthy);
+        }
+    }
+    shown
+}
+
+/// Adds a subscriber to the list if it is among the worst.
+pub fn note_unhealthy(unhealthy: &mut Vec<TSubscriptionStatus>, status: TSubscriptionStatus) {
+    if status.problems.iter().flatten().any(released::is_unhealthy) {
+        unhealthy.push(without_lists(status));
+        unhealthy.sort_by_key(|status| status.problems.iter().flatten().next().map(list::rank));
+        unhealthy.truncate(MAX_UNHEALTHY);
+    }
 }
 
 fn without_lists(status: TSubscriptionStatus) -> TSubscriptionStatus {

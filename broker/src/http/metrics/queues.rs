@@ -26,6 +26,7 @@ pub(super) struct QueueMetrics {
     put_bytes: Count<QueueLabels>,
     refused: Count<QueueLabels>,
     duplicates: Count<QueueLabels>,
+    statuses: Count<QueueLabels>,
     log_failed: Level<QueueLabels>,
     disk_bytes: Level<QueueLabels>,
     committed: Level<PartitionLabels>,
@@ -38,6 +39,7 @@ impl QueueMetrics {
         registry.register("put_bytes", "Bytes put and acknowledged, as stored", metrics.put_bytes.clone());
         registry.register("puts_refused", "Puts that were refused or failed", metrics.refused.clone());
         registry.register("puts_duplicate", "Repeated puts that stored nothing", metrics.duplicates.clone());
+        registry.register("statuses_computed", "Statuses of subscribers that were computed", metrics.statuses.clone());
         registry.register("log_failed", "1 while the queue's log cannot be written", metrics.log_failed.clone());
         registry.register("disk_bytes", "Size of the queue's files", metrics.disk_bytes.clone());
         let help = "Timestamp of the last committed id, in milliseconds since 1970 UTC";
@@ -52,6 +54,7 @@ impl QueueMetrics {
         self.put_bytes.get_or_create(&labels).inc_by(queue.puts.bytes.load(Ordering::Relaxed));
         self.refused.get_or_create(&labels).inc_by(queue.puts.refused.load(Ordering::Relaxed));
         self.duplicates.get_or_create(&labels).inc_by(queue.puts.duplicates.load(Ordering::Relaxed));
+        self.statuses.get_or_create(&labels).inc_by(queue.statuses_computed.load(Ordering::Relaxed));
         self.log_failed.get_or_create(&labels).set(queue.store.write_failure().is_some().into());
         if let Some(bytes) = queue.store.disk_bytes() {
             self.disk_bytes.get_or_create(&labels).set(to_i64(bytes));

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::extract::QueuePath;
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, Result, call};
 use super::invalid_body::Example;
-use super::listing::{matches, shorten};
+use super::listing::{Search, partial_status, shorten};
 use crate::time::Moment;
 
 /// How many queues are asked for their subscribers at once.
@@ -62,7 +62,7 @@ async fn cluster_status(client: Client, _: NoQuery) -> Result<Json<ClusterStatus
 /// Show the problems and counters of all queues
 #[cfg_attr(test, utoipa::path(get, path = "/overview", responses((status = 200, body = Overview))))]
 async fn overview(client: Client, _: NoQuery) -> Result<Json<Overview>> {
-    Ok(Json(Overview::new(call!(client.status.cluster(rpc::ClusterStatusArgs {}))?, Moment::now().0)))
+    Ok(Json(Overview::new(call!(client.status.overview(rpc::ClusterStatusArgs {}))?, Moment::now().0)))
 }
 
 #[derive(Serialize)]
@@ -102,29 +102,30 @@ struct ListedSubscriber {
 /// List the subscribers of all queues that the caller may monitor
 #[cfg_attr(test, utoipa::path(get, path = "/subscribers", params(SubscribersQuery), responses((status = 200, body = AllSubscribers))))]
 async fn all_subscribers(client: Client, Query(query): Query<SubscribersQuery>) -> Result<Json<AllSubscribers>> {
-    let mut queues = call!(client.status.cluster(rpc::ClusterStatusArgs {}))?.queues.unwrap_or_default();
+    let mut queues = call!(client.status.overview(rpc::ClusterStatusArgs {}))?.queues.unwrap_or_default();
     // A queue that is not open reports no subscribers, although it may have some.
     queues.retain(|queue| queue.subscriptions > Some(0) || queue.offline == queue.partitions);
     queues.retain(|queue| query.queue.as_ref().is_none_or(|name| *name == text(queue.name.as_deref())));
     let client = &client;
+    let query = &query;
     let list = |queue: TQueueSummary| async move {
         let name = text(queue.name.as_deref());
-        subscribers_of(client, &name, &queue).await.map_err(|_| name)
+        subscribers_of(client, &name, &queue, query).await.map_err(|_| name)
     };
     let mut results = stream::iter(queues).map(list).buffered(CONCURRENT_QUEUES);
     let mut rows = Vec::new();
+    let mut rest = SubscriberTotals::default();
     let mut unavailable = Vec::new();
     while let Some(result) = results.next().await {
         match result {
-            Ok(subscribers) => rows.extend(subscribers),
+            Ok((subscribers, others)) => {
+                rows.extend(subscribers);
+                rest.include(&others);
+            }
             Err(queue) => unavailable.push(queue),
         }
     }
-    rows.retain(|Row { queue, status, .. }| {
-        let name = text(status.name.as_deref());
-        matches(&query.filter, &if query.queue.is_some() { name } else { format!("{queue} / {name}") }, status)
-    });
-    let totals = shorten(&mut rows, query.limit.map_or(usize::MAX, |limit| limit as usize), |row| &row.status);
+    let totals = shorten(&mut rows, &rest, query.limit.map_or(usize::MAX, |limit| limit as usize), |row| &row.status);
     let listed = |Row { queue, dead_letters, status }| ListedSubscriber { queue, dead_letters, status: status.into() };
     Ok(Json(AllSubscribers { subscribers: rows.into_iter().map(listed).collect(), unavailable, totals }))
 }
@@ -136,15 +137,29 @@ struct Row {
     status: TSubscriptionStatus,
 }
 
-async fn subscribers_of(client: &Client, queue: &str, summary: &TQueueSummary) -> Result<Vec<Row>> {
-    let subscribers = call!(client.status.subscribers(rpc::ListSubscribersArgs { queue_name: queue.into() }))?;
+/// The subscribers that match, and the totals of those among them that were left out.
+async fn subscribers_of(
+    client: &Client,
+    queue: &str,
+    summary: &TQueueSummary,
+    query: &SubscribersQuery,
+) -> Result<(Vec<Row>, SubscriberTotals)> {
+    let prefix = if query.queue.is_some() { String::new() } else { format!("{queue} /") };
+    let search = Search::new(&query.filter, &prefix);
+    let args = rpc::ListSubscribersArgs { queue_name: queue.into() };
+    let partial = partial_status(client, queue, query.limit, &search).await?;
+    let (mut subscribers, rest) = match partial {
+        Some((status, rest)) => (status.subscriptions.unwrap_or_default(), rest),
+        None => (call!(client.status.subscribers(args))?, SubscriberTotals::default()),
+    };
+    subscribers.retain(|status| search.matches(&text(status.name.as_deref()), status.state.as_deref().unwrap_or_default()));
     let row = |status: TSubscriptionStatus| {
         let name = text(status.name.as_deref());
         let dead_letters = summary.dead_letters.as_ref().and_then(|counts| counts.get(&name)).copied().unwrap_or_default();
         let status = TSubscriptionStatus { checkpoints: None, keys: None, blocked_partitions: None, ..status };
         Row { queue: queue.to_owned(), dead_letters, status }
     };
-    Ok(subscribers.into_iter().map(row).collect())
+    Ok((subscribers.into_iter().map(row).collect(), rest))
 }
 
 fn text(name: Option<&[u8]>) -> String {

@@ -3,12 +3,14 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use hqueue_json::{Locations, NewQueue, OfflinePartition, QueueChanges, QueueDescription, QueueList, QueueStatus};
+use hqueue_json::{
+    Locations, NewQueue, OfflinePartition, QueueChanges, QueueDescription, QueueList, QueueStatus, SubscriberTotals,
+};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
-use super::listing::shorten;
+use super::listing::{Search, partial_status, shorten};
 use crate::http::problem::Problem;
 
 routes! {
@@ -124,9 +126,13 @@ async fn queue_status(
     Path(path): Path<QueuePath>,
     Query(query): Query<StatusQuery>,
 ) -> Result<Json<QueueStatus>> {
-    let args = rpc::QueueStatusArgs { queue_name: path.queue.into() };
-    let mut status = call!(client.status.queue(args))?;
-    let totals = query.limit.map(|limit| shorten(status.subscriptions.get_or_insert_default(), limit as usize, |row| row));
+    let args = rpc::QueueStatusArgs { queue_name: path.queue.clone().into() };
+    let partial = partial_status(&client, &path.queue, query.limit, &Search::default()).await?;
+    let (mut status, rest) = match partial {
+        Some(partial) => partial,
+        None => (call!(client.status.queue(args))?, SubscriberTotals::default()),
+    };
+    let totals = query.limit.map(|limit| shorten(status.subscriptions.get_or_insert_default(), &rest, limit as usize, |row| row));
     Ok(Json(QueueStatus::from(status).with_totals(totals)))
 }
 

@@ -13,10 +13,12 @@ use parking_lot::Mutex;
 
 pub use self::history::INTERVAL_MS;
 use self::history::{History, Series, merge};
+use super::digests;
 use super::probe::StoreProbe;
 use super::subscription_status::MAX_INSPECTED;
 use crate::api::RequestContext;
 use crate::api::context::Context;
+use crate::catalog::Queue;
 use crate::memory::{MemoryPlan, Use};
 use crate::peer::ask_all;
 use crate::peer::calls::{PartitionLag, ReadHistory, ReadLag, ReadUsage, Sample, Usage};
@@ -74,6 +76,7 @@ impl Figures {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
         let subscriptions = match &question.subscriber {
             Some(name) => vec![queue.subscription(name)?],
+            None if digests::is_large(&queue) => return Ok(self.recent_lag(&queue).await),
             None => queue.subscriptions(),
         };
         let (mut partitions, probe) = (BTreeMap::<_, PartitionLag>::new(), StoreProbe::new(&*self.broker.store));
@@ -98,6 +101,27 @@ impl Figures {
             }
         }
         Ok(partitions)
+    }
+
+    /// The lag of all subscribers, from their digests.
+    async fn recent_lag(&self, queue: &Queue) -> BTreeMap<i16, PartitionLag> {
+        let probe = StoreProbe::new(&*self.broker.store);
+        let all = digests::of_all(queue, &probe).await;
+        let mut partitions = BTreeMap::new();
+        for partition in (0..queue.partitions()).filter(|partition| queue.owns(*partition)) {
+            if all.iter().any(|(subscription, _)| subscription.worker(partition).is_some()) {
+                partitions.insert(partition, PartitionLag { is_estimate: probe.has_failed(), ..PartitionLag::default() });
+            }
+        }
+        let now = Moment::now();
+        for behind in all.iter().flat_map(|(_, digest)| &digest.behind) {
+            if let Some(lag) = partitions.get_mut(&behind.partition) {
+                lag.messages += behind.messages;
+                lag.is_estimate |= !behind.is_exact;
+                lag.age_ms = lag.age_ms.max(behind.age_ms(now));
+            }
+        }
+        partitions
     }
 
     pub async fn usage(&self, context: RequestContext) -> Gathered<Vec<Usage>> {

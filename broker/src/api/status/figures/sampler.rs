@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Figures;
 use super::history::{INTERVAL_MS, Series};
+use crate::api::status::digests::is_large;
 use crate::api::status::probe::StoreProbe;
 use crate::api::status::subscription_status::count_lag;
 use crate::peer::calls::{Point, Sample};
@@ -81,6 +82,7 @@ impl Figures {
         let (mut total, mut points, probe) = (Point::default(), Vec::new(), StoreProbe::new(&*self.broker.store));
         let mut is_known = true;
         for queue in self.broker.registry.queues() {
+            let skips_idle = is_large(&queue);
             let series = Series::of(queue.uid, None);
             let mut sum = Point {
                 published: counters.rate((series, Counted::Messages), queue.puts.messages.load(Relaxed)),
@@ -91,7 +93,11 @@ impl Figures {
                 let series = Series::of(queue.uid, Some(&reporter.name));
                 let delivered = counters.rate((series, Counted::Messages), reporter.counters.delivered.load(Relaxed));
                 let failed = counters.rate((series, Counted::Failures), reporter.counters.failed.load(Relaxed));
-                let lag = probe.read(count_lag(&queue, &subscription)).await;
+                let lag = if skips_idle && subscription.is_idle() {
+                    Some(0)
+                } else {
+                    probe.read(count_lag(&queue, &subscription)).await
+                };
                 is_known &= lag.is_some();
                 let point = Point { published: 0.0, delivered, failed, lag: lag.unwrap_or_default() };
                 sum += point;

@@ -9,14 +9,18 @@ use hqueue_protocol::text::{MAX_ERROR_BYTES, escaped, sanitized};
 
 use super::{broker, known, queue};
 use crate::api::context::Context;
+use crate::api::status::digests::{examine, is_large};
 use crate::api::status::probe::StoreProbe;
-use crate::api::status::subscription_status::{rough_lag, with_lag};
 use crate::problem::{Severity, list, released, sentence};
 
 /// A problem is logged once two surveys in a row have found it. That leaves out a handover, a single retry and a consumer's restart.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// An inspection runs several queries, and what it finds changes slowly.
-const SURVEYS_PER_INSPECTION: u64 = 30;
+const SURVEYS_PER_INSPECTION: usize = 30;
+/// In a large queue, each idle subscriber is examined once a minute. Whatever problem it may get holds no message back.
+const SURVEYS_PER_IDLE_VISIT: usize = 6;
+/// Nobody has asked for a survey, so it inspects this many times fewer messages than a report.
+const EFFORT_DIVISOR: usize = 100;
 /// An outage can affect thousands of queues at once. The rest are logged by later surveys.
 const MAX_LINES: usize = 100;
 
@@ -47,12 +51,12 @@ impl Subject {
 /// Runs forever.
 pub async fn log_problems(context: Arc<Context>) {
     let mut known = Known::default();
-    for round in 1_u64.. {
+    for round in 1_usize.. {
         tokio::time::sleep(INTERVAL).await;
         if round % SURVEYS_PER_INSPECTION == 0 {
             broker::inspect(&context).await;
         }
-        let (lasting, ended) = known.update(survey(&context).await);
+        let (lasting, ended) = known.update(survey(&context, round).await);
         for problem in lasting {
             log_start(problem);
         }
@@ -76,18 +80,23 @@ fn log_start(mut problem: TProblem) {
     }
 }
 
-async fn survey(context: &Context) -> Vec<TProblem> {
+/// Also renews the digests.
+async fn survey(context: &Context, round: usize) -> Vec<TProblem> {
     let probe = StoreProbe::new(&*context.store);
     let mut all = known(context);
     for open in context.registry.queues() {
         all.extend(probe.read(async { Ok(queue::read(context, &open).await) }).await.unwrap_or_default());
-        for subscription in open.subscriptions() {
-            let lag = probe.read(rough_lag(&open, &subscription)).await.unwrap_or_default();
-            all.extend(with_lag(&open, &subscription, &lag).problems.unwrap_or_default());
+        let among = open.subscription_count().saturating_mul(EFFORT_DIVISOR);
+        let skips_idle = is_large(&open);
+        for (turn, subscription) in (round..).zip(open.subscriptions()) {
+            if !skips_idle || turn % SURVEYS_PER_IDLE_VISIT == 0 || !subscription.is_idle() {
+                let (status, _) = examine(&open, &subscription, among, &probe).await;
+                all.extend(status.problems.unwrap_or_default());
+            }
             tokio::task::coop::consume_budget().await;
         }
     }
-    all.sort_by_key(list::rank);
+    all.sort_by_cached_key(list::rank);
     all
 }
 
