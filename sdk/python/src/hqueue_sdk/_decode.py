@@ -160,9 +160,21 @@ class Subscription(Struct):
     )
 
 
+class PartitionStatus(Struct):
+    state = ""
+    messages = 0
+    thrift_spec = _spec(state=(_fields.PARTITION_STATUS_STATE, TEXT), messages=(_fields.PARTITION_STATUS_MESSAGES, I64))
+
+
 class QueueStatus(Struct):
+    partitions: Sequence[PartitionStatus] = ()
     subscriptions: Sequence[Subscription] = ()
-    thrift_spec = _spec(subscriptions=(_fields.QUEUE_STATUS_SUBSCRIPTIONS, list_of(struct(Subscription))))
+    delayed = 0
+    thrift_spec = _spec(
+        partitions=(_fields.QUEUE_STATUS_PARTITIONS, list_of(struct(PartitionStatus))),
+        subscriptions=(_fields.QUEUE_STATUS_SUBSCRIPTIONS, list_of(struct(Subscription))),
+        delayed=(_fields.QUEUE_STATUS_DELAYED_MESSAGES, I64),
+    )
 
 
 class Standing(Struct):

@@ -1,0 +1,7 @@
+"""Importing this module lets Celery use a broker URL of the form `hqueue://HOST:PORT[,HOST:PORT]`. See docs/celery.md."""
+
+from . import _install
+
+__all__: list[str] = []
+
+_install.install()

@@ -1,0 +1,145 @@
+"""Consumes the tasks of one queue. For each, a listener of the SDK waits until Celery has acknowledged or rejected it.
+
+    listener --> queued --Celery's loop--> delivered --ack or reject--> the listener returns or raises
+                   |                           |
+                   +-- cancel: Busy            +-- close: Busy
+
+Whoever removes a task from `queued` or `delivered` owns it. There is no lock, because Celery also cancels from a signal handler.
+"""
+
+import functools
+import uuid
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from .. import _runtime
+from .._blocking import Queue, Subscriber, _open
+from .._errors import Busy, Error, Reject
+from .._health import State
+from .._job import current_job
+from .._message import Message
+from .._policy import Policy
+from .._scheduler import Scheduler
+from .._threads import Waiter
+from ..tasks._request import NO_KEY
+from . import _envelope, _warnings
+from ._inbox import Inbox
+
+SUBSCRIBER = "celery"
+_OPTIONS = {"ordering": "key", "max-run-time": "7d"}
+"""That is the longest run time. Celery has its own time limits, and would not stop a task that the broker has given up."""
+
+
+class _Held:
+    """A task whose listener is waiting."""
+
+    def __init__(self, message: Message) -> None:
+        self.message = message
+        self.job = current_job()
+        self._waiter = Waiter()
+        self._failure: Exception | None = None
+
+    def settle(self, failure: Exception | None) -> None:
+        self._failure = failure
+        self._waiter.wake()
+
+    def give_back(self) -> None:
+        self.settle(Busy("the Celery worker has stopped consuming", retry_after=0))
+
+    def wait(self) -> None:
+        self._waiter.wait()
+        if self._failure is not None:
+            raise self._failure
+
+
+def _give_back(tasks: dict[str, _Held]) -> None:
+    for tag in list(tasks):
+        if held := tasks.pop(tag, None):
+            held.give_back()
+
+
+class Consumer:
+    def __init__(self, inbox: Inbox, channel: Any, callback: Callable[[Any], object], no_ack: bool, tasks: Mapping[str, Any] | None) -> None:
+        self._inbox = inbox
+        self._channel = channel
+        self._callback = callback
+        self._no_ack = no_ack
+        self._tasks = tasks
+        self._queued: dict[str, _Held] = {}
+        self._delivered: dict[str, _Held] = {}
+        self._is_cancelled = False
+
+    @property
+    def is_finished(self) -> bool:
+        return self._subscriber.state is State.STOPPED and not self._delivered
+
+    def attach(self, queue: Queue, scheduler: Scheduler, slots: int) -> None:
+        self._subscriber = Subscriber(queue, SUBSCRIBER, self._listen, start="earliest", concurrency=slots, options=_OPTIONS)
+        if self._tasks is not None:
+            self._subscriber._registration.tasks = dict.fromkeys([*self._tasks, _envelope.UNNAMED], Policy())
+        self._subscriber._use_scheduler(scheduler)
+        _open(self._subscriber)
+        _runtime.call_soon(lambda: _runtime.spawn(self._watch()))
+
+    def settle(self, tag: str, failure: Exception | None) -> None:
+        if held := self._delivered.pop(tag, None):
+            held.settle(failure)
+
+    def cancel(self) -> None:
+        """Takes no further tasks, but keeps the delivered ones without a deadline, as a warm shutdown does."""
+        if not self._is_cancelled:
+            _runtime.call_soon(self._subscriber._retire)
+        self._is_cancelled = True
+        _give_back(self._queued)
+
+    def close(self) -> None:
+        """Waits until the broker has the results. Only now is it certain that the pool will not start the remaining tasks."""
+        self.cancel()
+        _give_back(self._delivered)
+        self._subscriber.close()
+
+    async def _watch(self) -> None:
+        try:
+            await self._subscriber._run()
+        except Error as error:
+            self._inbox.fail(error)
+
+    def _listen(self, message: Message) -> None:
+        tag = str(uuid.uuid4())
+        held = _Held(message)
+        self._queued[tag] = held
+        if self._is_cancelled:
+            _give_back(self._queued)
+        else:
+            self._inbox.put(functools.partial(self._deliver, tag))
+        held.wait()
+
+    def _deliver(self, tag: str) -> bool:
+        held = self._queued.pop(tag, None)
+        if held is None:
+            return False
+        if held.job.is_abandoned:
+            held.give_back()
+            return False
+        try:
+            received = _envelope.decode(held.message, self._channel, tag)
+        except Reject as error:
+            held.settle(error)
+            return False
+        self._check_key(held.message)
+        if self._no_ack:
+            held.settle(None)
+        else:
+            self._delivered[tag] = held
+        try:
+            self._callback(received)
+        except Exception as error:
+            # This ends the worker. The attempt must count, or the message would end every later worker too.
+            self.settle(tag, error)
+            raise
+        return True
+
+    def _check_key(self, message: Message) -> None:
+        task = (self._tasks or {}).get(message.topic)
+        if task is not None and not task.acks_late and message.key and not message.key.startswith(NO_KEY):
+            _warnings.once("a task has the header hq-key, but order and limits per key need task_acks_late")

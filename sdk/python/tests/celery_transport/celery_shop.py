@@ -1,0 +1,49 @@
+"""The application under test. Its tasks record their progress in Redis, and can wait there until a test lets them finish."""
+
+import json
+import os
+import signal
+import time
+
+import celery
+from celery.exceptions import Reject
+
+import hqueue_sdk.celery  # noqa: F401
+
+
+def create(settings):
+    app = celery.Celery("shop", set_as_current=False)
+    app.conf.update(settings)
+
+    def task(function):
+        return app.task(function, name=function.__name__, bind=True, shared=False, lazy=False)
+
+    @task
+    def step(self, name, is_held=False, retries=0):
+        redis = self.backend.client
+        redis.rpush("begun", name)
+        if self.request.retries < retries:
+            raise self.retry(countdown=0.2)
+        while is_held and not redis.exists("released"):
+            time.sleep(0.1)
+        return name + "+"
+
+    @task
+    def join(self, names):
+        return " ".join(names)
+
+    @task
+    def reject(self, requeue):
+        self.backend.client.rpush("begun", f"redelivered={self.request.delivery_info['redelivered']}")
+        raise Reject(requeue=requeue)
+
+    @task
+    def crash(self):
+        self.backend.client.rpush("begun", "crash")
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    return app
+
+
+if "SHOP_SETTINGS" in os.environ:
+    app = create(json.loads(os.environ["SHOP_SETTINGS"]))

@@ -1,0 +1,95 @@
+"""Remote commands, events and purging."""
+
+import pytest
+from celery.exceptions import TaskRevokedError
+from celery_rig import pools
+from helpers import TIMEOUT, rows, wait, wait_until_consumed
+from kombu.exceptions import ChannelError
+
+
+@pools("prefork", "gevent")
+def test_revoke(shop, pool):
+    before_start = shop.step.delay("revoked before the start")
+    before_start.revoke()
+    # A new worker must not obey this.
+    shop.app.control.shutdown()
+    shop.worker(pool)
+    shop.wait_for_pong()
+    assert shop.app.control.revoke("id", reply=True, limit=1, timeout=TIMEOUT)
+    after_start = shop.step.apply_async(["revoked after the start"], task_id="id")
+    wait_until_consumed(shop.broker, "celery")
+    assert (before_start.state, after_start.state, shop.begun()) == ("REVOKED", "REVOKED", [])
+    if pool != "threads":
+        running = shop.step.delay("terminated", is_held=True)
+        shop.begun(1)
+        running.revoke(terminate=True)
+        with pytest.raises(TaskRevokedError):
+            running.get(TIMEOUT)
+        wait_until_consumed(shop.broker, "celery")
+    assert shop.step.delay("a").get(TIMEOUT) == "a+"
+
+
+@pools("threads")
+def test_events(shop, pool):
+    shop.settings.update(task_send_sent_event=True, event_exchange="shop-events")
+    tasks = []
+    workers = []
+    with shop.app.connection() as connection:
+        of_tasks = shop.app.events.Receiver(connection, {"*": tasks.append}, routing_key="task.#")
+        of_workers = shop.app.events.Receiver(connection, {"*": workers.append}, routing_key="worker.offline")
+        with of_tasks.consumer_context(wakeup=False) as (first, *_), of_workers.consumer_context(wakeup=False) as (second, *_):
+            worker = shop.worker(pool, "--task-events")
+            result = shop.step.delay("a")
+            while len(tasks) < 4:
+                first.drain_events(timeout=TIMEOUT)
+            worker.stop()
+            second.drain_events(timeout=TIMEOUT)
+    assert sorted(each["type"] for each in tasks) == ["task-received", "task-sent", "task-started", "task-succeeded"]
+    assert {each["uuid"] for each in tasks} == {result.id}
+    assert [(each["type"], each["hostname"]) for each in workers] == [("worker-offline", "w0@test")]
+    assert rows(shop.broker, "status", "celery.control")[0]["subscriptions"] == []
+
+
+@pools("gevent")
+def test_a_worker_stops_and_resumes_consuming(shop, pool):
+    shop.worker(pool)
+    shop.wait_for_pong()
+    running = shop.step.delay("running", is_held=True)
+    shop.begun(1)
+    assert shop.app.control.cancel_consumer("celery", reply=True, limit=1, timeout=TIMEOUT)
+    waiting = shop.step.delay("waiting")
+    # More commands than a follower has pages.
+    for _ in range(12):
+        shop.wait_for_pong()
+    assert shop.begun() == ["running"]
+    shop.app.control.add_consumer("celery")
+    waiting.get(TIMEOUT)
+    shop.release()
+    running.get(TIMEOUT)
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["running", "waiting"]
+
+
+def test_size_and_purge(shop):
+    def size():
+        with shop.app.connection() as connection:
+            return connection.default_channel.queue_declare("celery", passive=True).message_count
+
+    def fill_and_purge():
+        for countdown in (None, None, 3600):
+            shop.step.apply_async(["purged"], countdown=countdown)
+        assert size() == 2
+        assert shop.app.control.purge() == 3
+        wait(lambda: size() == 0)
+        assert rows(shop.broker, "delayed", "list", "celery") == []
+
+    with pytest.raises(ChannelError, match="NOT_FOUND"):
+        size()
+    assert shop.app.control.purge() == 0
+    fill_and_purge()
+    worker = shop.worker()
+    shop.step.delay("kept").get(TIMEOUT)
+    worker.stop()
+    wait_until_consumed(shop.broker, "celery")
+    fill_and_purge()
+    assert shop.begun() == ["kept"]

@@ -1,0 +1,111 @@
+"""Workers and brokers that stop or die."""
+
+import contextlib
+import subprocess
+
+import pytest
+from celery_rig import pools
+from helpers import TIMEOUT, rows, wait, wait_until_consumed
+from postgres import Postgres
+
+from hqueue_sdk.testing import Broker
+
+
+@pools("prefork")
+def test_a_warm_shutdown_has_no_deadline(shop, pool):
+    first = shop.worker(pool)
+    result = shop.step.delay("long", is_held=True)
+    shop.begun(1)
+    first.process.terminate()
+    shop.worker(pool)
+    # The SDK's default drain timeout is 30 s.
+    with pytest.raises(subprocess.TimeoutExpired):
+        first.process.wait(35)
+    shop.release()
+    assert first.process.wait(TIMEOUT) == 0
+    assert result.get(TIMEOUT) == "long+"
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["long"]
+    assert shop.subscription()["options"]["max-run-time"] == "7d"
+
+
+@pools("threads")
+def test_a_shutdown_returns_prefetched_tasks_without_a_copy_or_an_attempt(shop, pool):
+    shop.add_subscriber("--max-attempts", "1")
+    shop.settings["worker_prefetch_multiplier"] = 4
+    first = shop.worker(pool, concurrency=1)
+    results = [shop.step.delay(name, is_held=True) for name in "abcd"]
+    shop.begun(1)
+    wait(lambda: shop.subscription()["workers"][0]["running"] == 4)
+    first.process.terminate()
+    first.expect("Warm shutdown")
+    shop.worker(pool)
+    shop.release()
+    assert [each.get(TIMEOUT) for each in results] == ["a+", "b+", "c+", "d+"]
+    assert first.process.wait(TIMEOUT) == 0
+    wait_until_consumed(shop.broker, "celery")
+    assert sorted(shop.begun()) == list("abcd")
+    assert len(rows(shop.broker, "scan", "celery")) == 4
+
+
+def test_a_task_that_kills_its_child_runs_out_of_attempts(shop):
+    """Only prefork has children."""
+    shop.add_subscriber("--max-attempts", "2", "--retry-min", "20ms")
+    shop.settings.update(task_reject_on_worker_lost=True, worker_lost_wait=1)
+    shop.worker("prefork")
+    shop.app.tasks["crash"].delay()
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["crash", "crash"]
+    assert [each["topic"] for each in rows(shop.broker, "dlq", "list", "celery", "celery")] == ["crash"]
+    assert (shop.step.s("a") | shop.step.s()).delay().get(TIMEOUT) == "a++"
+
+
+@pools("gevent")
+def test_the_task_of_a_killed_worker_runs_again(shop, pool):
+    first = shop.worker(pool)
+    result = shop.step.delay("long", is_held=True)
+    shop.begun(1)
+    first.kill()
+    shop.release()
+    shop.worker(pool)
+    assert result.get(TIMEOUT) == "long+"
+    assert shop.begun() == ["long", "long"]
+
+
+@pytest.fixture
+def cluster():
+    with contextlib.closing(Postgres()) as postgres:
+        arguments = ("broker", "--postgres", postgres.url)
+        with Broker(*arguments) as first:
+            # The first broker then owns the control queue.
+            first.create_queue("celery.control")
+            with Broker(*arguments) as second:
+                yield first, second
+
+
+@pools("prefork")
+def test_a_failover_interrupts_no_task(cluster, shop, pool):
+    first, second = cluster
+    shop.settings.update(broker_url=f"{first.url},{second.address}", broker_transport_options={"retry_for": 60})
+    worker = shop.worker(pool, concurrency=5)
+    # One for each partition.
+    held = [shop.step.apply_async([key, True], headers={"hq-key": key}) for key in "abcd"]
+    shop.begun(4)
+    assert first.address in second.run("locations", "celery")
+    first.kill()
+    assert (shop.step.s("e") | shop.step.s()).delay().get(TIMEOUT) == "e++"
+    behind = [shop.step.apply_async([key.upper()], headers={"hq-key": key}) for key in "abcd"]
+    shop.wait_for_pong()
+    shop.release()
+    assert [each.get(TIMEOUT) for each in held + behind] == [f"{name}+" for name in "abcdABCD"]
+    wait_until_consumed(second, "celery")
+    assert sorted(shop.begun()) == [*"ABCDabcde", "e+"]
+    worker.stop()
+
+
+def test_a_worker_waits_for_the_broker(shop):
+    result = shop.step.delay("a")
+    shop.broker.kill()
+    shop.celery("worker", "--pool", "threads").expect("Cannot connect to hqueue://")
+    shop.broker.start()
+    assert result.get(TIMEOUT) == "a+"

@@ -1,0 +1,99 @@
+"""URLs, security, and what the transport refuses."""
+
+import pytest
+from celery.exceptions import ImproperlyConfigured
+from celery_rig import pools
+from helpers import TIMEOUT, rows, run_python
+from kombu.common import Broadcast
+from kombu.exceptions import OperationalError
+
+from hqueue_sdk.testing import Broker
+
+
+def test_the_sdk_does_not_import_celery():
+    run_python("import sys, hqueue_sdk, hqueue_sdk.tasks; assert not {'celery', 'kombu'} & set(sys.modules)")
+
+
+@pytest.mark.parametrize("separator", [",", ";"])
+def test_several_brokers_and_a_prefix(shop, separator):
+    with Broker() as dead:
+        dead.kill()
+        shop.settings["broker_url"] = dead.url + separator + shop.broker.url + "//"
+        shop.settings["broker_transport_options"] = {"queue_prefix": "shop-", "partitions": 2, "visibility_timeout": 60}
+        shop.step.delay("a").revoke()
+        assert dead.url in shop.app.bugreport()
+    assert {each["name"]: each["partitions"] for each in rows(shop.broker, "list")} == {"shop-celery": 2, "shop-celery.control": 1}
+
+
+def test_an_outage_is_an_operational_error(shop):
+    shop.settings["broker_transport_options"] = {"retry_for": 5}
+    shop.step.delay("before")
+    shop.broker.kill()
+    with pytest.raises(OperationalError, match=shop.broker.address):
+        shop.step.delay("during")
+    shop.broker.start()
+    shop.step.delay("after")
+
+
+@pools("prefork")
+def test_tls_and_the_documented_grants(shop, pool, tmp_path):
+    security = str(tmp_path / "security")
+    (tmp_path / "admin").write_text(shop.broker.run("auth", "init", security, "--host", "127.0.0.1"))
+    (tmp_path / "web").write_text(shop.broker.run("auth", "add", security, "web", "--grant", "produce:celery"))
+    (tmp_path / "worker").write_text(shop.broker.run("auth", "add", security, "worker", "--grant", "produce:celery*", "--grant", "consume:celery*"))
+
+    def log_in(name):
+        shop.settings["broker_transport_options"] = {"tls_ca": f"{security}/ca.pem", "token_file": str(tmp_path / name)}
+
+    with Broker("standalone", "--security", security) as broker:
+        for queue in ("celery", "celery.control"):
+            broker.run("create", queue, "--partitions", "1", "--tls-ca", f"{security}/ca.pem", "--token-file", str(tmp_path / "admin"))
+        shop.settings["broker_url"] = broker.url
+        log_in("web")
+        result = (shop.step.s("a") | shop.step.s()).delay()
+        with pytest.raises(OperationalError, match="celery.control"):
+            result.revoke()
+        refused = [shop.celery("worker", "--pool", pool, "-c", "1")]
+        log_in("worker")
+        refused.append(shop.celery("purge", "--force"))
+        for program in refused:
+            assert program.process.wait(TIMEOUT) == 1
+            assert "OperationalError" in program.output
+        shop.worker(pool)
+        assert result.get(TIMEOUT) == "a++"
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "error"),
+    [
+        ({"result_backend": "rpc://"}, {}, "does not support the result backend rpc://"),
+        ({"task_queues": [Broadcast("all")]}, {"queue": "all"}, "does not support the fanout exchange 'all'"),
+        ({}, {"exchange": "news", "routing_key": "feed"}, "binds no queue to exchange 'news'"),
+        ({"broker_transport_options": {"token": "secret"}}, {}, "token_file"),
+        ({"broker_use_ssl": {"ca_certs": "ca.pem"}}, {}, "replace broker_use_ssl"),
+    ],
+)
+def test_refusals(shop, settings, options, error):
+    shop.settings.update(settings)
+    with pytest.raises(ImproperlyConfigured, match=error):
+        shop.step.apply_async(["a"], **options)
+    assert rows(shop.broker, "list") == []
+
+
+def test_a_password_in_the_url_is_refused_and_not_logged(shop):
+    shop.settings["broker_url"] = f"hqueue://:secret@{shop.broker.address}"
+    worker = shop.celery("worker", "--pool", "threads")
+    assert worker.process.wait(TIMEOUT) == 1
+    assert "token_file" in worker.output
+    assert "secret" not in worker.output
+
+
+def test_scheduled_tasks_are_not_reported_as_none(shop):
+    with pytest.raises(NotImplementedError, match="hqueue delayed list"):
+        shop.app.control.inspect().scheduled()
+
+
+def test_priorities_are_warned_about_once(shop, caplog):
+    for priority in (3, 4):
+        shop.step.apply_async(["a"], priority=priority)
+    assert caplog.text.count("ignores the priorities") == 1
