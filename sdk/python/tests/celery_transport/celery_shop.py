@@ -7,8 +7,15 @@ import time
 
 import celery
 from celery.exceptions import Reject
+from celery.worker.control import control_command
 
-import hqueue_sdk.celery  # noqa: F401
+import hqueue_sdk.celery
+
+
+@control_command()
+def break_connection(state):
+    """The SDK outlasts any outage of a broker, so only a failure of its own would do this."""
+    state.consumer.connection.transport.inbox.fail(hqueue_sdk.Error("planted"))
 
 
 def create(settings):

@@ -56,7 +56,8 @@ def test_a_worker_stops_and_resumes_consuming(shop, pool):
     shop.wait_for_pong()
     running = shop.step.delay("running", is_held=True)
     shop.begun(1)
-    assert shop.app.control.cancel_consumer("celery", reply=True, limit=1, timeout=TIMEOUT)
+    shop.app.control.cancel_consumer("celery")
+    wait(lambda: shop.app.control.inspect(timeout=TIMEOUT, limit=1).active_queues() == {"w0@test": []})
     waiting = shop.step.delay("waiting")
     # More commands than a follower has pages.
     for _ in range(12):

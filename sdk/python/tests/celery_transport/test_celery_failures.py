@@ -1,6 +1,8 @@
 """Workers and brokers that stop or die."""
 
 import contextlib
+import re
+import signal
 import subprocess
 
 import pytest
@@ -26,7 +28,7 @@ def test_a_warm_shutdown_has_no_deadline(shop, pool):
     assert result.get(TIMEOUT) == "long+"
     wait_until_consumed(shop.broker, "celery")
     assert shop.begun() == ["long"]
-    assert shop.subscription()["options"]["max-run-time"] == "7d"
+    assert re.search(r"max-run-time\W+7d", shop.broker.run("definitions", "celery"))
 
 
 @pools("threads")
@@ -46,6 +48,19 @@ def test_a_shutdown_returns_prefetched_tasks_without_a_copy_or_an_attempt(shop, 
     wait_until_consumed(shop.broker, "celery")
     assert sorted(shop.begun()) == list("abcd")
     assert len(rows(shop.broker, "scan", "celery")) == 4
+
+
+def test_a_cold_shutdown_returns_the_running_task(shop):
+    first = shop.worker("prefork")
+    result = shop.step.delay("long", is_held=True)
+    wait(lambda: shop.app.control.inspect(timeout=TIMEOUT, limit=1).active()["w0@test"])
+    shop.begun(1)
+    first.process.send_signal(signal.SIGQUIT)
+    first.process.wait(TIMEOUT)
+    shop.release()
+    shop.worker()
+    wait(result.successful)
+    assert shop.begun() == ["long", "long"]
 
 
 def test_a_task_that_kills_its_child_runs_out_of_attempts(shop):
@@ -109,3 +124,19 @@ def test_a_worker_waits_for_the_broker(shop):
     shop.celery("worker", "--pool", "threads").expect("Cannot connect to hqueue://")
     shop.broker.start()
     assert result.get(TIMEOUT) == "a+"
+
+
+@pools("threads")
+def test_a_worker_keeps_its_slots_when_celery_reconnects(shop, pool):
+    worker = shop.worker(pool, concurrency=3)
+    shop.wait_for_pong()
+    result = shop.step.delay("long", is_held=True)
+    shop.begun(1)
+    shop.app.control.broadcast("break_connection")
+    assert shop.begun(2) == ["long", "long"]
+    wait(lambda: [each["slots"] for each in shop.subscription()["workers"]] == [3])
+    shop.release()
+    assert result.get(TIMEOUT) == "long+"
+    wait_until_consumed(shop.broker, "celery")
+    shop.wait_for_pong()
+    worker.stop()

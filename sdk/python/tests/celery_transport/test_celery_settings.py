@@ -22,7 +22,7 @@ def test_several_brokers_and_a_prefix(shop, separator):
         shop.settings["broker_transport_options"] = {"queue_prefix": "shop-", "partitions": 2, "visibility_timeout": 60}
         shop.step.delay("a").revoke()
         assert dead.url in shop.app.bugreport()
-    assert {each["name"]: each["partitions"] for each in rows(shop.broker, "list")} == {"shop-celery": 2, "shop-celery.control": 1}
+    assert {each["name"]: each["partitions"] for each in rows(shop.broker, "list")[0]["queues"]} == {"shop-celery": 2, "shop-celery.control": 1}
 
 
 def test_an_outage_is_an_operational_error(shop):
@@ -77,7 +77,7 @@ def test_refusals(shop, settings, options, error):
     shop.settings.update(settings)
     with pytest.raises(ImproperlyConfigured, match=error):
         shop.step.apply_async(["a"], **options)
-    assert rows(shop.broker, "list") == []
+    assert rows(shop.broker, "list")[0]["queues"] == []
 
 
 def test_a_password_in_the_url_is_refused_and_not_logged(shop):

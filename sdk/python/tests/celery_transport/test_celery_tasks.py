@@ -83,6 +83,20 @@ def test_rejected_and_foreign_messages_become_dead_letters(shop, pool):
     shop.wait_for_pong()
 
 
+def test_a_task_that_raises_can_be_redriven(shop):
+    shop.settings["task_acks_on_failure_or_timeout"] = False
+    redis = shop.app.backend.client
+    # The task cannot append to a string.
+    redis.set("begun", "text")
+    shop.worker()
+    result = shop.step.delay("a")
+    wait_until_consumed(shop.broker, "celery")
+    assert result.failed()
+    redis.delete("begun")
+    shop.broker.run("dlq", "redrive", "celery", "celery", "--yes")
+    assert shop.begun(1) == ["a"]
+
+
 def test_an_unknown_task_waits_for_a_worker_that_has_it(shop):
     shop.worker()
     result = shop.app.send_task("new")
