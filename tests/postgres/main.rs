@@ -8,6 +8,7 @@ mod compat;
 mod connecting;
 mod coordinator;
 mod disk_full;
+mod endpoints;
 mod features;
 mod fencing;
 mod history;

@@ -13,9 +13,9 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::calls::{Call, Calls};
-use super::tree::GROUP;
 use super::expiry::Expiry;
 use super::session::Session;
+use super::tree::GROUP;
 use super::watches::Watches;
 use crate::database::Database;
 use crate::error::{Error, ErrorKind};
