@@ -236,7 +236,8 @@ impl Budget {
     }
 
     fn enqueue(&self, key: u64, size: usize) -> Waiter<'_> {
-        let ((sender, granted), mut tenants) = (oneshot::channel(), self.0.tenants.lock());
+        let (sender, granted) = oneshot::channel();
+        let mut tenants = self.0.tenants.lock();
         let ticket = tenants.next_ticket;
         tenants.next_ticket += 1;
         if !tenants.waiting.contains_key(&key) {

@@ -74,7 +74,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn caches_shrink_while_memory_is_borrowed_and_grow_back() {
-        let (shared, mut seen) = (SharedMemory::new(880, 500), Vec::new());
+        let shared = SharedMemory::new(880, 500);
+        let mut seen = Vec::new();
         let mut scaling = Box::pin(shared.scale_caches(|percent| seen.push(percent)));
         for bytes in [5, 250, 251, 880, 9000, 0] {
             shared.update(shared.borrowed(), bytes);

@@ -52,7 +52,8 @@ async fn concurrent_and_cancelled_requests_lose_no_memory_and_no_wakeup() {
     let budgets = [Share::All, Share::Half].map(|share| Budget::borrowing(10, 50, share, shared.clone()));
     let run = |(task, budget): (usize, Budget)| async move {
         for round in 0..500 {
-            let (tenant, size) = (Tenant::of(task % 3), (task + 7 * round) % 70);
+            let tenant = Tenant::of(task % 3);
+            let size = (task + 7 * round) % 70;
             drop(budget.reserve(tenant, size).now_or_never());
             let mut held = budget.reserve(tenant, size).await;
             assert!(held.size() == size && budget.used() <= 50);

@@ -51,7 +51,8 @@ pub struct Balancer {
 impl Balancer {
     #[must_use]
     pub fn new(coordinator: SharedCoordinator, members: Arc<Members>, book: Arc<SessionBook>, is_shared: bool) -> Self {
-        let (lease, store) = (Lease::new(&*coordinator), MetadataStore::new(coordinator));
+        let lease = Lease::new(&*coordinator);
+        let store = MetadataStore::new(coordinator);
         let election = Election::new(store.clone(), book, members.name().to_owned());
         Self { store, lease, members, election, is_shared, elected: AtomicBool::new(false) }
     }
@@ -128,8 +129,11 @@ impl Balancer {
     /// Skips queues with unreadable nodes, which the reconciler reports.
     async fn read_queues(&self, watched: &mut Watched) -> Result<(Vec<Spread>, Snapshot), MetadataError> {
         let names = watched.children(paths::QUEUES).await?.unwrap_or_default();
-        names.iter().flat_map(|name| [paths::queue(name), paths::assignment(name)]).for_each(|path| watched.expect_node(&path));
-        let (mut queues, mut snapshot) = (Vec::new(), Snapshot::new());
+        for path in names.iter().flat_map(|name| [paths::queue(name), paths::assignment(name)]) {
+            watched.expect_node(&path);
+        }
+        let mut queues = Vec::new();
+        let mut snapshot = Snapshot::new();
         for name in names {
             let assigned = watched.node(&paths::assignment(&name)).await?;
             let Some(node) = watched.node(&paths::queue(&name)).await? else { continue };
@@ -223,7 +227,9 @@ async fn plan_shared(
 async fn has_owner(watched: &mut Watched, queue: &str, partitions: i16) -> Result<bool, MetadataError> {
     let owners: Vec<String> = (0..partitions).rev().map(|p| paths::owner(queue, p)).collect();
     for chunk in owners.chunks(64) {
-        chunk.iter().for_each(|path| watched.expect_node(path));
+        for path in chunk.iter() {
+            watched.expect_node(path);
+        }
         for path in chunk {
             if watched.node(path).await?.is_some() {
                 return Ok(true);

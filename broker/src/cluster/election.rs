@@ -26,7 +26,9 @@ impl Election {
     pub(super) async fn campaign(&self, watched: &mut Watched, session: i64) -> Result<bool, MetadataError> {
         let names = watched.children(paths::BALANCER).await?.unwrap_or_default();
         let nodes: Vec<String> = names.iter().map(|name| child_of(paths::BALANCER, name)).collect();
-        nodes.iter().for_each(|path| watched.expect_node(path));
+        for path in nodes.iter() {
+            watched.expect_node(path);
+        }
         let mut candidates = Vec::new();
         for path in nodes {
             match watched.node(&path).await?.and_then(|node| node.owner_session) {

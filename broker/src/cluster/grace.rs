@@ -82,7 +82,9 @@ mod tests {
     #[test]
     fn one_that_blinks_keeps_what_it_has() {
         use Presence::{Serving, Starting};
-        let (mut grace, begin, none) = (Grace::default(), Instant::now(), BTreeSet::new());
+        let mut grace = Grace::default();
+        let begin = Instant::now();
+        let none = BTreeSet::new();
         assert_eq!(grace.seen(&there(&[("a", Serving)]), &none, begin), None);
         assert_eq!(grace.counted(), &names(&["a"]), "the first counts at once");
         let due = grace.seen(&there(&[]), &none, begin).unwrap();
@@ -98,7 +100,9 @@ mod tests {
     #[test]
     fn those_that_come_together_are_waited_for() {
         use Presence::{Serving, Starting};
-        let (mut grace, begin, none) = (Grace::default(), Instant::now(), BTreeSet::new());
+        let mut grace = Grace::default();
+        let begin = Instant::now();
+        let none = BTreeSet::new();
         grace.seen(&there(&[("a", Serving)]), &none, begin);
         let all = [("a", Serving), ("b", Serving), ("c", Starting)];
         assert_eq!(grace.seen(&there(&all), &none, begin), Some(begin + COME_AFTER));
@@ -113,7 +117,8 @@ mod tests {
 
     #[test]
     fn whoever_has_partitions_counts_while_it_is_there() {
-        let (mut grace, begin) = (Grace::default(), Instant::now());
+        let mut grace = Grace::default();
+        let begin = Instant::now();
         let all = there(&[("a", Presence::Starting), ("b", Presence::Serving)]);
         grace.seen(&all, &names(&["a", "gone"]), begin);
         assert_eq!(grace.counted(), &names(&["a"]));

@@ -21,8 +21,10 @@ const GREET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Greets each member until it has confirmed this broker. `first_round` is dropped once all have been tried.
 pub async fn greet_members(members: &Members, peers: &Peers, first_round: oneshot::Sender<()>) {
-    let (mut changes, mut first_round) = (members.watch(), Some(first_round));
-    let (mut confirmed, mut rounds) = (BTreeSet::new(), 0_u32);
+    let mut changes = members.watch();
+    let mut first_round = Some(first_round);
+    let mut confirmed = BTreeSet::new();
+    let mut rounds = 0_u32;
     loop {
         let brokers = changes.borrow_and_update().clone();
         confirmed.retain(|session| brokers.values().any(|broker| broker.session == *session));
@@ -50,7 +52,9 @@ pub async fn greet_members(members: &Members, peers: &Peers, first_round: onesho
 
 /// Returns whether the member knows this broker.
 async fn verify(peers: &Peers, address: &str, warns: bool) -> bool {
-    let (client, deadline, mut tries) = (peers.probe(address), Instant::now() + WATCH_LAG, 0);
+    let client = peers.probe(address);
+    let deadline = Instant::now() + WATCH_LAG;
+    let mut tries = 0;
     while let Some(sessions) = sessions(&client).await {
         if peers.trust.confirm(address, &sessions) {
             return true;

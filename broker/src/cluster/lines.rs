@@ -104,7 +104,9 @@ mod tests {
     fn a_queue_keeps_its_connection_and_shares_it_only_at_the_limit() {
         let lines = Lines::new(RpcClient::new(ClientOptions::new(Vec::new())), Credentials::default());
         let seat = |queue| lines.seat(Uuid::from_u128(queue)).1;
-        let (first, second, other) = (seat(0), seat(0), seat(1));
+        let first = seat(0);
+        let second = seat(0);
+        let other = seat(1);
         assert_eq!([first.index, second.index, other.index], [0, 0, 1]);
         first.answered();
         other.answered();

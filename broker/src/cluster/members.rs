@@ -63,7 +63,8 @@ impl Members {
     ) -> Self {
         let lease = Lease::new(&*coordinator);
         let record = Mutex::new(record);
-        let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
+        let brokers = watch::Sender::new(Arc::default());
+        let registered = watch::Sender::new(None);
         Self {
             coordinator,
             lease,
@@ -205,7 +206,9 @@ impl Members {
             self.abandon(&found).await;
             return Err(CoordinationError::Closed);
         }
-        names.iter().for_each(|name| watched.expect_node(&paths::broker(name)));
+        for name in names.iter() {
+            watched.expect_node(&paths::broker(name));
+        }
         let mut brokers = Brokers::new();
         for name in names {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
@@ -240,7 +243,8 @@ impl Members {
 
     /// Ends the session for good, so that this broker takes no part in a cluster that has replaced its own.
     async fn abandon(&self, found: &str) {
-        let (name, ours) = (&self.name, &self.cluster_id);
+        let name = &self.name;
+        let ours = &self.cluster_id;
         let reason = format!("{name} belongs to cluster {ours}, but the metadata is now that of {found}: see docs/recovery.md");
         tracing::error!(event = "cluster_mismatch", "not ready: {}", self.replaced.get_or_init(|| reason));
         self.brokers.send_replace(Arc::default());

@@ -60,7 +60,8 @@ mod tests {
 
     /// Each step is a time in seconds, the brokers that reach the store, and those that are then excluded.
     fn check(in_use: &str, steps: &[(u64, &str, &str)]) {
-        let (mut outages, start) = (Outages::default(), Instant::now());
+        let mut outages = Outages::default();
+        let start = Instant::now();
         let in_use = in_use.chars().map(String::from).collect();
         for &(second, reaching, expected) in steps {
             let health = ["a", "b", "c"].map(|broker| (broker, reaching.contains(broker))).into();

@@ -84,7 +84,9 @@ impl Drop for Stay {
         }
         let is_drained = self.is_call && slot.draining.load(Ordering::SeqCst);
         if is_drained {
-            slot.on_drained.lock().take().into_iter().for_each(Waker::wake);
+            if let Some(waker) = slot.on_drained.lock().take() {
+                waker.wake();
+            }
         }
         if is_drained || slot.leaving.load(Ordering::SeqCst) {
             self.ownership.left.notify_waiters();
@@ -286,7 +288,8 @@ mod tests {
         let ownership = Arc::new(Ownership::new(lease, 2));
         assert!(ownership.enter(0).is_none(), "not claimed");
         ownership.claimed(0, session);
-        let (first, second) = (ownership.enter(0).unwrap(), ownership.enter(0).unwrap());
+        let first = ownership.enter(0).unwrap();
+        let second = ownership.enter(0).unwrap();
         ownership.leave(0);
         assert!(ownership.enter(0).is_none() && ownership.held(0).is_none(), "nothing new begins");
         assert!(first.still() && ownership.owned(0).is_some(), "what was begun goes on");

@@ -67,7 +67,9 @@ mod tests {
     fn sessions_are_remembered_over_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let book = SessionBook::open(folder.path().join("sessions"));
-        (1..=20).for_each(|id| book.note(id).unwrap());
+        for id in 1..=20 {
+            book.note(id).unwrap();
+        }
         let again = SessionBook::open(folder.path().join("sessions"));
         assert!(again.contains(20) && again.contains(5) && !again.contains(4) && !again.contains(21));
     }

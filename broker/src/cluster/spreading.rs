@@ -69,14 +69,18 @@ pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, policy: Policy<'_>)
         if queue.is_due(brokers, policy) {
             due.push(queue);
         } else {
-            queue.loads(brokers).into_iter().for_each(|(broker, n)| *loads.entry(broker).or_default() += n);
+            for (broker, n) in queue.loads(brokers) {
+                *loads.entry(broker).or_default() += n;
+            }
         }
     }
     let mut targets: Vec<BTreeMap<&str, usize>> = Vec::with_capacity(due.len());
     for queue in &due {
         let is_new = queue.assignment.is_none();
         let target = if even || is_new { share(queue, brokers, &loads) } else { orphans_given(queue, brokers, &loads, policy) };
-        target.iter().for_each(|(broker, n)| *loads.entry(broker).or_default() += n);
+        for (broker, n) in target.iter() {
+            *loads.entry(broker).or_default() += n;
+        }
         targets.push(target);
     }
     if even {
@@ -93,7 +97,8 @@ pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, policy: Policy<'_>)
 /// How many partitions of a queue each broker gets: the same number, and one more for those that have more already, or the least in all.
 fn share<'a>(queue: &Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&str, usize>) -> BTreeMap<&'a str, usize> {
     let total = usize::try_from(queue.partitions).unwrap_or_default();
-    let (each, mut more) = (total / brokers.len().max(1), total % brokers.len().max(1));
+    let each = total / brokers.len().max(1);
+    let mut more = total % brokers.len().max(1);
     let mut order: Vec<(&str, usize)> = queue.loads(brokers).into_iter().collect();
     // Names decide last, so that every balancer decides the same.
     order.sort_by_key(|(broker, has)| (std::cmp::Reverse(*has > each), loads.get(broker).copied().unwrap_or_default(), *broker));
@@ -201,7 +206,9 @@ mod tests {
             let counts = queue.assignment.as_ref().unwrap().counts();
             let each: Vec<usize> = over.iter().map(|broker| counts.get(broker).copied().unwrap_or_default()).collect();
             assert!(each.iter().max().unwrap() - each.iter().min().unwrap() <= 1, "{queue:?}");
-            over.iter().zip(each).for_each(|(broker, n)| *all.entry(broker.clone()).or_default() += n);
+            for (broker, n) in over.iter().zip(each) {
+                *all.entry(broker.clone()).or_default() += n;
+            }
         }
         let total: usize = all.values().sum();
         assert!(all.values().max().unwrap() - all.values().min().unwrap() <= 1, "{all:?} of {total}");
@@ -251,7 +258,9 @@ mod tests {
         let first = plan(&queues, &["x", "y", "z"], &[]);
         assert_eq!(first[0].1.to_payload(), br#"{"brokers":{"x":"0-1","y":"2-3","z":"4"}}"#);
         assert_eq!(first[1].1.to_payload(), br#"{"brokers":{"z":"0"}}"#);
-        queues.iter_mut().zip(first).for_each(|(queue, (_, assignment))| queue.assignment = Some(assignment));
+        for (queue, (_, assignment)) in queues.iter_mut().zip(first) {
+            queue.assignment = Some(assignment);
+        }
         assert_eq!(plan(&queues, &["new", "x"], &[]), []);
         assert_eq!(plan(&queues, &["x"], &["y"])[0].1.to_payload(), br#"{"brokers":{"x":"0-3","z":"4"}}"#);
     }

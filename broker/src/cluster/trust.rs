@@ -81,7 +81,8 @@ impl Trust {
 
     /// The doubt outlasts the member's node, because a call may have been routed just before its session expired.
     pub(super) fn doubts(&self, address: &str) -> bool {
-        let (brokers, mut doubted) = (self.members.brokers(), self.doubted.lock());
+        let brokers = self.members.brokers();
+        let mut doubted = self.doubted.lock();
         let seen = doubted.clone();
         doubted.retain(|first| !brokers.values().any(|now| now.address == first.address && !seen.contains(now)));
         doubted.iter().any(|doubted| doubted.address == address)
@@ -89,7 +90,8 @@ impl Trust {
 
     /// Returns the reason not to use the connection, if there is one.
     async fn objection(&self, handshake: &mut Handshake<'_>) -> Result<Option<String>, ClientError> {
-        let (mismatch, address) = (self.mismatch(handshake).await?, handshake.address);
+        let mismatch = self.mismatch(handshake).await?;
+        let address = handshake.address;
         if mismatch.is_some() || !self.doubts(address) {
             return Ok(mismatch);
         }
@@ -104,7 +106,8 @@ impl Trust {
 
     async fn mismatch(&self, handshake: &mut Handshake<'_>) -> Result<Option<String>, ClientError> {
         let address = handshake.address;
-        let (answer, brokers) = (handshake.call::<Identify>(&ANY_QUEUE).await, self.members.brokers());
+        let answer = handshake.call::<Identify>(&ANY_QUEUE).await;
+        let brokers = self.members.brokers();
         // A broker that has just left still finishes its calls, so nobody may be listed.
         let listed: Vec<_> = brokers.iter().filter(|(_, broker)| broker.address == address).collect();
         let identity = match answer {

@@ -97,7 +97,8 @@ impl Versions {
 
     /// Identifies and stores the releases of brokers as they join.
     pub async fn run(&self, peers: &Peers) {
-        let (mut changes, mut pace) = (self.members.watch(), Pace::new("storing the versions of brokers"));
+        let mut changes = self.members.watch();
+        let mut pace = Pace::new("storing the versions of brokers");
         let mut stored = BTreeSet::new();
         loop {
             let brokers = Arc::clone(&changes.borrow_and_update());

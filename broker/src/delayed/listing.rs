@@ -19,10 +19,12 @@ pub(super) async fn page<F: Future<Output = Result<Vec<DelayedPut>, Refusal>>>(
 ) -> Result<Vec<DelayedPut>, Refusal> {
     let mut count = ((limit + limit / 4) / partitions.len().max(1) + 1).min(limit);
     let mut cursors: Vec<_> = partitions.into_iter().map(|partition| (partition, after)).collect();
-    let (mut puts, mut result) = (Vec::new(), Ok(()));
+    let mut puts = Vec::new();
+    let mut result = Ok(());
     while !cursors.is_empty() && result.is_ok() {
         let reads = stream::iter(cursors).map(|(partition, after)| read(partition, after, count));
-        let (mut reads, mut unfinished) = (reads.buffer_unordered(CONCURRENT_READS), Vec::new());
+        let mut reads = reads.buffer_unordered(CONCURRENT_READS);
+        let mut unfinished = Vec::new();
         while let Some(found) = reads.next().await {
             result = result.and(found.map(|found| {
                 unfinished.extend(found.last().filter(|_| found.len() == count).map(|last| last.handle));

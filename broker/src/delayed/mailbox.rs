@@ -145,7 +145,8 @@ impl Mailbox {
 
     pub(super) fn invalidate(&self) {
         let mut state = self.state.lock();
-        (state.is_stale, state.report) = (true, Report::default());
+        state.is_stale = true;
+        state.report = Report::default();
     }
 
     pub(super) fn is_stale(&self) -> bool {
@@ -154,7 +155,9 @@ impl Mailbox {
 
     /// Returns the next group of requests, and whether the worker has to forget what it knows.
     pub(super) fn begin_step(&self) -> (Vec<Request>, bool) {
-        let (mut state, mut group, mut bytes) = (self.state.lock(), Vec::new(), 0);
+        let mut state = self.state.lock();
+        let mut group = Vec::new();
+        let mut bytes = 0;
         while let Some(next) = state.requests.front() {
             bytes += next.byte_len();
             if group.len() == GROUP_PUTS || (bytes > GROUP_BYTES && !group.is_empty()) {

@@ -158,12 +158,15 @@ impl Scheduler {
     /// Deletes all pending puts. In a shared store, no partition may have an owner.
     pub async fn clear(self: &Arc<Self>) -> Result<(), Refusal> {
         let Some(table) = self.table.clone() else { return Ok(()) };
-        let (scheduler, (reply, result)) = (Arc::clone(self), oneshot::channel());
+        let scheduler = Arc::clone(self);
+        let (reply, result) = oneshot::channel();
         // In a task, so that the workers stay locked out if the client disconnects.
         self.scope.spawn_until_abort(async move {
             let _exclusive = scheduler.context.steps.write().await;
             let cleared = table.clear().await;
-            scheduler.slots.lock().values().for_each(|slot| slot.mailbox.invalidate());
+            for slot in scheduler.slots.lock().values() {
+                slot.mailbox.invalidate();
+            }
             scheduler.wake_all();
             drop(reply.send(cleared.map_err(Refusal::from)));
         });
@@ -189,7 +192,8 @@ impl Scheduler {
 
     /// Loads the delayed messages of the claimed partitions in the background, and retries until that succeeds.
     pub fn discover(self: &Arc<Self>) {
-        let (scheduler, stop) = (Arc::clone(self), self.context.stop.child_token());
+        let scheduler = Arc::clone(self);
+        let stop = self.context.stop.child_token();
         *self.discovery.lock() = Some(stop.clone().drop_guard());
         self.discovered.send_replace(None);
         let discover = async move {
@@ -249,7 +253,8 @@ impl Scheduler {
     }
 
     fn request<T>(&self, partition: i16, request: impl FnOnce(Reply<T>) -> Request) -> oneshot::Receiver<Result<T, Refusal>> {
-        let (queue, (reply, result)) = (&self.context.queue, oneshot::channel());
+        let queue = &self.context.queue;
+        let (reply, result) = oneshot::channel();
         let request = request(reply);
         if let Some(slot) = self.slot(partition) {
             slot.mailbox.push(request);
@@ -263,8 +268,8 @@ impl Scheduler {
     fn slot(&self, partition: i16) -> Option<Slot> {
         let table = self.table.as_ref()?;
         let create = || {
-            let (mailbox, schedule) =
-                (Arc::default(), Schedule::new(Arc::clone(table), Arc::clone(&self.context.store), partition));
+            let mailbox = Arc::default();
+            let schedule = Schedule::new(Arc::clone(table), Arc::clone(&self.context.store), partition);
             let worker = Worker::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, schedule);
             Slot { mailbox, worker: Arc::new(worker.into()) }
         };
@@ -273,7 +278,9 @@ impl Scheduler {
 
     /// Makes each partition check what is due.
     pub fn wake_all(&self) {
-        self.slots.lock().values().for_each(|slot| self.wake(slot));
+        for slot in self.slots.lock().values() {
+            self.wake(slot);
+        }
     }
 
     fn wake(&self, slot: &Slot) {

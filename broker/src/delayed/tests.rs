@@ -73,7 +73,8 @@ async fn pending(scheduler: &Scheduler) -> usize {
 #[tokio::test]
 async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the_keys() {
     const HOUR_MS: i64 = 3_600_000;
-    let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::at(START_MS)));
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Arc::new(ManualClock::at(START_MS));
     let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: HOUR_MS, limit: None };
     let key = PutKey::new(1, 1, START_MS + HOUR_MS);
     for (start_ms, left) in [(START_MS, 1), (START_MS + 2 * HOUR_MS, 0), (START_MS, 0)] {
@@ -94,7 +95,8 @@ async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the
 
 #[tokio::test]
 async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
-    let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::at(START_MS)));
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Arc::new(ManualClock::at(START_MS));
     let store = SegmentStore::open(StoreOptions::new(dir.path()), Arc::clone(&clock) as _, Arc::new(RealDisk)).unwrap();
     let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 1000, limit: None };
     let queue = Queue::open(&store, spec.clone()).await.unwrap();

@@ -108,7 +108,8 @@ impl Worker {
         self.check_owned()?;
         self.schedule.load().await?;
         self.check_owned()?;
-        let (store, ttl_ms) = (&self.context.store, self.context.ttl_ms.load(Relaxed));
+        let store = &self.context.store;
+        let ttl_ms = self.context.ttl_ms.load(Relaxed);
         let now = store.now();
         self.schedule.set_key_window(self.context.key_window_ms.load(Relaxed));
         self.schedule.keep_keys_until(if now.grace_ms() > 0 { now.earliest_ms.saturating_add(now.grace_ms()) } else { i64::MIN });
@@ -120,7 +121,8 @@ impl Worker {
     }
 
     fn check_owned(&self) -> Result<(), Refusal> {
-        let (partition, queue) = (self.partition, &self.context.queue);
+        let partition = self.partition;
+        let queue = &self.context.queue;
         if self.context.ownership.owned(partition).is_none() || self.mailbox.is_stale() {
             return Err(Refusal::offline(format!("partition {partition} of queue {queue} is no longer owned by this broker")));
         }
@@ -131,7 +133,10 @@ impl Worker {
         if !requests.is_empty()
             && let Err(refusal) = self.prepare().await
         {
-            return requests.into_iter().for_each(|request| request.fail(refusal.clone()));
+            for request in requests {
+                request.fail(refusal.clone());
+            }
+            return;
         }
         let mut puts = Vec::new();
         let mut lookups = Vec::new();
@@ -197,15 +202,24 @@ impl Worker {
     fn reply<T>(&mut self, replies: Vec<Reply<T>>, results: Result<Vec<Result<T, Refusal>>, Refusal>) {
         self.report();
         match results {
-            Ok(results) => replies.into_iter().zip(results).for_each(|(reply, result)| drop(reply.send(result))),
-            Err(refusal) => replies.into_iter().for_each(|reply| drop(reply.send(Err(refusal.clone())))),
+            Ok(results) => {
+                for (reply, result) in replies.into_iter().zip(results) {
+                    drop(reply.send(result));
+                }
+            }
+            Err(refusal) => {
+                for reply in replies {
+                    drop(reply.send(Err(refusal.clone())));
+                }
+            }
         }
     }
 
     async fn put(&mut self, puts: Vec<NewPut>) -> Result<Vec<Result<Scheduled, Refusal>>, Refusal> {
         let now_ms = self.now_ms();
         let Context { queue, pending_bytes, max_bytes, .. } = &*self.context;
-        let (limit, counted) = (max_bytes.load(Relaxed), &mut self.counted_bytes);
+        let limit = max_bytes.load(Relaxed);
+        let counted = &mut self.counted_bytes;
         let admit = |bytes| {
             let reserved = pending_bytes.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|sum| *sum <= limit));
             reserved.map(|_| *counted += bytes).is_ok()
@@ -273,7 +287,8 @@ impl Worker {
     }
 
     fn record(&mut self, result: Result<(), Refusal>) {
-        let (queue, partition) = (self.context.queue.as_str(), self.partition);
+        let queue = self.context.queue.as_str();
+        let partition = self.partition;
         let count = self.failure.take().map_or(0, |failure| failure.count).saturating_add(1);
         let Err(Refusal { message, .. }) = result else { return };
         // A former owner finds the rows gone that its successor has released.

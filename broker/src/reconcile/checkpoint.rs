@@ -59,7 +59,8 @@ impl CheckpointSlot {
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let (path, count) = (&self.path, self.ahead_by);
+        let path = &self.path;
+        let count = self.ahead_by;
         let cause = "the store has lost acknowledged messages, as after a restore from a backup";
         (count > 0).then(|| format!("the log is older than the checkpoint {path} and lacks at least {count} messages: {cause}"))
     }
@@ -96,7 +97,9 @@ impl CheckpointSlot {
         }
         target.queue.store.raise_ids(self.partition, checkpoint.id)?;
         self.stored = Some(checkpoint);
-        worker.iter().for_each(|worker| worker.recognise(checkpoint, &node.payload));
+        if let Some(worker) = &worker {
+            worker.recognise(checkpoint, &node.payload);
+        }
         match worker.map(|worker| worker.seen(checkpoint)) {
             Some(true) => target.queue.waiters.wake_fetches(self.partition),
             Some(false) => {}
@@ -115,7 +118,8 @@ impl CheckpointSlot {
     /// or starts a new subscriber at the latest one.
     async fn initialize(&mut self, target: &Target<'_>, blank: Option<Node>) -> Result<Fault, Refusal> {
         let Target { metadata, queue, subscription, .. } = *target;
-        let (partition, name) = (self.partition, subscription.reporter().name.as_str());
+        let partition = self.partition;
+        let name = subscription.reporter().name.as_str();
         // `delete_subscriber` removes the record before the checkpoints.
         let record_path = paths::subscriber(queue.name.as_str(), name);
         let is_deleted = async || Ok::<_, Refusal>(blank.is_none() && metadata.coordinator().get(&record_path).await?.is_none());
@@ -160,7 +164,8 @@ impl CheckpointSlot {
 /// Resolves the empty checkpoints of subscribers that were added while the partition had no owner. They mean `latest`, so this has to
 /// happen before the partition accepts a put or releases a delayed message.
 pub(super) async fn resolve_new(metadata: &MetadataStore, queue: &Queue, partition: i16) -> Result<(), Refusal> {
-    let (queue_name, coordinator) = (queue.name.as_str(), metadata.coordinator());
+    let queue_name = queue.name.as_str();
+    let coordinator = metadata.coordinator();
     let mut names = coordinator.possibly_empty_children(&paths::partition(queue_name, partition)).await?;
     names.retain(|name| paths::is_subscriber(name) && queue.worker(name, partition).is_none());
     let resolve = |name: String| async move {

@@ -27,7 +27,8 @@ pub async fn truncate_shared(
     queue: &Queue,
 ) -> Result<(), Refusal> {
     let _serialized = queue.commands.lock().await;
-    let (name, path) = (queue.name.as_str(), paths::emptying(queue.name.as_str()));
+    let name = queue.name.as_str();
+    let path = paths::emptying(queue.name.as_str());
     let Some(session) = try_lock(metadata, cluster, &path).await? else {
         return Err(Refusal::busy(format!("queue {name} is being truncated or dropped by another command")));
     };
@@ -56,7 +57,9 @@ pub(super) async fn drop_shared(
     node: &Node,
     watched: &mut Watched,
 ) -> Result<(), Refusal> {
-    (0..record.partitions).for_each(|p| watched.expect_node(&paths::owner(name, p)));
+    for p in 0..record.partitions {
+        watched.expect_node(&paths::owner(name, p));
+    }
     for p in 0..record.partitions {
         if watched.node(&paths::owner(name, p)).await?.is_some() {
             return Ok(());
@@ -90,7 +93,8 @@ async fn try_lock(metadata: &MetadataStore, Cluster { claims, .. }: &Cluster, pa
 }
 
 async fn wait_until_unowned(metadata: &MetadataStore, queue: &Queue) -> Result<(), Refusal> {
-    let (name, coordinator) = (queue.name.as_str(), metadata.coordinator());
+    let name = queue.name.as_str();
+    let coordinator = metadata.coordinator();
     let deadline = Instant::now() + RELEASE_TIMEOUT + TIMEOUT_PER_PARTITION * u32::from(queue.partitions().unsigned_abs());
     for p in 0..queue.partitions() {
         let mut owner = coordinator.watch_node(&paths::owner(name, p));

@@ -35,7 +35,8 @@ impl LetterExpiry {
             let record = letters.record().0;
             for summary in index.summaries() {
                 let key = (record.uid, summary.subscriber);
-                let (subscriber, logged) = (&key.1, before.remove(&key).unwrap_or_default());
+                let subscriber = &key.1;
+                let logged = before.remove(&key).unwrap_or_default();
                 if summary.expired > logged.expired {
                     tracing::warn!(
                         %queue, subscriber, count = summary.expired - logged.expired, event = "dead_letters_expired",

@@ -152,7 +152,9 @@ impl Reconciler {
             && let Ok(names) = watched.children(paths::QUEUES).await
         {
             let names = names.unwrap_or_default();
-            unlisted.iter().filter(|(name, _)| names.binary_search(name).is_err()).for_each(|(_, token)| token.cancel());
+            for (_, token) in unlisted.iter().filter(|(name, _)| names.binary_search(name).is_err()) {
+                token.cancel();
+            }
             for name in names {
                 unlisted.entry(name).or_insert_with_key(|name| {
                     let token = CancellationToken::new();

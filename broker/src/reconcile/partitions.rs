@@ -41,13 +41,17 @@ impl<'a> Partitions<'a> {
 
     /// Returns the partitions whose subscriptions run here, in ascending order, and the first error of the claims.
     pub(super) async fn reconcile(&self, watched: &mut Watched) -> Result<(Vec<i16>, Result<(), Refusal>), Refusal> {
-        let (queue, session) = (self.queue, self.lease.last_session());
-        let (name, all) = (queue.name.as_str(), 0..queue.partitions());
+        let queue = self.queue;
+        let session = self.lease.last_session();
+        let name = queue.name.as_str();
+        let all = 0..queue.partitions();
         let before: Vec<_> = all.clone().map(|p| queue.ownership.claim_of(p)).collect();
         let outcome: (Vec<i16>, _) = match self.placement {
             Placement::Standalone => {
                 if let Some(session) = session {
-                    all.clone().for_each(|p| queue.ownership.claimed(p, session));
+                    for p in all.clone() {
+                        queue.ownership.claimed(p, session);
+                    }
                 }
                 (all.collect(), Ok(()))
             }
@@ -70,7 +74,9 @@ impl<'a> Partitions<'a> {
                 let (staying, leaving): (Vec<i16>, Vec<i16>) =
                     all.clone().partition(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_ok());
                 for partition in staying.into_iter().filter(|p| queue.ownership.resume(*p)) {
-                    queue.subscriptions().iter().for_each(|subscription| subscription.wake(partition));
+                    for subscription in queue.subscriptions().iter() {
+                        subscription.wake(partition);
+                    }
                 }
                 let handover = self.handover(cluster);
                 let reason = if is_locked { Reason::Close } else { Reason::Move };
@@ -88,7 +94,9 @@ impl<'a> Partitions<'a> {
         }
         let subscriptions = queue.subscriptions();
         for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
-            subscriptions.iter().for_each(|subscription| subscription.wake(p));
+            for subscription in subscriptions.iter() {
+                subscription.wake(p);
+            }
         }
         Ok(outcome)
     }
@@ -151,7 +159,9 @@ impl<'a> Partitions<'a> {
         was_serving: bool,
         watched: &mut Watched,
     ) -> Result<(), Refusal> {
-        let (queue, name, ownership) = (self.queue, self.queue.name.as_str(), &self.queue.ownership);
+        let queue = self.queue;
+        let name = self.queue.name.as_str();
+        let ownership = &self.queue.ownership;
         // Partitions are taken away only if this broker was decommissioned just as it came back.
         let unassigned: Vec<i16> = (0..queue.partitions()).filter(|p| assigned.binary_search(p).is_err()).collect();
         release(claims, name, ownership, unassigned).await;
@@ -160,7 +170,9 @@ impl<'a> Partitions<'a> {
             queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
         }
         let (new, known): (Vec<i16>, Vec<i16>) = assigned.iter().partition(|p| ownership.claim_of(**p).is_none());
-        new.iter().for_each(|p| queue.unread.unknown(*p));
+        for p in new.iter() {
+            queue.unread.unknown(*p);
+        }
         let mut owners = self.watch_owners(known, watched).await?;
         owners.extend(new.iter().map(|p| (*p, None)));
         let prepare = |Claimed { partition, .. }| {
@@ -194,7 +206,9 @@ impl<'a> Partitions<'a> {
     async fn watch_owners(&self, partitions: Vec<i16>, watched: &mut Watched) -> Result<Owners, Refusal> {
         let name = self.queue.name.as_str();
         let mut owners: Owners = partitions.into_iter().map(|p| (p, None)).collect();
-        owners.iter().for_each(|(p, _)| watched.expect_node(&paths::owner(name, *p)));
+        for (p, _) in owners.iter() {
+            watched.expect_node(&paths::owner(name, *p));
+        }
         for (p, owner) in &mut owners {
             *owner = watched.node(&paths::owner(name, *p)).await?;
         }
@@ -202,7 +216,8 @@ impl<'a> Partitions<'a> {
     }
 
     async fn take_over(&self, claims: &Claims, owners: Owners) -> Result<(), Refusal> {
-        let (name, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
+        let name = self.queue.name.as_str();
+        let ownership = &self.queue.ownership;
         if owners.iter().any(|(p, _)| ownership.claim_of(*p) != self.lease.last_session()) {
             unless_cut_off(self.store, self.store.ensure_writable(name)).await?;
         }
@@ -219,7 +234,9 @@ impl<'a> Partitions<'a> {
         }
         if !queue.ownership.note_epoch(partition, epoch) {
             // Another broker may have owned it since we did, so the workers restart from the stored checkpoints.
-            queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
+            for subscription in queue.subscriptions().iter() {
+                subscription.end(partition);
+            }
         }
         queue.unread.unknown(partition);
         queue.store.acquire(partition).await?;

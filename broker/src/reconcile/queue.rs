@@ -56,9 +56,11 @@ impl<'a> QueueReconciler<'a> {
     pub(super) async fn run(mut self, unlisted: CancellationToken) -> String {
         let Reconciler { registry, store, lease, scope, .. } = self.parent;
         let mut pace = Pace::new("reconciling a queue");
-        let (mut session, mut retry_at) = (lease.last_session(), None);
+        let mut session = lease.last_session();
+        let mut retry_at = None;
         while !scope.stop.is_cancelled() {
-            let (started, changes) = (Instant::now(), self.inbox.take());
+            let started = Instant::now();
+            let changes = self.inbox.take();
             let is_full = changes.contains(&Change::Queue);
             let result = tokio::select! {
                 result = self.pass(changes) => result,
@@ -180,7 +182,9 @@ impl<'a> QueueReconciler<'a> {
         queue.waiters.grow(record.partitions);
         queue.ownership.grow(record.partitions);
         if let (Placement::Standalone, Some(session)) = (&self.parent.placement, self.parent.lease.last_session()) {
-            (queue.partitions()..record.partitions).for_each(|partition| queue.ownership.claimed(partition, session));
+            for partition in queue.partitions()..record.partitions {
+                queue.ownership.claimed(partition, session);
+            }
         }
         queue.set_record(record, version);
         Ok(())
@@ -207,7 +211,8 @@ impl<'a> QueueReconciler<'a> {
         if record.former_ttl.is_some() || record.compression() != Compression::None {
             configure(&*log, &self.name, &record).await?;
         }
-        let (inbox, releases) = (Arc::clone(&self.inbox), Arc::clone(&self.parent.releases));
+        let inbox = Arc::clone(&self.inbox);
+        let releases = Arc::clone(&self.parent.releases);
         let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), inbox, releases, scope.clone()));
         // A partition that moves is indexed each time it is acquired.
         if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {

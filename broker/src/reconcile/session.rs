@@ -12,7 +12,8 @@ pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
     loop {
         lease.over().await;
         let counts: Vec<usize> = registry.queues().iter().map(claimed).filter(|count| *count > 0).collect();
-        let (queues, partitions) = (counts.len(), counts.iter().sum::<usize>());
+        let queues = counts.len();
+        let partitions = counts.iter().sum::<usize>();
         if partitions > 0 {
             tracing::warn!(
                 queues,

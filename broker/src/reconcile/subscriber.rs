@@ -172,7 +172,8 @@ impl<'a> Subscriber<'a> {
         }
         self.is_inherited &= !is_readable;
         // A subscriber that was registered by hand has no record and gets the defaults.
-        let (is_stored, mut record) = (is_readable && record.is_some(), record.unwrap_or_default());
+        let is_stored = is_readable && record.is_some();
+        let mut record = record.unwrap_or_default();
         let coordinator = &**self.parent.metadata.coordinator();
         self.registrations.update(coordinator, &mut self.watched, &checkpoints, &record.options, &waker).await?;
         let members = self.registrations.members(&mut self.faults);
@@ -298,7 +299,8 @@ impl<'a> Subscriber<'a> {
         let SubscriptionRecord { topics: stored, options, .. } = record.clone();
         // Members do not choose the topics of a subscriber that has a filter.
         if !options.filter.is_empty() {
-            (self.topics, self.had_topics) = (TopicSelector::default(), true);
+            self.topics = TopicSelector::default();
+            self.had_topics = true;
             self.set_filter(subscription, self.queue.filter(stored, options.filter));
             return (None, None);
         }
@@ -352,7 +354,8 @@ impl<'a> Subscriber<'a> {
             let node = self.watched.wake_on_change(waker).node(slot.path()).await?;
             updates.push(async move { (*partition, slot.apply(target, node).await, slot.path()) });
         }
-        let (mut updates, mut result) = (stream::iter(updates).buffer_unordered(CONCURRENT_CHECKPOINTS), Ok(()));
+        let mut updates = stream::iter(updates).buffer_unordered(CONCURRENT_CHECKPOINTS);
+        let mut result = Ok(());
         while let Some((partition, outcome, path)) = updates.next().await {
             // Nobody can edit a standalone broker's nodes by hand, so only its worker writes this one from now on.
             if matches!(placement, Placement::Standalone) && subscription.worker(partition).is_some() {
@@ -412,7 +415,9 @@ impl<'a> Subscriber<'a> {
 
     /// Creates the subscription, or applies the record's options to the running one.
     fn subscription_for(&self, record: &SubscriptionRecord) -> Arc<Subscription> {
-        let (queue, name, broker) = (&self.queue, &*self.name, &self.parent.subscriptions);
+        let queue = &self.queue;
+        let name = &*self.name;
+        let broker = &self.parent.subscriptions;
         let filter = || queue.filter(record.topics.clone(), record.options.filter.clone());
         let create = |_| Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), filter()));
         let subscription = queue.subscription(name).unwrap_or_else(create);

@@ -105,7 +105,8 @@ impl<'a> Subscribers<'a> {
     pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
         let stamp = self.tracks_unread.then(|| self.queue.unread.stamp());
         let is_full = changes.contains(&Change::Queue);
-        let (mut changed, mut result) = (BTreeSet::new(), Ok(()));
+        let mut changed = BTreeSet::new();
+        let mut result = Ok(());
         // Changes are sorted from the widest to the narrowest.
         for change in changes {
             match change {
@@ -241,7 +242,9 @@ impl<'a> Subscribers<'a> {
         let all: Vec<_> = self.partitions.iter().copied().map(Some).chain([None]).collect();
         let has_acquired = all.iter().any(|listing| !self.listings.contains_key(listing));
         self.watched.begin();
-        all.iter().for_each(|listing| self.watched.expect_children(&self.path(*listing)));
+        for listing in all.iter() {
+            self.watched.expect_children(&self.path(*listing));
+        }
         self.watched.end();
         for listing in all {
             self.read_listing(listing, changed).await?;
@@ -304,7 +307,8 @@ fn difference<'a>(mut old: &'a [String], mut new: &'a [String]) -> impl Iterator
         while let ([a, old_rest @ ..], [b, new_rest @ ..]) = (old, new)
             && a == b
         {
-            (old, new) = (old_rest, new_rest);
+            old = old_rest;
+            new = new_rest;
         }
         let lower = if new.is_empty() || old.first().is_some_and(|a| Some(a) < new.first()) { &mut old } else { &mut new };
         lower.split_off_first().map(String::as_str)

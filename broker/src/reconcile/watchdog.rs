@@ -46,7 +46,9 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
 }
 
 async fn check(queue: &Queue, subscription: &Subscription) {
-    let (name, subscriber, now) = (&queue.name, &subscription.reporter().name, Moment::now().0);
+    let name = &queue.name;
+    let subscriber = &subscription.reporter().name;
+    let now = Moment::now().0;
     let mut behind_seconds = 0;
     for worker in subscription.workers() {
         worker.maintain().await;

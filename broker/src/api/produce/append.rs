@@ -127,7 +127,9 @@ fn schedule(
     options: &PublishOptions,
     Tags { tag, traced }: Tags,
 ) -> BoxFuture<'static, PutResult> {
-    let (now, messages, bytes) = (queue.store.now(), batch.count() as u64, batch.byte_len() as u64);
+    let now = queue.store.now();
+    let messages = batch.count() as u64;
+    let bytes = batch.byte_len() as u64;
     let (key, traced_key) = match tag {
         Some(Tag { identity: Identity::Key { hash, content }, window_ms, .. }) => {
             let key = |content| PutKey::new(u128::from_be_bytes(hash), content, now.latest_ms.saturating_add(window_ms));
@@ -257,7 +259,8 @@ fn original_ids(queue: &Queue, skipped: Skipped) -> Result<IdRuns, Refusal> {
         Skipped::Unknown => Ok(IdRuns::default()),
         Skipped::Conflict(original) => {
             let what = if matches!(original.identity, Identity::Key { .. }) { "idempotency key" } else { "sequence number" };
-            let (first, partition) = (original.first, original.partition);
+            let first = original.first;
+            let partition = original.partition;
             Err(Refusal::invalid(format!(
                 "the {what} was already used for different content: message {first} of partition {partition}"
             )))

@@ -66,7 +66,8 @@ pub(super) fn check_call(parts: &[PublishPart]) -> Result<(), Refusal> {
     if parts.len() > MAX_PUBLISH_REQUESTS {
         return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a call can have at most {MAX_PUBLISH_REQUESTS} requests")));
     }
-    let (mut message_bytes, mut copies) = (0, 0_usize);
+    let mut message_bytes = 0;
+    let mut copies = 0_usize;
     for (batch, key) in parts.iter().filter_map(|part| Some((part.batch.as_ref().ok()?, &part.options.key))) {
         message_bytes += batch.byte_len();
         if let Some(key) = key.as_ref().filter(|_| batch.count() > 1) {

@@ -32,7 +32,8 @@ impl EncodedPut {
 
     /// Uses `publish` only if the options need it, so that an older owner serves everything else.
     pub fn new(queue: &[u8], partition: Option<i16>, batch: &PutBatch, options: &PublishOptions) -> Result<Self, Refusal> {
-        let (mut args, count) = (Vec::with_capacity(batch.byte_len() + 512), u32::try_from(batch.count()).unwrap_or(u32::MAX));
+        let mut args = Vec::with_capacity(batch.byte_len() + 512);
+        let count = u32::try_from(batch.count()).unwrap_or(u32::MAX);
         let (owner_method, end): (_, &[u8]) = if needs_publish(options) {
             options.write_head(&mut args, queue, partition, count);
             (if options.naming.is_some() { PublishNamed::AT_OWNER } else { Publish::AT_OWNER }, &[0, 0])

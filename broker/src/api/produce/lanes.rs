@@ -111,14 +111,17 @@ fn start_lane(
     let start = |(number, step): (usize, Step)| step.start(placer, Arc::clone(&queue), number == 0);
     let steps: Vec<_> = steps.into_iter().enumerate().map(start).collect();
     async move {
-        let (mut outcomes, mut requests) = (Vec::with_capacity(requests.len()), requests.into_iter());
-        let (mut failure, mut counted) = (invalid.map(|refusal| (refusal, 1)), 0);
+        let mut outcomes = Vec::with_capacity(requests.len());
+        let mut requests = requests.into_iter();
+        let mut failure = invalid.map(|refusal| (refusal, 1));
+        let mut counted = 0;
         'steps: for step in steps {
             for (result, covered) in step.await {
                 match result {
                     Ok(receipt) => split(receipt.into(), requests.by_ref().take(covered), &mut outcomes),
                     Err(refusal) => {
-                        (failure, counted) = (Some((refusal, covered)), 1);
+                        failure = Some((refusal, covered));
+                        counted = 1;
                         break 'steps;
                     }
                 }

@@ -64,7 +64,9 @@ pub(super) fn start_call(
         };
         let appended = OptionFuture::from(round.as_mut().map(|round| round.finish(&queue, &mut report)));
         let (_, others) = join(appended, lanes).await;
-        others.into_iter().flatten().for_each(|(index, outcome)| report(index, outcome));
+        for (index, outcome) in others.into_iter().flatten() {
+            report(index, outcome);
+        }
         let unanswered = || Err((Refusal::failed("the store did not answer this request").into(), None));
         outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(unanswered)).collect()
     }
@@ -77,7 +79,9 @@ fn select_all(placer: &Placer, context: RequestContext, queue: &Queue, parts: &[
     let has = |selected: bool| selections.iter().any(|selection| selection.partition.is_some() == selected);
     if has(true) && has(false) {
         let any = placer.pick(context.origin, queue, None, &[]).ok();
-        selections.iter_mut().for_each(|selection| selection.partition = selection.partition.or(any));
+        for selection in selections.iter_mut() {
+            selection.partition = selection.partition.or(any);
+        }
     }
     selections
 }

@@ -82,7 +82,8 @@ impl Outbox {
     /// Runs `work`, and sends what it has added whenever it waits.
     pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         // Yielding to the runtime in between would split the parcels.
-        let (mut work, mut calls) = (pin!(tokio::task::unconstrained(work)), FuturesUnordered::new());
+        let mut work = pin!(tokio::task::unconstrained(work));
+        let mut calls = FuturesUnordered::new();
         poll_fn(|context| {
             let progress = work.as_mut().poll(context);
             calls.extend(self.parcels.lock().drain(..).map(|parcel| self.ship(parcel)));

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn a_put_waits_only_for_what_can_change_and_never_long_between_brokers() {
-        let (short, long) = (CLAIM_TIMEOUT, Duration::from_secs(12));
+        let short = CLAIM_TIMEOUT;
+        let long = Duration::from_secs(12);
         for (obstacle, origin, moves, timeout, expected) in [
             (Unclaimed, Client, false, short, Patience::For(short)),
             (Unclaimed, Client, true, long, Patience::For(long)),

@@ -82,7 +82,9 @@ impl DeferredPut {
 
     /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
-        let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
+        let batch = self.batch.clone();
+        let mut options = self.options.clone();
+        let transport = Transport::Alone(None);
         options.lookup_only = true;
         Self {
             context: self.context,
@@ -98,7 +100,8 @@ impl DeferredPut {
 
     /// A put of other messages to the same place. It has no ticket, so the caller keeps it in order.
     pub(super) fn with_batch(&self, batch: PutBatch) -> Self {
-        let (options, transport) = (self.options.clone(), self.transport.clone());
+        let options = self.options.clone();
+        let transport = self.transport.clone();
         Self {
             context: self.context,
             requested: self.requested,
@@ -367,13 +370,16 @@ impl Placer {
                 if obstacle == Obstacle::Unreachable && put.options.is_delayed() {
                     is_retried |= self.outages.confirm(address, Instant::now()).elapsed() >= CLAIM_TIMEOUT;
                 }
-                put.ticket.iter_mut().for_each(Ticket::returned);
+                if let Some(ticket) = &mut put.ticket {
+                    ticket.returned();
+                }
                 if obstacle == Obstacle::Unreachable && put.requested.is_none() && !unreachable.contains(address) {
                     unreachable.push(address.clone());
                     continue;
                 }
             }
-            let (moves, timeout) = (self.broker.router.expects_new_owners(queue), self.broker.router.put_timeout(queue));
+            let moves = self.broker.router.expects_new_owners(queue);
+            let timeout = self.broker.router.put_timeout(queue);
             let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, is_retried) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.

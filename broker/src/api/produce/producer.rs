@@ -116,8 +116,9 @@ impl Producer {
         {
             return start(&self.placer, queue).left_future();
         }
-        let (placer, ticket, name) =
-            (self.placer.clone(), self.placer.order.join(context.peer, name, Stage::Queue), name.to_vec());
+        let placer = self.placer.clone();
+        let ticket = self.placer.order.join(context.peer, name, Stage::Queue);
+        let name = name.to_vec();
         let deferred = async move {
             let found = match context.origin {
                 Origin::Client => placer.broker.registry.find(&name).await,

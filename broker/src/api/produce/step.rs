@@ -80,7 +80,9 @@ impl Step {
 async fn store_what_fits(placer: Placer, queue: Arc<Queue>, mut put: DeferredPut, mut batches: Vec<PutBatch>) -> Results {
     batches.insert(0, std::mem::take(&mut put.batch));
     put.turn(None).await;
-    let (mut results, mut left, mut size) = (Vec::new(), batches.as_slice(), batches.len());
+    let mut results = Vec::new();
+    let mut left = batches.as_slice();
+    let mut size = batches.len();
     while !left.is_empty() {
         let (part, later) = left.split_at(size.min(left.len()));
         let attempt = async { placer.clone().deliver(Arc::clone(&queue), put.with_batch(join(part)?), None).await };
@@ -97,6 +99,8 @@ async fn store_what_fits(placer: Placer, queue: Arc<Queue>, mut put: DeferredPut
 
 fn join(batches: &[PutBatch]) -> Result<PutBatch, Refusal> {
     let mut joined = PutBatch::with_capacity(batches.len(), batches.iter().map(PutBatch::byte_len).sum());
-    batches.iter().try_for_each(|batch| joined.append(batch, None))?;
+    for batch in batches.iter() {
+        joined.append(batch, None)?;
+    }
     Ok(joined)
 }

@@ -33,7 +33,8 @@ pub fn merge(entries: impl IntoIterator<Item = TKeyStatus>) -> Vec<TKeyStatus> {
 
 fn largest(mut keys: Vec<TKeyStatus>) -> Vec<TKeyStatus> {
     keys.sort_by_key(|key| Reverse(key.backlog));
-    let (mut held, mut flowing) = (0, 0);
+    let mut held = 0;
+    let mut flowing = 0;
     keys.retain(|key| {
         let (count, limit) = if key.held.is_some() { (&mut held, MAX_HELD) } else { (&mut flowing, MAX_FLOWING) };
         *count += 1;

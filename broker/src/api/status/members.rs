@@ -24,7 +24,9 @@ pub fn members(context: &Context) -> Vec<TBrokerStatus> {
     let live = cluster.members.brokers();
     let mut counts: BTreeMap<String, usize> = live.keys().map(|name| (name.clone(), 0)).collect();
     for assignment in context.registry.queues().iter().filter_map(|queue| queue.assignment()) {
-        assignment.counts().into_iter().for_each(|(broker, count)| *counts.entry(broker).or_default() += count);
+        for (broker, count) in assignment.counts() {
+            *counts.entry(broker).or_default() += count;
+        }
     }
     let describe = |(name, count): (&String, &usize)| TBrokerStatus {
         session: live.get(name).and_then(|info| info.session).map(hex),

@@ -83,7 +83,8 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
 fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
     let workload = workload::merge(&a, &b);
     let newer = if b.last_error_time > a.last_error_time { &b } else { &a };
-    let (last_error, last_error_time) = (newer.last_error.clone(), newer.last_error_time.clone());
+    let last_error = newer.last_error.clone();
+    let last_error_time = newer.last_error_time.clone();
     let state = if state_rank(b.state.as_deref()) < state_rank(a.state.as_deref()) { b.state } else { a.state };
     let mut problems: Vec<_> = a.problems.into_iter().chain(b.problems).flatten().collect();
     list::arrange(&mut problems);

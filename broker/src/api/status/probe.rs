@@ -39,7 +39,9 @@ impl StoreProbe {
     /// Runs `read` for each item, and returns the results in order.
     pub async fn each<I, F: Future>(&self, items: Vec<I>, read: impl Fn(I) -> F) -> Vec<F::Output> {
         let limit = if self.store.may_hang { CONCURRENT_READS } else { 1 };
-        let (mut items, mut running, mut results) = (items.into_iter(), FuturesOrdered::new(), Vec::new());
+        let mut items = items.into_iter();
+        let mut running = FuturesOrdered::new();
+        let mut results = Vec::new();
         loop {
             running.extend(items.by_ref().take(limit - running.len()).map(&read));
             let Some(result) = running.next().await else { return results };

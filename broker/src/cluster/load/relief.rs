@@ -62,7 +62,8 @@ impl Relief {
         let mut givers: Vec<_> = loads.iter().map(|(broker, load)| (Reverse(*load), *broker)).collect();
         givers.retain(|(Reverse(load), _)| *load >= MIN_LOAD && *load > percent(mean, OVERLOADED));
         givers.sort_unstable();
-        let (earlier, mut moves) = (std::mem::take(&mut self.overloaded), Moves::new());
+        let earlier = std::mem::take(&mut self.overloaded);
+        let mut moves = Moves::new();
         for (_, giver) in givers {
             let Some((shed, after)) = shed(giver, movable.remove(giver).unwrap_or_default(), &loads, mean) else { continue };
             let since = earlier.get(giver).copied().unwrap_or(now);
@@ -102,7 +103,9 @@ fn attribute<'a>(queues: &'a [Spread], reports: &Reports<'a>) -> (Loads<'a>, BTr
 
 /// Gives partitions to the least loaded brokers, largest first. Returns the moves and the resulting loads, if they are worth it.
 fn shed<'a>(giver: &'a str, mut partitions: Vec<Partition<'a>>, loads: &Loads<'a>, mean: u64) -> Option<(Moves<'a>, Loads<'a>)> {
-    let (before, mut loads, mut moves) = (*loads.get(giver)?, loads.clone(), Moves::new());
+    let before = *loads.get(giver)?;
+    let mut loads = loads.clone();
+    let mut moves = Moves::new();
     let mut left = before;
     partitions.sort_by_key(|partition| Reverse(partition.load));
     for partition in partitions {

@@ -22,7 +22,8 @@ pub struct Traffic {
 }
 
 pub async fn report_load(claims: Claims, take_traffic: impl Fn() -> Vec<Traffic>) {
-    let (mut since, mut written) = (Instant::now(), Some(LoadRecord::default()));
+    let mut since = Instant::now();
+    let mut written = Some(LoadRecord::default());
     loop {
         sleep(INTERVAL).await;
         let report = summarize(take_traffic(), std::mem::replace(&mut since, Instant::now()).elapsed());
@@ -46,7 +47,8 @@ pub(super) fn summarize(mut traffic: Vec<Traffic>, elapsed: Duration) -> LoadRec
 }
 
 async fn publish(Claims { coordinator, lease, broker, .. }: &Claims, report: &LoadRecord) -> Result<(), CoordinationError> {
-    let (path, payload) = (paths::load(broker), report.to_payload());
+    let path = paths::load(broker);
+    let payload = report.to_payload();
     let is_stale = |node: &Node| node.owner_session != lease.last_session();
     if coordinator.get(&path).await?.is_none_or(|node| is_stale(&node)) {
         create_all(&**coordinator, parent_of(&path).unwrap_or(paths::STORE)).await?;

@@ -65,7 +65,8 @@ fn four_hot(partition: i16) -> u64 {
 
 #[test]
 fn hot_partitions_are_spread_once_despite_noise() {
-    let (mut world, mut random) = (World::new(), fastrand::Rng::with_seed(1));
+    let mut world = World::new();
+    let mut random = fastrand::Rng::with_seed(1);
     let mut noisy = |partition| four_hot(partition) * random.u64(85..=115) / 100;
     assert_eq!(world.run(30, &mut noisy), 0);
     assert_eq!(world.run(10, &mut noisy), 2);
@@ -86,7 +87,9 @@ fn bursts_trickles_and_a_single_hot_partition_move_nothing() {
 #[test]
 fn manual_moves_are_kept() {
     let mut world = World::new();
-    (0..3).for_each(|partition| world.queues[0].assignment.as_mut().unwrap().set_manual(partition));
+    for partition in 0..3 {
+        world.queues[0].assignment.as_mut().unwrap().set_manual(partition);
+    }
     assert_eq!(world.run(600, four_hot), 1);
     assert_eq!(Assignment::from_payload(&world.assignment().to_payload(), 24).as_ref(), Ok(world.assignment()));
     assert!((0..3).all(|partition| **world.assignment().broker_of(partition).unwrap() == *"a"));
@@ -105,10 +108,12 @@ fn any_steady_load_settles_without_raising_the_peak() {
     for seed in 0..100 {
         let mut random = fastrand::Rng::with_seed(seed);
         let rates: BTreeMap<i16, u64> = (0..24).map(|partition| (partition, 10 << random.u32(0..10))).collect();
-        let (mut world, rate) = (World::new(), |partition| rates[&partition]);
+        let mut world = World::new();
+        let rate = |partition| rates[&partition];
         let before = world.loads(rate);
         world.run(200, rate);
-        let (peak, mean) = (world.loads(rate).into_iter().max().unwrap(), before.iter().sum::<u64>() / 3);
+        let peak = world.loads(rate).into_iter().max().unwrap();
+        let mean = before.iter().sum::<u64>() / 3;
         assert!(peak <= before.into_iter().max().unwrap(), "seed {seed}");
         assert!(peak <= mean * 5 / 4 + rates.values().max().unwrap(), "seed {seed}");
         assert_eq!(world.run(200, rate), 0, "seed {seed}");

@@ -90,7 +90,9 @@ impl Registrations {
         }
         let stale: Vec<_> = self.unread.iter().filter_map(|key| Some((key.clone(), self.paths(key)?))).collect();
         // All requests are sent before the first reply is awaited.
-        stale.iter().flat_map(|(_, paths)| paths).for_each(|path| self.nodes.expect_node(path));
+        for path in stale.iter().flat_map(|(_, paths)| paths) {
+            self.nodes.expect_node(path);
+        }
         let mut reads = Vec::new();
         for (key, paths) in stale {
             let on_change = OnChange { key: key.clone(), changed: Arc::clone(&self.changed), reconciler: reconciler.clone() };
@@ -132,7 +134,9 @@ impl Registrations {
 
     /// Adds the registrations that have appeared, without reading them, and forgets those that are gone.
     async fn follow_lists(&mut self, lists: &mut Watched, checkpoints: &[(i16, String)]) -> Result<(), Refusal> {
-        checkpoints.iter().for_each(|(_, path)| lists.expect_children(path));
+        for (_, path) in checkpoints.iter() {
+            lists.expect_children(path);
+        }
         let listed: BTreeSet<i16> = checkpoints.iter().map(|(number, _)| *number).collect();
         let unlisted: Vec<_> = self.partitions.keys().filter(|number| !listed.contains(number)).copied().collect();
         for number in unlisted {
@@ -161,7 +165,9 @@ impl Registrations {
             }
         }
         for suffix in gone {
-            paths::registration(&partition.checkpoint, &suffix).iter().for_each(|path| self.nodes.forget_node(path));
+            for path in paths::registration(&partition.checkpoint, &suffix).iter() {
+                self.nodes.forget_node(path);
+            }
             if let Some(former) = partition.by_suffix.remove(&suffix).flatten() {
                 self.index.remove(number, &former);
             }

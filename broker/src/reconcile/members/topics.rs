@@ -85,7 +85,9 @@ mod tests {
     fn only_the_topics_of_concurrent_members_are_retained() {
         // Each letter is a member that asks for the topic of that name.
         let topics = |letters: &str| letters.bytes().map(|letter| vec![letter]).collect::<Topics>();
-        let (mut selector, mut stored, start) = (TopicSelector::default(), None, Instant::now());
+        let mut selector = TopicSelector::default();
+        let mut stored = None;
+        let start = Instant::now();
         let steps = [
             (0, "c", "c"),
             (0, "abc", "abc"),

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn an_hour_of_the_busiest_series_fits_its_share_of_memory() {
-        let (limit, mut history) = (512 << 10, History::new(512 << 10));
+        let limit = 512 << 10;
+        let mut history = History::new(512 << 10);
         for interval in 1..=400 {
             let busy = if interval == 400 { 2 } else { 200 };
             history.record(sample(interval, 7), (0..busy).map(|n| (Series(n), sample(0, n).point)).collect(), 0);

@@ -79,7 +79,8 @@ impl Figures {
             None if digests::is_large(&queue) => return Ok(self.recent_lag(&queue).await),
             None => queue.subscriptions(),
         };
-        let (mut partitions, probe) = (BTreeMap::<_, PartitionLag>::new(), StoreProbe::new(&*self.broker.store));
+        let mut partitions = BTreeMap::<_, PartitionLag>::new();
+        let probe = StoreProbe::new(&*self.broker.store);
         for subscription in subscriptions {
             let workers = subscription.workers();
             let max_inspected = MAX_INSPECTED / workers.len().max(1) as u64;
@@ -133,8 +134,9 @@ impl Figures {
     }
 
     pub async fn usage_local(&self, _: RequestContext, _: ReadUsage) -> Result<Usage, Refusal> {
-        let (broker, data, memory_limit) =
-            (self.broker.identity.name.clone(), self.broker.identity.data.clone(), self.memory_limit);
+        let broker = self.broker.identity.name.clone();
+        let data = self.broker.identity.data.clone();
+        let memory_limit = self.memory_limit;
         let measure = move || {
             let disk = rustix::fs::statvfs(&data).ok();
             let disk =

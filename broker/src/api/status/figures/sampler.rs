@@ -38,7 +38,8 @@ impl Counters {
 impl Figures {
     /// Samples this broker's partitions at the end of every interval.
     pub async fn record_history(&self) {
-        let (mut before, mut sampled) = (HashMap::new(), Instant::now());
+        let mut before = HashMap::new();
+        let mut sampled = Instant::now();
         loop {
             let now = Moment::now().0;
             let time_ms = now - now.rem_euclid(INTERVAL_MS) + INTERVAL_MS;
@@ -79,7 +80,9 @@ impl Figures {
 
     /// The total, and every queue and subscriber. `None` if the store did not answer.
     async fn sample(&self, counters: &mut Counters) -> Option<(Point, Vec<(Series, Point)>)> {
-        let (mut total, mut points, probe) = (Point::default(), Vec::new(), StoreProbe::new(&*self.broker.store));
+        let mut total = Point::default();
+        let mut points = Vec::new();
+        let probe = StoreProbe::new(&*self.broker.store);
         let mut is_known = true;
         for queue in self.broker.registry.queues() {
             let skips_idle = is_large(&queue);
