@@ -1,4 +1,4 @@
-//! What the workers of one queue share.
+//! What the releasers of one queue share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
@@ -19,7 +19,7 @@ pub(super) struct Context {
     pub(super) disabled: Arc<AtomicBool>,
     /// Cancelled when the queue closes or the broker stops.
     pub(super) stop: CancellationToken,
-    /// Read-locked by each step of a worker, and write-locked to truncate.
+    /// Read-locked by each step of a releaser, and write-locked to truncate.
     pub(super) steps: RwLock<()>,
     /// Limits this queue's concurrent releases.
     pub(super) releases: Semaphore,

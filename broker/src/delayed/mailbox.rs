@@ -1,4 +1,4 @@
-//! The requests for a partition's worker, and its reports.
+//! The requests for a partition's releaser, and its reports.
 
 use std::collections::VecDeque;
 
@@ -105,9 +105,9 @@ pub(super) struct Mailbox {
 struct State {
     requests: VecDeque<Request>,
     is_running: bool,
-    /// Something changed since the worker's step began.
+    /// Something changed since the releaser's step began.
     is_woken: bool,
-    /// The stored state may have changed without the worker.
+    /// The stored state may have changed without the releaser.
     is_stale: bool,
     report: Report,
 }
@@ -122,7 +122,7 @@ impl Mailbox {
         requests.push_back(request);
     }
 
-    /// Returns true if the caller has to start the worker's task.
+    /// Returns true if the caller has to start the releaser's task.
     pub(super) fn wake(&self) -> bool {
         let mut state = self.state.lock();
         state.is_woken = true;
@@ -136,7 +136,7 @@ impl Mailbox {
         }
     }
 
-    /// Returns true if the worker's task may end.
+    /// Returns true if the releaser's task may end.
     pub(super) fn try_finish(&self) -> bool {
         let mut state = self.state.lock();
         state.is_running = state.is_woken || !state.requests.is_empty();
@@ -153,7 +153,7 @@ impl Mailbox {
         self.state.lock().is_stale
     }
 
-    /// Returns the next group of requests, and whether the worker has to forget what it knows.
+    /// Returns the next group of requests, and whether the releaser has to forget what it knows.
     pub(super) fn begin_step(&self) -> (Vec<Request>, bool) {
         let mut state = self.state.lock();
         let mut group = Vec::new();

@@ -17,7 +17,7 @@ use tokio_util::sync::DropGuard;
 use super::context::Context;
 use super::listing;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request};
-use super::worker::Worker;
+use super::releaser::Releaser;
 use crate::cluster::Ownership;
 use crate::memory::ReleaseBudget;
 use crate::refusal::Refusal;
@@ -59,8 +59,8 @@ pub struct Scheduler {
 #[derive(Clone, Debug)]
 struct Slot {
     mailbox: Arc<Mailbox>,
-    /// Locked by the worker's task.
-    worker: Arc<tokio::sync::Mutex<Worker>>,
+    /// Locked by the releaser's task.
+    releaser: Arc<tokio::sync::Mutex<Releaser>>,
 }
 
 impl Scheduler {
@@ -160,7 +160,7 @@ impl Scheduler {
         let Some(table) = self.table.clone() else { return Ok(()) };
         let scheduler = Arc::clone(self);
         let (reply, result) = oneshot::channel();
-        // In a task, so that the workers stay locked out if the client disconnects.
+        // In a task, so that the releasers stay locked out if the client disconnects.
         self.scope.spawn_until_abort(async move {
             let _exclusive = scheduler.context.steps.write().await;
             let cleared = table.clear().await;
@@ -270,8 +270,8 @@ impl Scheduler {
         let create = || {
             let mailbox = Arc::default();
             let schedule = Schedule::new(Arc::clone(table), Arc::clone(&self.context.store), partition);
-            let worker = Worker::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, schedule);
-            Slot { mailbox, worker: Arc::new(worker.into()) }
+            let releaser = Releaser::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, schedule);
+            Slot { mailbox, releaser: Arc::new(releaser.into()) }
         };
         Some(self.slots.lock().entry(partition).or_insert_with(create).clone())
     }
@@ -285,8 +285,8 @@ impl Scheduler {
 
     fn wake(&self, slot: &Slot) {
         if slot.mailbox.wake() {
-            let worker = Arc::clone(&slot.worker);
-            self.scope.spawn_until_abort(async move { worker.lock().await.run().await });
+            let releaser = Arc::clone(&slot.releaser);
+            self.scope.spawn_until_abort(async move { releaser.lock().await.run().await });
         }
     }
 }

@@ -64,7 +64,7 @@ fn start_scheduler(dir: &Path, queue: &Queue) -> (Scheduler, EmbeddedCoordinator
     )
 }
 
-/// The number of pending puts after the worker has released what is due. It answers each request before it releases.
+/// The number of pending puts after the releaser has released what is due. It answers each request before it releases.
 async fn pending(scheduler: &Scheduler) -> usize {
     scheduler.list(Listed::All, vec![0], None, 10).await.unwrap();
     scheduler.list(Listed::All, vec![0], None, 10).await.unwrap().len()
@@ -114,7 +114,7 @@ async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
 
     let (scheduler, _session) = start_scheduler(dir.path(), &queue);
     scheduler.configure(&raised, Some(former.until_ms - former.ttl_ms), 0, 1);
-    // The worker answers after its recovery and before its next release.
+    // The releaser answers after its recovery and before its next release.
     assert!(scheduler.list(Listed::All, vec![0], None, 1).await.unwrap().is_empty());
     scheduler.close().await;
     assert_eq!(queue.committed(0).next_number, 1);

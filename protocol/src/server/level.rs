@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{Notify, Semaphore};
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct ThrottleLane {
     /// Compared with the usage of both lanes.
     limit: usize,
     pub(super) below_limit: Notify,
@@ -16,14 +16,14 @@ pub(super) struct Lane {
 #[derive(Debug)]
 pub(super) struct Level {
     used: AtomicUsize,
-    quick: Lane,
-    slow: Lane,
+    quick: ThrottleLane,
+    slow: ThrottleLane,
 }
 
 impl Level {
     /// In each lane, `overdrafts` requests at a time may exceed the limit.
     pub(super) fn new(limit: usize, overdrafts: usize) -> Self {
-        let lane = |limit| Lane { limit, below_limit: Notify::new(), overdrafts: Arc::new(Semaphore::new(overdrafts)) };
+        let lane = |limit| ThrottleLane { limit, below_limit: Notify::new(), overdrafts: Arc::new(Semaphore::new(overdrafts)) };
         Self { used: AtomicUsize::new(0), quick: lane(limit), slow: lane(limit / 2) }
     }
 
@@ -31,7 +31,7 @@ impl Level {
         self.quick.limit
     }
 
-    pub(super) const fn lane(&self, is_slow: bool) -> &Lane {
+    pub(super) const fn lane(&self, is_slow: bool) -> &ThrottleLane {
         if is_slow { &self.slow } else { &self.quick }
     }
 

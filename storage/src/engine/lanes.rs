@@ -8,21 +8,21 @@ use tokio::sync::Notify;
 use super::{Batching, Chunk};
 
 #[derive(Debug)]
-pub(super) struct Lanes {
+pub(super) struct WriteLanes {
     pub(super) batching: Batching,
-    lanes: Box<[Mutex<Lane>]>,
+    lanes: Box<[Mutex<WriteLane>]>,
     progress: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct WriteLane {
     waiting: VecDeque<Chunk>,
     /// While the lane is paused: the chunks that have arrived since.
     paused: Option<Vec<Chunk>>,
     writers: usize,
 }
 
-/// What [`Lanes::push`] did.
+/// What [`WriteLanes::push`] did.
 pub(super) enum Pushed {
     Paused,
     Queued,
@@ -30,7 +30,7 @@ pub(super) enum Pushed {
     NeedsWriter(usize),
 }
 
-impl Lanes {
+impl WriteLanes {
     pub(super) fn new(partitions: i16, batching: Batching) -> Self {
         let starts = (0..partitions).step_by(batching.partitions_per_lane.max(1).unsigned_abs().into());
         Self { batching, lanes: starts.map(|_| Mutex::default()).collect(), progress: Notify::new() }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-use super::lanes::Lanes;
+use super::lanes::WriteLanes;
 use super::{Backend, Batching, Partitions};
 use crate::live_spec::LiveSpec;
 use crate::store::CommitListener;
@@ -15,7 +15,7 @@ use crate::tails::{Tail, Tails};
 pub(super) struct Queue<B: Backend> {
     pub(super) backend: Arc<B>,
     pub(super) partitions: Arc<Partitions<B::State>>,
-    pub(super) lanes: Lanes,
+    pub(super) lanes: WriteLanes,
     pub(super) tails: Arc<Tails<Self>>,
     pub(super) listener: RwLock<Arc<dyn CommitListener>>,
     /// The latest write found no space.
@@ -32,7 +32,7 @@ impl<B: Backend> Queue<B> {
         tails: Arc<Tails<Self>>,
         listener: Arc<dyn CommitListener>,
     ) -> Self {
-        let lanes = Lanes::new(partitions.spec.partitions(), batching);
+        let lanes = WriteLanes::new(partitions.spec.partitions(), batching);
         Self {
             backend: Arc::new(backend),
             partitions: Arc::new(partitions),

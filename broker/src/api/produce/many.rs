@@ -1,4 +1,4 @@
-//! `publishMany`: divides a call's requests between the round and the lanes, and puts their outcomes in order.
+//! `publishMany`: divides a call's requests between the round and the chains, and puts their outcomes in order.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 use smallvec::SmallVec;
 
 use super::append::admit;
+use super::chains::{ChainKey, Chains};
 use super::checks::check_put;
-use super::lanes::{LaneKey, Lanes};
 use super::place::{Entry, Placer};
 use super::round::Round;
 use super::select::{Selection, select};
@@ -30,11 +30,11 @@ pub(super) fn start_call(
     let shared = shared_partitions(&selections);
     let mut outcomes: Vec<Option<PublishOutcome>> = parts.iter().map(|_| None).collect();
     let mut round = Round::with_capacity(parts.len() - shared.len());
-    let mut lanes = None;
+    let mut chains = None;
     let mut same_count = None;
     for (index, ((part, selection), outcome)) in parts.into_iter().zip(selections).zip(&mut outcomes).enumerate() {
         let requested = selection.partition;
-        let key = LaneKey::of(index, &part);
+        let key = ChainKey::of(index, &part);
         let put = check_put(&placer.broker.router, part, selection);
         let plain = put.as_ref().ok().filter(|put| put.batch.count() > 0 && !put.options.is_delayed());
         let alone = plain.filter(|put| !put.options.ordered_by_key && shared.binary_search(&requested).is_err());
@@ -50,12 +50,12 @@ pub(super) fn start_call(
                     Err(refusal) => *outcome = Some(Err((refusal.into(), requested))),
                 }
             }
-            (_, put) => lanes.get_or_insert_with(|| Lanes::new(context, &queue)).add(index, key, requested, put),
+            (_, put) => chains.get_or_insert_with(|| Chains::new(context, &queue)).add(index, key, requested, put),
         }
     }
     let mut round = round.start(&placer.memory, &queue);
     drop(same_count);
-    let lanes = OptionFuture::from(lanes.map(|lanes| lanes.start(placer)));
+    let chains = OptionFuture::from(chains.map(|chains| chains.start(placer)));
     async move {
         let mut report = |index: usize, outcome| {
             if let Some(place) = outcomes.get_mut(index) {
@@ -63,7 +63,7 @@ pub(super) fn start_call(
             }
         };
         let appended = OptionFuture::from(round.as_mut().map(|round| round.finish(&queue, &mut report)));
-        let (_, others) = join(appended, lanes).await;
+        let (_, others) = join(appended, chains).await;
         for (index, outcome) in others.into_iter().flatten() {
             report(index, outcome);
         }

@@ -10,7 +10,7 @@ const RETRIED_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Why an attempt has not placed a put. Nothing was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub(super) enum RouteFault {
     /// The partition is between owners.
     Unclaimed,
     /// Two brokers disagree about the owner.
@@ -30,32 +30,32 @@ pub(super) enum Patience {
 /// `put_timeout` is the time allowed for a partition to get an owner. `is_retried`: the client repeats a put that is refused, or had better,
 /// because earlier puts have waited for this owner in vain.
 pub(super) fn patience(
-    obstacle: Obstacle,
+    fault: RouteFault,
     origin: Origin,
     expects_new_owners: bool,
     put_timeout: Duration,
     is_retried: bool,
 ) -> Patience {
-    let timeout = match obstacle {
-        Obstacle::Misrouted | Obstacle::Unreachable if !expects_new_owners => Duration::ZERO,
-        Obstacle::Unclaimed | Obstacle::Misrouted => put_timeout,
-        Obstacle::Unreachable if is_retried => RETRIED_TIMEOUT,
-        Obstacle::Unreachable => CLAIM_TIMEOUT,
+    let timeout = match fault {
+        RouteFault::Misrouted | RouteFault::Unreachable if !expects_new_owners => Duration::ZERO,
+        RouteFault::Unclaimed | RouteFault::Misrouted => put_timeout,
+        RouteFault::Unreachable if is_retried => RETRIED_TIMEOUT,
+        RouteFault::Unreachable => CLAIM_TIMEOUT,
     };
     if origin == Origin::Broker && timeout > CLAIM_TIMEOUT { Patience::Return } else { Patience::For(timeout) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Obstacle::{Misrouted, Unclaimed, Unreachable};
     use super::Origin::{Broker, Client};
+    use super::RouteFault::{Misrouted, Unclaimed, Unreachable};
     use super::*;
 
     #[test]
     fn a_put_waits_only_for_what_can_change_and_never_long_between_brokers() {
         let short = CLAIM_TIMEOUT;
         let long = Duration::from_secs(12);
-        for (obstacle, origin, moves, timeout, expected) in [
+        for (fault, origin, moves, timeout, expected) in [
             (Unclaimed, Client, false, short, Patience::For(short)),
             (Unclaimed, Client, true, long, Patience::For(long)),
             (Unclaimed, Broker, false, short, Patience::For(short)),
@@ -66,7 +66,7 @@ mod tests {
             (Unreachable, Client, false, short, Patience::For(Duration::ZERO)),
             (Unreachable, Client, true, long, Patience::For(short)),
         ] {
-            assert_eq!(patience(obstacle, origin, moves, timeout, false), expected, "{obstacle:?} {origin:?} {moves}");
+            assert_eq!(patience(fault, origin, moves, timeout, false), expected, "{fault:?} {origin:?} {moves}");
         }
     }
 

@@ -11,11 +11,11 @@ use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
 use super::append::{PutReceipt, PutResult, rejected, store};
+use super::bundler::Bundler;
 use super::checks::CheckedPut;
 use super::forward::EncodedPut;
 use super::outages::Outages;
-use super::outbox::Outbox;
-use super::patience::{Obstacle, Patience, patience};
+use super::patience::{Patience, RouteFault, patience};
 use super::put_order::{PutOrder, Stage, Ticket};
 use super::select::Selector;
 use crate::api::RequestContext;
@@ -52,7 +52,7 @@ pub(super) enum Transport {
     /// In a call of its own, if possible as the client encoded it.
     Alone(Option<EncodedPut>),
     /// With the other parts of its call. Later puts to its partition wait for the reply.
-    Together(Arc<Outbox>),
+    Together(Arc<Bundler>),
 }
 
 impl DeferredPut {
@@ -114,7 +114,7 @@ impl DeferredPut {
         }
     }
 
-    /// Reserves its place among the connection's puts. One that is ordered by its key needs none, since its lane keeps the order.
+    /// Reserves its place among the connection's puts. One that is ordered by its key needs none, since its chain keeps the order.
     pub(super) fn join(&mut self, order: &Arc<PutOrder>, queue: &Queue) {
         if !self.options.ordered_by_key {
             self.ticket = Some(order.join(self.context.peer, queue.name.as_str().as_bytes(), Stage::Partition(self.requested)));
@@ -146,23 +146,23 @@ enum Placed {
 }
 
 /// An attempt that did not place a put.
-struct Setback {
+struct Unplaced {
     refusal: Refusal,
     /// `None` if the refusal is final.
-    obstacle: Option<Obstacle>,
+    fault: Option<RouteFault>,
 }
 
 /// A refusal by this broker, before the put has gone anywhere.
-impl From<Refusal> for Setback {
+impl From<Refusal> for Unplaced {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal: refusal.not_stored(), obstacle: None }
+        Self { refusal: refusal.not_stored(), fault: None }
     }
 }
 
-impl From<PeerError> for Setback {
+impl From<PeerError> for Unplaced {
     fn from(PeerError { refusal, unsent }: PeerError) -> Self {
-        let misrouted = (refusal.reason == Some(TErrorReason::NOT_OWNER)).then_some(Obstacle::Misrouted);
-        Self { refusal, obstacle: unsent.then_some(Obstacle::Unreachable).or(misrouted) }
+        let misrouted = (refusal.reason == Some(TErrorReason::NOT_OWNER)).then_some(RouteFault::Misrouted);
+        Self { refusal, fault: unsent.then_some(RouteFault::Unreachable).or(misrouted) }
     }
 }
 
@@ -360,27 +360,27 @@ impl Placer {
             let partition =
                 picked.take().map_or_else(|| self.pick(put.context.origin, queue, put.requested, &unreachable), Ok)?;
             let route = self.broker.router.put_route(queue, partition);
-            let (refusal, obstacle) = match self.attempt(queue, put, partition, &route).await {
+            let (refusal, fault) = match self.attempt(queue, put, partition, &route).await {
                 Ok(placed) => return Ok(placed),
-                Err(Setback { refusal, obstacle: None }) => return Err(refusal),
-                Err(Setback { refusal, obstacle: Some(obstacle) }) => (refusal.not_stored(), obstacle),
+                Err(Unplaced { refusal, fault: None }) => return Err(refusal),
+                Err(Unplaced { refusal, fault: Some(fault) }) => (refusal.not_stored(), fault),
             };
             let mut is_retried = put.is_retried();
             if let Route::Remote(address) = &route {
-                if obstacle == Obstacle::Unreachable && put.options.is_delayed() {
+                if fault == RouteFault::Unreachable && put.options.is_delayed() {
                     is_retried |= self.outages.confirm(address, Instant::now()).elapsed() >= CLAIM_TIMEOUT;
                 }
                 if let Some(ticket) = &mut put.ticket {
                     ticket.returned();
                 }
-                if obstacle == Obstacle::Unreachable && put.requested.is_none() && !unreachable.contains(address) {
+                if fault == RouteFault::Unreachable && put.requested.is_none() && !unreachable.contains(address) {
                     unreachable.push(address.clone());
                     continue;
                 }
             }
             let moves = self.broker.router.expects_new_owners(queue);
             let timeout = self.broker.router.put_timeout(queue);
-            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout, is_retried) {
+            let (refusal, deadline) = match patience(fault, put.context.origin, moves, timeout, is_retried) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.
                 Patience::Return => {
@@ -402,8 +402,8 @@ impl Placer {
         }
     }
 
-    async fn attempt(&self, queue: &Queue, put: &mut DeferredPut, partition: i16, route: &Route) -> Result<Placed, Setback> {
-        let setback = |refusal, obstacle| Setback { refusal, obstacle: Some(obstacle) };
+    async fn attempt(&self, queue: &Queue, put: &mut DeferredPut, partition: i16, route: &Route) -> Result<Placed, Unplaced> {
+        let unplaced = |refusal, fault| Unplaced { refusal, fault: Some(fault) };
         match route {
             Route::Local => {
                 put.turn(None).await;
@@ -417,9 +417,11 @@ impl Placer {
                 let guard = self.enter(queue, partition, &put.batch);
                 guard
                     .map(|guard| Placed::Local(partition, guard))
-                    .ok_or_else(|| setback(misrouted(queue, put), Obstacle::Unclaimed))
+                    .ok_or_else(|| unplaced(misrouted(queue, put), RouteFault::Unclaimed))
             }
-            Route::Remote(_) if put.context.origin == Origin::Broker => Err(setback(misrouted(queue, put), Obstacle::Misrouted)),
+            Route::Remote(_) if put.context.origin == Origin::Broker => {
+                Err(unplaced(misrouted(queue, put), RouteFault::Misrouted))
+            }
             Route::Remote(address) => {
                 let result = self.forward(queue, put, address).await?;
                 if put.options.is_delayed() {
@@ -427,7 +429,7 @@ impl Placer {
                 }
                 Ok(Placed::Forwarded(result))
             }
-            Route::Pending(reason) => Err(setback(Refusal::offline(reason), Obstacle::Unclaimed)),
+            Route::Pending(reason) => Err(unplaced(Refusal::offline(reason), RouteFault::Unclaimed)),
             Route::Offline(reason) => Err(self.broker.router.offline(reason).into()),
         }
     }
@@ -438,10 +440,10 @@ impl Placer {
             Transport::Alone(encoded) => encoded.clone(),
             // `publishMany` would drop the name.
             Transport::Together(_) if put.options.naming.is_some() => None,
-            Transport::Together(outbox) => {
-                let outbox = Arc::clone(outbox);
+            Transport::Together(bundler) => {
+                let bundler = Arc::clone(bundler);
                 put.turn(None).await;
-                if let Some(result) = outbox.send(&peer, put.requested, &put.batch, &put.options).await? {
+                if let Some(result) = bundler.send(&peer, put.requested, &put.batch, &put.options).await? {
                     return Ok(result);
                 }
                 return EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options)?.send(&peer).await;

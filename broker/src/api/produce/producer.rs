@@ -43,7 +43,7 @@ impl Producer {
     /// Stores one request. Its place among the connection's puts is fixed when this returns; the future resolves once it is durable.
     /// `encoded` is the request as the client sent it, which can be forwarded without a copy.
     ///
-    /// It takes the steps of a part of [`publish_many`](Self::publish_many), but needs no lane. So pipelined puts can follow each other to
+    /// It takes the steps of a part of [`publish_many`](Self::publish_many), but needs no chain. So pipelined puts can follow each other to
     /// their owner without waiting for its replies.
     pub fn publish(
         &self,
@@ -71,7 +71,7 @@ impl Producer {
         self.placer.broker.router.placement().require_of_running(Feature::TRACE_CONTEXT).is_ok()
     }
 
-    /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones in its lane fail without being stored.
+    /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones in its chain fail without being stored.
     pub fn publish_many(
         &self,
         context: RequestContext,

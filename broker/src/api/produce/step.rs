@@ -50,7 +50,7 @@ impl Step {
         Ok(())
     }
 
-    /// The step has its place in the connection's order when this returns. Only a lane's first step may start before it is polled.
+    /// The step has its place in the connection's order when this returns. Only a chain's first step may start before it is polled.
     pub(super) fn start(
         self,
         placer: &Placer,

@@ -26,7 +26,7 @@ pub const DEFERRAL: Duration = Duration::from_secs(3);
 
 /// Like a consumer's `Handler`, and also sees the job's push.
 pub type JobHandler = Box<dyn Fn(Label, &TPush) -> (Duration, Option<TPushFailure>) + Send + Sync>;
-type Outbox = mpsc::Sender<TConsumerFrame>;
+type FrameSender = mpsc::Sender<TConsumerFrame>;
 
 struct Job {
     label: Label,
@@ -49,7 +49,7 @@ impl Job {
 
 #[derive(Default)]
 struct State {
-    streams: BTreeMap<u8, Outbox>,
+    streams: BTreeMap<u8, FrameSender>,
     /// By the id under which they are named. Successful ones stay until a broker cancels them.
     jobs: BTreeMap<i64, Job>,
     /// The pushes that were cancelled or moved on the current streams, by broker and id.
@@ -60,7 +60,7 @@ struct State {
 
 impl State {
     fn broadcast(&self, frame: &TConsumerFrame) {
-        self.streams.values().for_each(|outbox| drop(outbox.try_send(frame.clone())));
+        self.streams.values().for_each(|to_broker| drop(to_broker.try_send(frame.clone())));
     }
 
     /// An old failure must not be reported to the partition's next owner.
@@ -142,8 +142,8 @@ impl Worker {
         registered: &[i64],
         handlers: &mut JoinSet<()>,
     ) -> Option<()> {
-        let ((mut reader, mut writer), (outbox, mut frames)) = (stream.split(), mpsc::channel(4096));
-        self.state.lock().streams.insert(broker, outbox.clone());
+        let ((mut reader, mut writer), (to_broker, mut frames)) = (stream.split(), mpsc::channel(4096));
+        self.state.lock().streams.insert(broker, to_broker.clone());
         self.state.lock().withdrawn.retain(|(origin, _)| *origin != broker);
         self.state.lock().name_jobs(|_, job| job.origin.is_none());
         for id in registered {
@@ -165,7 +165,7 @@ impl Worker {
                     self.state.lock().name_jobs(|id, job| lists(&moved, id, job));
                     for push in pushes.into_iter().flatten() {
                         self.state.lock().forget_failures(&push);
-                        handlers.spawn(Arc::clone(self).handle(broker, push, outbox.clone()));
+                        handlers.spawn(Arc::clone(self).handle(broker, push, to_broker.clone()));
                     }
                     heard = Instant::now();
                     continue;
@@ -188,11 +188,11 @@ impl Worker {
         state.jobs.retain(|id, job| !matches(*id, job));
     }
 
-    async fn handle(self: Arc<Self>, broker: u8, push: TPush, outbox: Outbox) {
+    async fn handle(self: Arc<Self>, broker: u8, push: TPush, to_broker: FrameSender) {
         let push_id = push.push_i_d.unwrap();
         let answer = |consumed: i32, failure: Option<i32>, kept: Option<i32>| {
             let result = result_of(push_id, consumed, failure, kept);
-            drop(outbox.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0))));
+            drop(to_broker.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0))));
         };
         let messages = push.messages.as_deref().unwrap_or_default();
         if messages.is_empty() {
@@ -204,7 +204,7 @@ impl Worker {
         let (mut consumed, mut failure, id) = (0, None, fastrand::i64(..0));
         let mut kept = None;
         for message in messages {
-            if outbox.is_closed() || self.state.lock().withdrawn.contains(&(broker, push_id)) {
+            if to_broker.is_closed() || self.state.lock().withdrawn.contains(&(broker, push_id)) {
                 kept = Some(0);
                 break;
             }

@@ -1,8 +1,8 @@
 //! A key never exceeds `--concurrency-per-key`, and no slot stays free while a job is ready. `tasks` adds workers with different tasks.
 
 mod attempts;
-mod ledger;
 mod policies;
+mod referee;
 mod run;
 mod scene;
 mod sources;

@@ -32,7 +32,7 @@ impl Policy {
         }
     }
 
-    /// Chooses how long a run takes, and whether it fails. A repeated job succeeds, because the ledger does not follow its waits.
+    /// Chooses how long a run takes, and whether it fails. A repeated job succeeds, because the referee does not follow its waits.
     pub(super) fn outcome(self, label: Label, is_repeated: bool) -> (Duration, Option<TPushFailure>) {
         let time = match (fastrand::u8(..30), self.timeout) {
             // This outlasts a failover.

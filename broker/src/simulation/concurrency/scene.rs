@@ -1,4 +1,4 @@
-//! A cluster with workers, and the things that happen to it. Each of them is entered in the ledger.
+//! A cluster with workers, and the things that happen to it. Each of them is entered in the referee.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ledger::{Ledger, WORKER_TIMEOUT};
 use super::policies::Tasks;
+use super::referee::{Referee, WORKER_TIMEOUT};
 use super::sources::{Limits, SOURCES, request};
 use super::violation::Violation;
 use crate::simulation::clients::consumer::ConsumerWith;
@@ -45,7 +45,7 @@ pub(super) struct Scene {
     cluster: Cluster,
     client: Mutex<Arc<RpcClient>>,
     partitions: i16,
-    ledger: Arc<Mutex<Ledger>>,
+    referee: Arc<Mutex<Referee>>,
     puts: Cell<u32>,
     history: SharedHistory,
     workers: Mutex<Vec<Process>>,
@@ -67,9 +67,9 @@ impl Scene {
         ];
         cluster.create("q", partitions.into(), &options).await;
         let history = SharedHistory::default();
-        let ledger = Arc::new(Mutex::new(Ledger::new(limits, Arc::clone(&history))));
+        let referee = Arc::new(Mutex::new(Referee::new(limits, Arc::clone(&history))));
         let client = Mutex::new(Arc::new(cluster.client()));
-        let scene = Self { cluster, client, partitions, ledger, puts: Cell::new(0), history, workers: Mutex::default() };
+        let scene = Self { cluster, client, partitions, referee, puts: Cell::new(0), history, workers: Mutex::default() };
         for tasks in workers {
             scene.start_worker(tasks);
         }
@@ -78,12 +78,12 @@ impl Scene {
         (scene, brokers)
     }
 
-    /// Runs the script until it ends or the ledger has a violation.
+    /// Runs the script until it ends or the referee has a violation.
     pub(super) async fn check(&self, script: impl Future<Output = ()>) -> Result<(), Violation> {
         let checks = async {
-            while self.ledger.lock().violation.is_none() {
+            while self.referee.lock().violation.is_none() {
                 sleep(CHECK_INTERVAL).await;
-                self.ledger.lock().check_slots();
+                self.referee.lock().check_slots();
             }
         };
         tokio::select! {
@@ -91,19 +91,19 @@ impl Scene {
             () = checks => {}
             () = self.follow_owners() => {}
         }
-        self.ledger.lock().violation.clone().map_or(Ok(()), Err)
+        self.referee.lock().violation.clone().map_or(Ok(()), Err)
     }
 
     fn unfinished(&self) -> usize {
-        self.ledger.lock().unfinished()
+        self.referee.lock().unfinished()
     }
 
     pub(super) fn start_worker(&self, tasks: Tasks) {
         let slots = fastrand::u8(2..7);
-        let number = self.ledger.lock().add_worker(slots, tasks.clone());
+        let number = self.referee.lock().add_worker(slots, tasks.clone());
         tracing::info!(worker = number, slots, ?tasks, "a worker starts");
-        let ledger = Arc::clone(&self.ledger);
-        let handler: JobHandler = Box::new(move |label, push| ledger.lock().begin(number, label, push.last_attempt));
+        let referee = Arc::clone(&self.referee);
+        let handler: JobHandler = Box::new(move |label, push| referee.lock().begin(number, label, push.last_attempt));
         let consumer = ConsumerWith { queue: "q", history: Arc::clone(&self.history), handler };
         let worker = Worker::new(consumer, slots, tasks.registration());
         let host = Host::new(FIRST_WORKER_HOST + u8::try_from(number).unwrap());
@@ -115,7 +115,7 @@ impl Scene {
     pub(super) async fn stop_a_worker(&self, is_graceful: bool) {
         let Some(index) = fastrand::choice(0..self.workers.lock().len()) else { return };
         let process = self.workers.lock().swap_remove(index);
-        self.ledger.lock().close_slots(process.number);
+        self.referee.lock().close_slots(process.number);
         if is_graceful {
             tracing::info!(worker = process.number, "a worker drains");
             process.worker.detach();
@@ -123,24 +123,24 @@ impl Scene {
         }
         tracing::info!(worker = process.number, "a worker ends");
         process.host.crashed.cancel();
-        self.ledger.lock().lose_worker(process.number);
+        self.referee.lock().lose_worker(process.number);
     }
 
     pub(super) async fn pause(&self, topic: &'static str) {
         tracing::info!(topic, "a task is paused");
-        self.ledger.lock().paused_tasks.entry(topic).or_insert(false);
+        self.referee.lock().paused_tasks.entry(topic).or_insert(false);
         let args = rpc::PauseTopicsArgs { queue_name: "q".into(), subscriber: "s".into(), topics: vec![topic.into()] };
         self.call::<rpc::PauseTopics>(args).await;
         sleep(PROPAGATION).await;
-        self.ledger.lock().paused_tasks.insert(topic, true);
+        self.referee.lock().paused_tasks.insert(topic, true);
     }
 
     pub(super) async fn unpause(&self, topic: &'static str) {
         tracing::info!(topic, "a task is unpaused");
-        self.ledger.lock().paused_tasks.entry(topic).and_modify(|is_known| *is_known = false);
+        self.referee.lock().paused_tasks.entry(topic).and_modify(|is_known| *is_known = false);
         let args = rpc::UnpauseTopicsArgs { queue_name: "q".into(), subscriber: "s".into(), topics: vec![topic.into()] };
         self.call::<rpc::UnpauseTopics>(args).await;
-        self.ledger.lock().paused_tasks.remove(topic);
+        self.referee.lock().paused_tasks.remove(topic);
     }
 
     pub(super) async fn put_some(&self) {
@@ -152,23 +152,23 @@ impl Scene {
     }
 
     pub(super) async fn put(&self, source: usize, count: usize) {
-        let ordering = self.ledger.lock().limits.ordering;
+        let ordering = self.referee.lock().limits.ordering;
         for _ in 0..count {
             self.puts.set(self.puts.get() + 1);
             let label = Label { key: source.try_into().unwrap(), number: self.puts.get() };
-            self.ledger.lock().add_job(label);
+            self.referee.lock().add_job(label);
             self.call::<rpc::Publish>(rpc::PublishArgs { queue_name: "q".into(), request: request(label, ordering) }).await;
         }
     }
 
     pub(super) async fn change(&self, limits: Limits) {
-        let former = std::mem::replace(&mut self.ledger.lock().limits, limits);
+        let former = std::mem::replace(&mut self.referee.lock().limits, limits);
         self.set_options(limits).await;
         if !limits.orders_like(former) {
-            self.ledger.lock().allow_pause(RELEASE + ADOPTION);
+            self.referee.lock().allow_pause(RELEASE + ADOPTION);
         }
         sleep(PROPAGATION).await;
-        self.ledger.lock().former_limits = limits;
+        self.referee.lock().former_limits = limits;
     }
 
     /// Tells only the brokers.
@@ -187,11 +187,11 @@ impl Scene {
         let downtime = millis(0..5000);
         tracing::info!(broker = broker.number, is_graceful, ?downtime, "an owner stops");
         if is_graceful {
-            self.ledger.lock().allow_pause(ADOPTION);
+            self.referee.lock().allow_pause(ADOPTION);
             brokers.push(broker.restart(&self.cluster, downtime).await);
         } else {
-            self.ledger.lock().allow_pause(SESSION_TIMEOUT + ADOPTION);
-            self.ledger.lock().note_crash();
+            self.referee.lock().allow_pause(SESSION_TIMEOUT + ADOPTION);
+            self.referee.lock().note_crash();
             brokers.push(broker.crash(&self.cluster, downtime).await);
         }
     }
@@ -200,7 +200,7 @@ impl Scene {
         let partition = fastrand::i16(0..self.partitions);
         let broker = name(fastrand::u8(..BROKERS));
         tracing::info!(partition, broker, "a partition moves");
-        self.ledger.lock().allow_pause(ADOPTION);
+        self.referee.lock().allow_pause(ADOPTION);
         let args = rpc::MovePartitionArgs { queue_name: "q".into(), partition, broker };
         drop(self.cluster.client().call::<rpc::MovePartition>(&args).await);
     }
@@ -209,9 +209,9 @@ impl Scene {
         tracing::info!("the dead letters are redriven");
         let args = rpc::RedriveDeadLettersArgs { queue_name: "q".into(), subscriber: "s".into(), ids: Vec::new() };
         let client = self.cluster.client();
-        self.ledger.lock().attempts.begin_redrive();
+        self.referee.lock().attempts.begin_redrive();
         while client.call::<rpc::RedriveDeadLetters>(&args).await.is_ok_and(|step| step.more == Some(true)) {}
-        self.ledger.lock().attempts.end_redrive();
+        self.referee.lock().attempts.end_redrive();
     }
 
     /// Waits for all jobs, and checks how they have ended.
@@ -225,7 +225,7 @@ impl Scene {
         let locations = rpc::GetQueueLocationsArgs { queue_name: "q.dlq".into() };
         let has_letters = self.cluster.client().call::<rpc::GetQueueLocations>(&locations).await.is_ok();
         let letters = if has_letters { self.cluster.stored("q.dlq").await } else { Vec::new() };
-        self.ledger.lock().check_ends(&letters.iter().map(Label::of).collect::<Vec<_>>());
+        self.referee.lock().check_ends(&letters.iter().map(Label::of).collect::<Vec<_>>());
     }
 
     /// The balancer also moves partitions, at times of its own.
@@ -236,7 +236,7 @@ impl Scene {
             let owners = self.owners().await;
             if owners != known {
                 tracing::info!("the owners have changed");
-                self.ledger.lock().allow_pause(ADOPTION);
+                self.referee.lock().allow_pause(ADOPTION);
                 known = owners;
             }
         }

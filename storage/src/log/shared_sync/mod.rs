@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use self::journal::{Round, SyncJournal};
+use self::journal::{SyncJournal, SyncRound};
 use super::counters::Counters;
 use super::thread_pool::ThreadPool;
 
@@ -36,7 +36,7 @@ pub(super) type Finish<'a> = Box<dyn FnOnce(bool) + 'a>;
 /// A queue with a group to commit.
 pub(super) trait Participant: Debug + Send + Sync {
     /// Writes the group without a sync and adds it to the round. Returns `None` if it needs more than that.
-    fn stage(&self, round: &mut Round) -> Option<Finish<'_>>;
+    fn stage(&self, round: &mut SyncRound) -> Option<Finish<'_>>;
 
     /// Commits on another thread, with a sync of its own.
     fn commit_alone(self: Arc<Self>);
@@ -61,7 +61,7 @@ struct State {
     waiting: VecDeque<Arc<dyn Participant>>,
     is_running: bool,
     /// Kept between runs.
-    round: Option<Round>,
+    round: Option<SyncRound>,
     busy_until: Option<Instant>,
     crowded_commits: u32,
 }
@@ -135,7 +135,7 @@ impl SharedSync {
     }
 
     /// Commits as many queues from the front as fit into a round.
-    fn commit(self: &Arc<Self>, queues: &mut VecDeque<Arc<dyn Participant>>, round: &mut Round) {
+    fn commit(self: &Arc<Self>, queues: &mut VecDeque<Arc<dyn Participant>>, round: &mut SyncRound) {
         let (mut staged, mut finishes) = (Vec::with_capacity(queues.len()), Vec::with_capacity(queues.len()));
         for queue in queues.iter() {
             if round.room() < MAX_GROUP_BYTES * 3 / 2 {
@@ -154,7 +154,7 @@ impl SharedSync {
         queues.drain(..staged.len()).zip(staged).filter(|(_, staged)| *staged).for_each(|(queue, _)| queue.resume());
     }
 
-    fn sync(self: &Arc<Self>, round: &mut Round) -> bool {
+    fn sync(self: &Arc<Self>, round: &mut SyncRound) -> bool {
         let began = Instant::now();
         let Some(began_file) = self.journal.commit(round) else { return false };
         self.counters.synced(began.elapsed());

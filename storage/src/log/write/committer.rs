@@ -20,7 +20,7 @@ use crate::dedup::Receipt;
 use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::layout::folder;
 use crate::log::recover::recovery::Recovered;
-use crate::log::shared_sync::journal::Round;
+use crate::log::shared_sync::journal::SyncRound;
 use crate::log::shared_sync::{Finish, MAX_GROUP_BYTES, Participant};
 use crate::log::state::LogState;
 use crate::store::{CommitListener, Durability, StoreError};
@@ -278,7 +278,7 @@ impl Committer {
 }
 
 impl Participant for Committer {
-    fn stage(&self, round: &mut Round) -> Option<Finish<'_>> {
+    fn stage(&self, round: &mut SyncRound) -> Option<Finish<'_>> {
         let mut pipeline = self.pipeline.try_lock()?;
         let share = *self.share.lock();
         let mut intake = self.intake.lock();

@@ -12,7 +12,7 @@ use super::writer::{LogWriter, Written, compress, contributions};
 use crate::data_format::Content;
 use crate::dedup::{Identity, Receipt};
 use crate::log::shared::Shared;
-use crate::log::shared_sync::journal::Round;
+use crate::log::shared_sync::journal::SyncRound;
 use crate::log::state::LogState;
 use crate::store::{SizeLimit, StoreError};
 
@@ -97,7 +97,7 @@ impl Pipeline {
     }
 
     /// Writes the next group of `parts`, which [is plain](Self::is_plain), and leaves its sync to the round.
-    pub(super) fn stage(&mut self, parts: &mut VecDeque<WaitingPart>, round: &mut Round) -> Option<Pending> {
+    pub(super) fn stage(&mut self, parts: &mut VecDeque<WaitingPart>, round: &mut SyncRound) -> Option<Pending> {
         let parts = self.screen(parts);
         self.write(parts, None, Some(round))
     }
@@ -171,7 +171,7 @@ impl Pipeline {
         (admitted, eviction)
     }
 
-    fn write(&mut self, parts: Vec<WaitingPart>, eviction: Option<Eviction>, round: Option<&mut Round>) -> Option<Pending> {
+    fn write(&mut self, parts: Vec<WaitingPart>, eviction: Option<Eviction>, round: Option<&mut SyncRound>) -> Option<Pending> {
         if parts.is_empty() && eviction.is_none() {
             return None;
         }

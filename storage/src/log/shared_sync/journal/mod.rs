@@ -25,7 +25,7 @@ use self::name::FileName;
 pub(crate) use self::record::Destination;
 use self::redo::Scope;
 pub(crate) use self::redo::incomplete_segments;
-pub(crate) use self::round::Round;
+pub(crate) use self::round::SyncRound;
 use self::upkeep::Upkeep;
 use crate::disk::{Disk, write_all_at};
 use crate::log::layout::downgrade::DowngradeGuard;
@@ -86,8 +86,8 @@ impl SyncJournal {
         Arc::clone(&self.logs)
     }
 
-    pub(crate) fn new_round(&self) -> Round {
-        Round::new(self.tag, self.round_len())
+    pub(crate) fn new_round(&self) -> SyncRound {
+        SyncRound::new(self.tag, self.round_len())
     }
 
     /// Whether a round could be committed now.
@@ -96,7 +96,7 @@ impl SyncJournal {
     }
 
     /// Makes a round durable. Returns `None` if it could not, and otherwise whether it began a file.
-    pub(crate) fn commit(&self, round: &mut Round) -> Option<bool> {
+    pub(crate) fn commit(&self, round: &mut SyncRound) -> Option<bool> {
         let (bytes, holders) = round.finish();
         let slot = self.files.lock().take_room(bytes.len() as u64, self.file_len, holders)?;
         match write_all_at(&*slot.file, &mut [IoSlice::new(bytes)], slot.offset).and_then(|()| slot.file.sync_data()) {

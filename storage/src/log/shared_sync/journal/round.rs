@@ -10,13 +10,13 @@ use super::record::{self, Destination};
 use crate::disk::AlignedBuffer;
 
 #[derive(Debug)]
-pub(crate) struct Round {
+pub(crate) struct SyncRound {
     tag: u64,
     bytes: AlignedBuffer,
     logs: Vec<(Uuid, Weak<dyn Journaled>)>,
 }
 
-impl Round {
+impl SyncRound {
     pub(super) fn new(tag: u64, len: usize) -> Self {
         Self { tag, bytes: AlignedBuffer::new(len), logs: Vec::new() }
     }

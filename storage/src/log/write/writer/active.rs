@@ -13,7 +13,7 @@ use crate::log::format::table::PartitionMark;
 use crate::log::layout::folder;
 use crate::log::layout::manifest::Expected;
 use crate::log::layout::segment::{Segment, SegmentIndex};
-use crate::log::shared_sync::journal::{Destination, Round};
+use crate::log::shared_sync::journal::{Destination, SyncRound};
 use crate::log::state::LogState;
 use crate::log::state::health::Failure;
 use crate::store::Durability;
@@ -79,7 +79,7 @@ impl ActiveSegment {
         log: &LogState,
         syncer: &Arc<Syncer>,
         group: &Group,
-        round: Option<&mut Round>,
+        round: Option<&mut SyncRound>,
     ) -> Result<(), Failure> {
         let path = &self.segment.path;
         let file = log.open_segment(&self.segment).map_err(|error| log.rejected("open", path, &error))?;

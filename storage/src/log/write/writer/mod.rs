@@ -25,7 +25,7 @@ use crate::log::format::control::Control;
 use crate::log::format::header::{LogPosition, Previous, SegmentHeader};
 use crate::log::format::table::PartitionMark;
 use crate::log::recover::recovery::Recovered;
-use crate::log::shared_sync::journal::Round;
+use crate::log::shared_sync::journal::SyncRound;
 use crate::log::state::LogState;
 use crate::log::state::health::Failure;
 use crate::store::{CommitListener, StoreError};
@@ -122,7 +122,7 @@ impl LogWriter {
         &mut self,
         control: Option<&Control>,
         blocks: Vec<Contribution>,
-        round: Option<&mut Round>,
+        round: Option<&mut SyncRound>,
     ) -> Result<Written, Failure> {
         let body = control.map(Control::encode);
         let control_len = body.as_ref().map_or(0, |body| (FIXED_LEN + body.len()) as u64);
@@ -277,7 +277,7 @@ impl LogWriter {
         group
     }
 
-    fn append(&mut self, group: &Group, round: Option<&mut Round>) -> Result<(), Failure> {
+    fn append(&mut self, group: &Group, round: Option<&mut SyncRound>) -> Result<(), Failure> {
         let active = self.active.as_mut().ok_or_else(|| Failure::Uncertain("no segment is open".to_owned()))?;
         active.write(&self.log, &self.syncer, group, round)
     }

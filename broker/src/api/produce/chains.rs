@@ -1,9 +1,9 @@
 //! The requests of a `publishMany` call that have to wait, be forwarded, or follow another request for their partition.
 //!
-//! The requests of each partition form a lane, and the lanes run concurrently. A lane stores one step at a time, so that nothing follows
+//! The requests of each partition form a chain, and the chains run concurrently. A chain stores one step at a time, so that nothing follows
 //! a failure. Consecutive requests without deduplication or a delay share a step.
 //!
-//! Requests with `orderedByKey` form a lane for each key instead. The store then receives many of them at once, and writes them together.
+//! Requests with `orderedByKey` form a chain for each key instead. The store then receives many of them at once, and writes them together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use futures_util::stream::{self, FuturesUnordered};
 use hqueue_protocol::generated::{TErrorReason, TPublishResult};
 use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 
+use super::bundler::Bundler;
 use super::checks::CheckedPut;
-use super::outbox::Outbox;
 use super::place::{DeferredPut, Placer, Transport};
 use super::select::common_key;
 use super::step::Step;
@@ -24,19 +24,19 @@ use crate::api::RequestContext;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
 
-/// This many lanes of keys run at once. That makes a write's cost small for each, and keeps a call's futures at about 1 MiB.
+/// This many chains of keys run at once. That makes a write's cost small for each, and keeps a call's futures at about 1 MiB.
 const CONCURRENT_KEYS: usize = 256;
 
-/// Which of a partition's requests share a lane.
+/// Which of a partition's requests share a chain.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LaneKey {
+pub(super) enum ChainKey {
     Partition,
     Key(Vec<u8>),
     /// Only the request with this place in the call.
     Alone(usize),
 }
 
-impl LaneKey {
+impl ChainKey {
     pub(super) fn of(index: usize, part: &PublishPart) -> Self {
         if !part.options.ordered_by_key {
             return Self::Partition;
@@ -48,7 +48,7 @@ impl LaneKey {
 
 /// Requests that are stored in order.
 #[derive(Default)]
-struct Lane {
+struct Chain {
     /// Each request's index in the call, and its number of messages.
     requests: Vec<(usize, usize)>,
     steps: Vec<Step>,
@@ -56,44 +56,45 @@ struct Lane {
     invalid: Option<Refusal>,
 }
 
-pub(super) struct Lanes {
+pub(super) struct Chains {
     context: RequestContext,
     queue: Arc<Queue>,
-    outbox: Arc<Outbox>,
-    lanes: BTreeMap<(LaneKey, Option<i16>), Lane>,
+    bundler: Arc<Bundler>,
+    chains: BTreeMap<(ChainKey, Option<i16>), Chain>,
 }
 
-impl Lanes {
+impl Chains {
     pub(super) fn new(context: RequestContext, queue: &Arc<Queue>) -> Self {
-        Self { context, queue: Arc::clone(queue), outbox: Arc::new(Outbox::new(Arc::clone(queue))), lanes: BTreeMap::new() }
+        Self { context, queue: Arc::clone(queue), bundler: Arc::new(Bundler::new(Arc::clone(queue))), chains: BTreeMap::new() }
     }
 
     /// Adds the request that has this place in the call.
-    pub(super) fn add(&mut self, index: usize, key: LaneKey, partition: Option<i16>, put: Result<CheckedPut, Refusal>) {
-        let lane = self.lanes.entry((key, partition)).or_insert_with(|| Lane { steps: Vec::with_capacity(1), ..Lane::default() });
-        lane.requests.push((index, put.as_ref().map_or(0, |put| put.batch.count())));
-        if lane.invalid.is_none() {
-            let put = put.map(|put| DeferredPut::new(self.context, put, Transport::Together(Arc::clone(&self.outbox))));
-            lane.invalid = put.and_then(|put| Step::add(&mut lane.steps, put, self.queue.max_bytes())).err();
+    pub(super) fn add(&mut self, index: usize, key: ChainKey, partition: Option<i16>, put: Result<CheckedPut, Refusal>) {
+        let chain =
+            self.chains.entry((key, partition)).or_insert_with(|| Chain { steps: Vec::with_capacity(1), ..Chain::default() });
+        chain.requests.push((index, put.as_ref().map_or(0, |put| put.batch.count())));
+        if chain.invalid.is_none() {
+            let put = put.map(|put| DeferredPut::new(self.context, put, Transport::Together(Arc::clone(&self.bundler))));
+            chain.invalid = put.and_then(|put| Step::add(&mut chain.steps, put, self.queue.max_bytes())).err();
         }
     }
 
     /// Resolves to each request's place in the call and its outcome.
     pub(super) fn start(self, placer: &Placer) -> BoxFuture<'static, Vec<(usize, PublishOutcome)>> {
-        let Self { queue, outbox, lanes, .. } = self;
+        let Self { queue, bundler, chains, .. } = self;
         let of_partitions = FuturesUnordered::new();
         let mut of_keys = Vec::new();
-        for ((key, partition), lane) in lanes {
+        for ((key, partition), chain) in chains {
             match key {
-                LaneKey::Partition => of_partitions.push(start_lane(placer, Arc::clone(&queue), partition, lane)),
-                LaneKey::Key(_) | LaneKey::Alone(_) => of_keys.push((partition, lane)),
+                ChainKey::Partition => of_partitions.push(start_chain(placer, Arc::clone(&queue), partition, chain)),
+                ChainKey::Key(_) | ChainKey::Alone(_) => of_keys.push((partition, chain)),
             }
         }
         let placer = placer.clone();
-        let start = move |(partition, lane)| start_lane(&placer, Arc::clone(&queue), partition, lane);
+        let start = move |(partition, chain)| start_chain(&placer, Arc::clone(&queue), partition, chain);
         let of_keys = stream::iter(of_keys).map(start).buffer_unordered(CONCURRENT_KEYS);
         Box::pin(async move {
-            let (mut outcomes, others) = outbox.run(join(of_partitions.concat(), of_keys.concat())).await;
+            let (mut outcomes, others) = bundler.run(join(of_partitions.concat(), of_keys.concat())).await;
             outcomes.extend(others);
             outcomes
         })
@@ -101,13 +102,13 @@ impl Lanes {
 }
 
 /// Every step has its place in the connection's order when this returns.
-fn start_lane(
+fn start_chain(
     placer: &Placer,
     queue: Arc<Queue>,
     partition: Option<i16>,
-    lane: Lane,
+    chain: Chain,
 ) -> impl Future<Output = Vec<(usize, PublishOutcome)>> + Send + use<> {
-    let Lane { requests, steps, invalid } = lane;
+    let Chain { requests, steps, invalid } = chain;
     let start = |(number, step): (usize, Step)| step.start(placer, Arc::clone(&queue), number == 0);
     let steps: Vec<_> = steps.into_iter().enumerate().map(start).collect();
     async move {

@@ -38,7 +38,7 @@ struct Slots {
     free_since: Option<Instant>,
 }
 
-pub(super) struct Ledger {
+pub(super) struct Referee {
     pub(super) limits: Limits,
     /// Differs from `limits` while a change is on its way to the brokers. Either may apply then.
     pub(super) former_limits: Limits,
@@ -62,7 +62,7 @@ pub(super) struct Ledger {
     unfinished: BTreeMap<u32, Unfinished>,
 }
 
-impl Ledger {
+impl Referee {
     pub(super) fn new(limits: Limits, history: SharedHistory) -> Self {
         Self {
             limits,

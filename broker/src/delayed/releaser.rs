@@ -22,7 +22,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 const LIMIT_FRACTION: u64 = 64;
 
 #[derive(Debug)]
-pub(super) struct Worker {
+pub(super) struct Releaser {
     context: Arc<Context>,
     mailbox: Arc<Mailbox>,
     partition: i16,
@@ -39,7 +39,7 @@ struct Failure {
     retry_at: Instant,
 }
 
-impl Worker {
+impl Releaser {
     pub(super) const fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, schedule: Schedule) -> Self {
         Self { context, mailbox, partition, schedule, counted_bytes: 0, failure: None }
     }

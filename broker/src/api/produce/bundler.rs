@@ -25,7 +25,7 @@ const PARCEL_BYTES: usize = 4 << 20;
 /// `None`: nothing was stored, and the part has to be sent in a call of its own.
 type Delivery = Result<Option<TPublishResult>, PeerError>;
 
-pub(super) struct Outbox {
+pub(super) struct Bundler {
     queue: Arc<Queue>,
     parcels: Mutex<Vec<Parcel>>,
 }
@@ -37,7 +37,7 @@ struct Parcel {
     replies: Vec<oneshot::Sender<Delivery>>,
 }
 
-impl Outbox {
+impl Bundler {
     pub(super) fn new(queue: Arc<Queue>) -> Self {
         Self { queue, parcels: Mutex::default() }
     }
