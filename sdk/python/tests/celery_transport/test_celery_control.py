@@ -94,3 +94,16 @@ def test_size_and_purge(shop):
     wait_until_consumed(shop.broker, "celery")
     fill_and_purge()
     assert shop.begun() == ["kept"]
+
+
+def test_a_purge_beside_a_busy_worker_loses_no_later_task(shop):
+    shop.worker(concurrency=1)
+    running = shop.step.delay("running", is_held=True)
+    shop.begun(1)
+    shop.step.delay("purged")
+    assert shop.app.control.purge() == 2
+    later = shop.step.delay("later")
+    shop.release()
+    assert [running.get(TIMEOUT), later.get(TIMEOUT)] == ["running+", "later+"]
+    wait_until_consumed(shop.broker, "celery")
+    assert shop.begun() == ["running", "later"]
