@@ -67,9 +67,15 @@ impl Balancer {
         let mut pace = Pace::new("the balancer");
         let mut brokers = self.members.watch();
         let mut history = History::default();
+        let mut known_session = self.lease.last_session();
+        let mut reconnected = None;
         loop {
             watched.begin();
             let session = self.lease.last_session();
+            if std::mem::replace(&mut known_session, session) != session {
+                reconnected = Some(Instant::now());
+            }
+            history.grace.reconnected = reconnected;
             brokers.mark_unchanged();
             // After the stop, a pass would enter the election again.
             let result = tokio::select! {

@@ -8,6 +8,10 @@ use tokio::time::Instant;
 
 /// A broker that is gone for so long has gone.
 pub const GONE_AFTER: Duration = Duration::from_millis(200);
+/// The same after an outage of the metadata store, when each broker deletes its node and creates it again while the store is still slow.
+const GONE_AFTER_OUTAGE: Duration = Duration::from_secs(2);
+/// With the default session timeout, every broker has reconnected or expired by then.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
 /// Partitions are spread over brokers that have come once none has come for so long.
 pub const COME_AFTER: Duration = Duration::from_millis(1000);
 
@@ -17,6 +21,8 @@ pub struct Grace {
     counted: BTreeSet<String>,
     going: BTreeMap<String, Instant>,
     coming: BTreeMap<String, Instant>,
+    /// When this broker last got a session after losing one.
+    pub reconnected: Option<Instant>,
 }
 
 /// How a broker is there.
@@ -37,10 +43,16 @@ impl Grace {
     /// These are there now. `holders` have partitions: one of them that is there counts at once, whatever it does, since it goes on with
     /// what it has. Returns when to look again although nothing has changed.
     pub fn seen(&mut self, there: &BTreeMap<String, Presence>, holders: &BTreeSet<String>, now: Instant) -> Option<Instant> {
+        let is_after_outage = self.reconnected.is_some_and(|at| now < at + RECONNECT_TIME);
+        let patience = if is_after_outage { GONE_AFTER_OUTAGE } else { GONE_AFTER };
+        // The election changes hands just while its former winner replaces its nodes.
+        if is_after_outage && self.counted.is_empty() {
+            self.counted.clone_from(holders);
+        }
         self.counted.extend(there.keys().filter(|broker| holders.contains(*broker)).cloned());
         self.going.retain(|broker, _| !there.contains_key(broker));
         for broker in self.counted.iter().filter(|broker| !there.contains_key(*broker)) {
-            self.going.entry(broker.clone()).or_insert(now + GONE_AFTER);
+            self.going.entry(broker.clone()).or_insert(now + patience);
         }
         let comes = |broker: &String| there.get(broker) == Some(&Presence::Serving) && !self.counted.contains(broker);
         self.coming.retain(|broker, _| comes(broker));
@@ -77,6 +89,20 @@ mod tests {
 
     fn names(brokers: &[&str]) -> BTreeSet<String> {
         brokers.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[test]
+    fn after_an_outage_a_new_balancer_waits_for_an_absent_owner() {
+        let begin = Instant::now();
+        let mut grace = Grace { reconnected: Some(begin), ..Grace::default() };
+        let both = names(&["a", "b"]);
+        let alone = there(&[("a", Presence::Serving)]);
+        assert_eq!(grace.seen(&alone, &both, begin), Some(begin + GONE_AFTER_OUTAGE));
+        assert_eq!(grace.counted(), &both);
+        for _ in 0..2 {
+            grace.seen(&alone, &both, begin + GONE_AFTER_OUTAGE);
+            assert_eq!(grace.counted(), &names(&["a"]));
+        }
     }
 
     #[test]
