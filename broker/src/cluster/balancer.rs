@@ -81,6 +81,7 @@ impl Balancer {
             let result = tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
+                () = self.members.left.cancelled() => return,
                 result = self.pass(&mut watched, session, &mut history) => result,
             };
             watched.end();

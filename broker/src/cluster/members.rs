@@ -46,6 +46,8 @@ pub struct Members {
     /// Set, with an explanation, once the metadata has turned out to be that of another cluster.
     pub(super) replaced: OnceLock<String>,
     /// Has our node looked at although nothing has changed in coordination.
+    /// Cancelled by [`leave`](Self::leave).
+    pub(super) left: CancellationToken,
     nudge: Notify,
     brokers: watch::Sender<Arc<Brokers>>,
     /// The session in which our node stands.
@@ -74,6 +76,7 @@ impl Members {
             is_misaddressed: false.into(),
             cluster_id,
             replaced: OnceLock::new(),
+            left: CancellationToken::new(),
             nudge: Notify::new(),
             brokers,
             registered,
@@ -161,6 +164,7 @@ impl Members {
             let tried = tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
+                () = self.left.cancelled() => return,
                 tried = self.look(&mut watched, session) => tried,
             };
             watched.end();
@@ -177,6 +181,7 @@ impl Members {
 
     /// Takes our node away: others are to go elsewhere.
     pub async fn leave(&self) {
+        self.left.cancel();
         let path = paths::broker(&self.name);
         match self.coordinator.get(&path).await {
             Ok(Some(node)) if node.owner_session == self.lease.last_session() => {

@@ -28,6 +28,8 @@ use crate::tasks::TaskScope;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// The part of that time for which the ports may stay open. It covers the release of jobs and a round of checkpoints.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for other brokers to learn that this one has left. A balancer waits as long before it reassigns the partitions.
+const LEAVE_TIME: Duration = Duration::from_millis(200);
 
 /// What a broker's services are built on.
 pub struct Foundation {
@@ -134,13 +136,20 @@ impl Services {
         let began = tokio::time::Instant::now();
         // The handovers do whatever is left.
         let _ = tokio::time::timeout(PREPARE_TIMEOUT, self.reconciler.prepare_stop()).await;
-        let time_left = DRAIN_TIMEOUT.saturating_sub(began.elapsed());
-        scope.stop.cancel();
+        // A put that is forwarded while the port closes may or may not be stored, so nobody could repeat it at the next owner.
+        let lingers = matches!(router.placement(), Placement::Shared(cluster) if cluster.members.has_successor());
+        if !lingers {
+            scope.stop.cancel();
+        }
         if let Some(cluster) = router.placement().cluster() {
-            // Leave first, so that other brokers stop forwarding requests before the port closes.
             cluster.members.leave().await;
             cluster.balancer.leave().await;
         }
+        if lingers {
+            tokio::time::sleep(LEAVE_TIME).await;
+            scope.stop.cancel();
+        }
+        let time_left = DRAIN_TIMEOUT.saturating_sub(began.elapsed());
         listeners.close.cancel();
         let abort = scope.abort.clone();
         let deadline = tokio::spawn(async move {
