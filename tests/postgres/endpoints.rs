@@ -1,9 +1,13 @@
-//! Hundreds of endpoints through a deployment.
+//! Webhook endpoints through a deployment.
 
+use std::sync::{Arc, OnceLock};
+
+use hqueue_tests::attempts::attempts;
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::http::Http;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::webhook::{Receiver, status};
+use hqueue_tests::{Broker, PATIENCE, wait};
 use serde_json::json;
 
 use crate::cluster::{start, wait_until_even};
@@ -46,4 +50,70 @@ fn after_a_handover_an_endpoint_also_gets_its_events_from_the_partitions_of_othe
     bodies.sort();
     expected.sort();
     assert_eq!(bodies, expected);
+}
+
+const FORMER_CALLS: &str = "SELECT count(*) FROM hqueue.nodes WHERE path LIKE '%/s/calls'";
+
+/// Holds every request until it is given the status to answer with.
+fn slow_receiver() -> (Receiver, Arc<OnceLock<&'static str>>) {
+    let answer = Arc::new(OnceLock::<&str>::new());
+    let awaited = Arc::clone(&answer);
+    (Receiver::start(move |_, _| status(awaited.wait())), answer)
+}
+
+fn join(server: &Postgres) -> Broker {
+    let mut broker = Broker::prepared(crate::cluster::setup(&server.url(), SESSION));
+    broker.launch();
+    broker.wait_until_it_serves();
+    broker
+}
+
+#[test]
+fn a_call_that_fails_while_its_broker_stops_is_listed_and_announced() {
+    for (code, event) in [("500", "subscriber.failing"), ("410", "subscriber.paused")] {
+        let server = Postgres::start_with(&["fsync = off"]);
+        let (receiver, answer) = slow_receiver();
+        let [mut old] = start([&server.url()], SESSION);
+        old.create("q", 1);
+        old.create("ops", 1);
+        old.run(&["balancer", "off"]).text();
+        let options = ["--notify", "ops", "--notify-after", "2s", "--retry-min", "10m", "--retry-max", "10m"];
+        old.subscribe("q", "s", &receiver.url(), &options);
+        let new = join(&server);
+        old.put("q", 0, &["event"]);
+        receiver.wait_for(1);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                server.wait_until("SELECT version FROM hqueue.nodes WHERE path = '/queues/q/0'", "2");
+                answer.set(code).unwrap();
+            });
+            old.stop();
+        });
+        wait("it is listed", PATIENCE, || attempts(&new, &[]).iter().any(|one| one["status"].as_u64() == code.parse().ok()));
+        new.put("ops", 0, &["the partition has its owner"]);
+        wait("it is announced", PATIENCE, || new.run(&["scan", "ops"]).text().contains(event));
+    }
+}
+
+#[test]
+fn a_call_at_the_former_owner_outlasts_a_restart_of_the_database() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    let (receiver, answer) = slow_receiver();
+    let [old] = start([&server.url()], SESSION);
+    old.create("q", 2);
+    old.subscribe("q", "s", &receiver.url(), &["--call-timeout", "5m", "--connections", "2"]);
+    for partition in 0..2 {
+        old.put("q", partition, &["event"]);
+    }
+    receiver.wait_for(2);
+    let brokers = [old, join(&server)];
+    wait_until_even(&brokers, "q");
+    server.wait_until(FORMER_CALLS, "1");
+    let sessions = server.sql("SELECT string_agg(id::text, ',') FROM hqueue.sessions");
+    server.restart();
+    server.wait_until(&format!("{FORMER_CALLS} AND session NOT IN ({sessions})"), "1");
+    answer.set("200").unwrap();
+    wait_until_even(&brokers, "q");
+    brokers[1].wait_for_no_lag("q", "s");
+    assert_eq!(receiver.bodies(), ["event", "event"]);
 }

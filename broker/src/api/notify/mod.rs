@@ -49,9 +49,9 @@ impl Notifier {
         notifier
     }
 
-    /// Records the recoveries that the last calls before a stop have shown. Their events are put after the next start, or by another
-    /// broker.
+    /// Records the outages and recoveries that the last calls before a stop have shown. Their events are put after the next start, or
+    /// by another broker.
     pub async fn finish(&self) {
-        let _ = tokio::time::timeout(FINISH_TIMEOUT, self.recorder.record_recoveries()).await;
+        let _ = tokio::time::timeout(FINISH_TIMEOUT, self.recorder.record_at_stop()).await;
     }
 }

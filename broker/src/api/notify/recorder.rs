@@ -64,16 +64,16 @@ impl Recorder {
         Self { censuses: Censuses::new(Arc::clone(&broker)), broker }
     }
 
-    pub(super) async fn record_recoveries(&self) {
+    pub(super) async fn record_at_stop(&self) {
         let mut cases = Vec::new();
         for queue in self.broker.registry.queues() {
             let all = queue.subscriptions().into_iter().filter_map(|subscription| Case::new(Arc::clone(&queue), subscription));
-            cases.extend(all.filter(|case| rule::alone(case.facts) == Action::Recover));
+            cases.extend(all.filter_map(|case| Some((rule::at_stop(case.facts)?, case))));
         }
-        let record = |case: Case| async move {
-            if let Err(refusal) = self.carry_out(&case, Action::Recover).await {
+        let record = |(action, case): (Action, Case)| async move {
+            if let Err(refusal) = self.carry_out(&case, action).await {
                 let subscriber = &case.subscription.reporter().name;
-                tracing::debug!(queue = %case.queue.name, subscriber, "its recovery is not recorded: {refusal}");
+                tracing::debug!(queue = %case.queue.name, subscriber, "its outage or recovery is not recorded: {refusal}");
             }
         };
         stream::iter(cases).for_each_concurrent(CONCURRENT_VISITS, record).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// An outage is stored this many times before it is due, so a restart delays its event by at most a quarter of `--notify-after`.
 const STEPS: u32 = 4;
-/// Failures that end sooner cause no write and no question to other brokers. A restart within this time resets `since`.
+/// Failures that end sooner cause no write and no question to other brokers. A crash within this time resets `since`.
 const MAX_FIRST_STEP: Duration = Duration::from_secs(10);
 /// A worker may look for an endpoint before it knows that it has a message, as it does when a subscriber is added. Such a failure is
 /// dismissed after this long, so that it does not backdate a later outage. Most others have ended by then, and cost no read.
@@ -96,6 +96,15 @@ pub(super) fn after_census(facts: Facts, accepted_ago: Option<Duration>) -> Acti
         (Some(outage), _) => store(outage.age()),
         (None, Some(failing_for)) => accepted_ago.filter(|ago| *ago < failing_for).map_or(store(failing_for), Action::Shorten),
         (None, None) => Action::Rest,
+    }
+}
+
+/// What to record before a stop. Nobody is asked: a broker that has had a message accepted since then ends the outage unannounced.
+pub(super) fn at_stop(facts: Facts) -> Option<Action> {
+    match (alone(facts), facts.outage, facts.failing_for) {
+        (Action::Recover, ..) => Some(Action::Recover),
+        (Action::Wait | Action::Ask, None, Some(lasted)) if facts.is_confirmed => Some(Action::Store { lasted, is_due: false }),
+        _ => None,
     }
 }
 

@@ -6,13 +6,13 @@ use super::server::Endpoint;
 use crate::subscription::report::Reporter;
 use crate::time::Moment;
 
-/// Pauses it on every broker, unless it has moved to another address.
-pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str) {
+/// Pauses it on every broker, unless it has moved to another address. A stopping broker has closed all of its endpoints.
+pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str, is_stopping: bool) {
     let queue = &reporter.queue;
     let subscriber = &reporter.name;
     let is_ours = |address: &String| WebhookUrl::parse(address).is_ok_and(|url| url.to_string() == *endpoint.address);
     let pause = |record: &mut SubscriberRecord| {
-        if !endpoint.closed.is_cancelled() && record.addresses.iter().any(is_ours) {
+        if (is_stopping || !endpoint.closed.is_cancelled()) && record.addresses.iter().any(is_ours) {
             if !record.paused && record.options.notify_queue().is_some() {
                 record.notifications.pause(Moment::now().0, reason);
             }

@@ -105,7 +105,7 @@ impl MessageSender<'_> {
         }
         conclude(self.context, endpoint, &source, batch, &active, &outcome, acknowledged).await;
         if let Outcome::Gone(reason) = &outcome {
-            Box::pin(pause(metadata, reporter, endpoint, reason)).await;
+            Box::pin(pause(metadata, reporter, endpoint, reason, scope.stop.is_cancelled())).await;
         }
     }
 }

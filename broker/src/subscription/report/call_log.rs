@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
 use super::call::Call;
-use super::failures::{Failures, HeldTrace, SubscriberKey};
+use super::failures::{FailedCall, Failures, HeldTrace, SubscriberKey};
 use super::fair_log::FairLog;
 use crate::partition::TopicFilter;
 use crate::time::Moment;
@@ -223,6 +223,12 @@ impl Calls {
         });
         attempts.extend(delivered.filter(|attempt| filter.matches(attempt)).take(limit));
         attempts
+    }
+
+    /// Adds a failure of a call that another broker has made.
+    pub fn add_copy(&self, attempt: Attempt) {
+        let (queue, subscriber) = &self.subscriber;
+        self.log.failures.add_copy(FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt });
     }
 
     /// Discards the failures of a deleted subscriber, whose name may be reused.

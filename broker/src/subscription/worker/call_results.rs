@@ -13,6 +13,8 @@ use hqueue_delivery::{Failure, Reply};
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
+use crate::subscription::report::Attempt;
+
 /// As much of an error as the list of attempts shows.
 const MAX_ERROR_CHARS: usize = 300;
 /// Far more than a call has. It bounds the memory that an edited node can take.
@@ -23,6 +25,9 @@ pub(super) struct CallResults {
     pub(super) token: u64,
     /// In the order in which they ended.
     pub(super) calls: Vec<CallEnd>,
+    /// The failed calls as `attempts` lists them. Only an owner can put them in the store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) failures: Vec<Attempt>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,7 +88,10 @@ impl CallResults {
             if payload.len() <= MAX_PAYLOAD_BYTES {
                 return payload;
             }
-            self.calls.truncate(self.calls.len() * MAX_PAYLOAD_BYTES / payload.len());
+            if self.failures.is_empty() {
+                self.calls.truncate(self.calls.len() * MAX_PAYLOAD_BYTES / payload.len());
+            }
+            self.failures.truncate(self.failures.len() / 2);
         }
     }
 
@@ -125,7 +133,7 @@ mod tests {
     #[test]
     fn only_the_consumed_part_of_a_call_is_stored() {
         let ids = [(100, 3), (100, 4), (100, 6), (105, 7), (105, 8)].map(|(time, sequence)| MessageId::new(time, sequence));
-        let mut results = CallResults { token: 7, calls: Vec::new() };
+        let mut results = CallResults { token: 7, ..CallResults::default() };
         results.add(&ids, 2, Reply::First(4), "");
         results.add(&ids, 2, Reply::Inconclusive, "");
         let payload = String::from_utf8(results.into_payload()).unwrap();

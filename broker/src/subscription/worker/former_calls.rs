@@ -15,7 +15,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, NodeKind, Purpose};
+use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Node, NodeKind, Purpose, claim};
 use hqueue_delivery::{Event, Reply, TaskPolicy, Unadopted};
 use hqueue_metadata::paths;
 use tokio::sync::{Notify, oneshot};
@@ -27,6 +27,8 @@ use super::hold::{FormerCalls, Outlasting};
 use super::host::Host;
 use super::removal;
 use super::subscription_worker::SubscriptionWorker;
+use crate::cluster::Lease;
+use crate::subscription::report::{Attempt, AttemptFilter, AttemptOutcome};
 use crate::time::Moment;
 
 /// After an error of a store, or while the partition is not ours to act on.
@@ -37,6 +39,10 @@ const MAX_TRIES: u32 = 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A shutdown that has cut the calls off still has time to store what they had finished.
 const LAST_WRITES: Duration = Duration::from_secs(1);
+/// After an outage of the metadata store, the former owner needs a few requests to replace its node.
+const RENEWAL_TIME: Duration = Duration::from_secs(1);
+/// About as many as fit in the node of results.
+const MAX_FAILURES: usize = 100;
 
 impl SubscriptionWorker {
     pub fn has_calls(&self) -> bool {
@@ -57,7 +63,7 @@ impl SubscriptionWorker {
             None => {
                 let token = fastrand::u64(1..);
                 let call_ended = Arc::new(Notify::new());
-                let results = CallResults { token, calls: Vec::new() };
+                let results = CallResults { token, ..CallResults::default() };
                 let own = Outlasting { results, call_ended: Arc::clone(&call_ended), is_announced: false };
                 state.hold.former = Some(Box::new(FormerCalls { token, own: Some(own) }));
                 state.checkpoint.touch();
@@ -90,6 +96,9 @@ impl SubscriptionWorker {
 /// The former owner's part.
 async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<Notify>, announce: oneshot::Sender<bool>) {
     let work = async {
+        let began = Moment::now();
+        let lease = Lease::new(worker.coordinator());
+        let mut session = lease.last_session();
         let path = paths::former_calls(&worker.checkpoint_path());
         let mark = format!("{token:x}").into_bytes();
         let quota = worker.coordinator().ephemeral_quota().reserve([path.clone()], Purpose::Registration);
@@ -100,10 +109,19 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
         // The handover may have been cancelled.
         let _ = announce.send(is_announced);
         while worker.has_calls() {
-            call_ended.notified().await;
+            tokio::select! {
+                () = call_ended.notified() => {}
+                () = lease.other_than(session) => {
+                    session = lease.last_session();
+                    // If this fails, the node expires and the calls are repeated.
+                    let _ = renew(worker.coordinator(), &path, &mark, session).await;
+                }
+            }
         }
         let own = worker.lock().hold.former.as_mut().and_then(|former| former.own.take());
-        let results = own.map(|own| own.results).filter(|results| !results.calls.is_empty()).map(CallResults::into_payload);
+        let mut results = own.map(|own| own.results).unwrap_or_default();
+        results.failures = failures_since(&worker, began);
+        let results = (!results.calls.is_empty() || !results.failures.is_empty()).then(|| results.into_payload());
         removal::flush(&worker).await;
         while publish(&worker, &mark, results.as_deref()).await.is_err_and(|error| error != CoordinationError::Closed) {
             sleep(RETRY_DELAY).await;
@@ -118,6 +136,22 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
         () = work => {}
         () = cut_off => {}
     }
+}
+
+/// Moves the node `calls` to a new session, unless it has expired and the next owner has gone on.
+async fn renew(coordinator: &dyn Coordinator, path: &str, mark: &[u8], session: Option<i64>) -> Result<(), CoordinationError> {
+    let is_left = |node: &Node| node.payload == mark && node.owner_session != session;
+    if session.is_some() && coordinator.get(path).await?.as_ref().is_some_and(is_left) {
+        claim(coordinator, path, mark, is_left).await?;
+    }
+    Ok(())
+}
+
+fn failures_since(worker: &SubscriptionWorker, began: Moment) -> Vec<Attempt> {
+    let filter = AttemptFilter { partition: Some(worker.partition()), ..AttemptFilter::default() };
+    let mut attempts = worker.context.reporter.calls.attempts(&filter, MAX_FAILURES);
+    attempts.retain(|attempt| attempt.outcome != AttemptOutcome::Delivered && attempt.ended_ms >= began.0);
+    attempts
 }
 
 /// Stores the results and deletes `calls`, unless that has gone with the session or the subscriber.
@@ -140,11 +174,16 @@ fn take_over(worker: Arc<SubscriptionWorker>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let path = paths::former_calls(&worker.checkpoint_path());
         let mut changes = worker.coordinator().watch_node(&path);
+        let lease = Lease::new(worker.coordinator());
+        let mut session = lease.last_session();
         while !worker.is_closed() {
             // The watch's snapshot can be older than the node.
             let node = worker.coordinator().get(&path).await;
             if matches!(node, Ok(Some(_))) {
                 let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
+            } else if node.is_ok() && session != lease.last_session() {
+                session = lease.last_session();
+                sleep(RENEWAL_TIME).await;
             } else if node.is_ok() && conclude(&worker).await.is_some() {
                 return;
             } else {
@@ -173,6 +212,9 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     }
     if context.gate.is_leaving(worker.partition()) {
         return None;
+    }
+    for attempt in results.failures {
+        context.reporter.calls.add_copy(attempt);
     }
     worker.update(|state| {
         state.hold.former = None;
