@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use hqueue_metadata::paths;
 use hqueue_tests::attempts::attempts;
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::http::Http;
@@ -116,4 +117,23 @@ fn a_call_at_the_former_owner_outlasts_a_restart_of_the_database() {
     wait_until_even(&brokers, "q");
     brokers[1].wait_for_no_lag("q", "s");
     assert_eq!(receiver.bodies(), ["event", "event"]);
+}
+
+#[test]
+fn deleting_an_endpoint_that_hangs_holds_up_no_other_command() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    let (receiver, answer) = slow_receiver();
+    let [broker] = start([&server.url()], SESSION);
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[]);
+    broker.put("q", 0, &["event"]);
+    receiver.wait_for(1);
+    let count = |path: String| format!("SELECT count(*) FROM hqueue.nodes WHERE path = '{path}'");
+    std::thread::scope(|scope| {
+        scope.spawn(|| broker.run(&["delete_subscriber", "q", "s", "--yes"]).text());
+        server.wait_until(&count(paths::subscriber("q", "s")), "0");
+        broker.subscribe("q", "other", &receiver.url(), &[]);
+        assert_eq!(server.sql(&count(paths::checkpoint("q", 0, "s"))), "1", "the deletion has ended first");
+        answer.set("200").unwrap();
+    });
 }

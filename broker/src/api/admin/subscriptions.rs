@@ -106,10 +106,11 @@ impl SubscriptionAdmin {
     pub async fn delete(&self, _: RequestContext, args: rpc::DeleteSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
-        let _lock = self.records.lock(&queue, name).await?;
+        let mut lock = self.records.lock(&queue, name).await?;
         let _suspended = queue.inbox.suspend(name);
         // The record goes first: while it exists, the reconcilers restore deleted checkpoints.
         let mut existed = self.records.delete(&queue, name).await?;
+        lock.admit_others();
         self.stop(&queue, name).await?;
         existed |= self.broker.router.broadcast_any::<rpc::DeleteSubscriber>(&args, DELETE_TIMEOUT).await;
         existed |= self.positions.delete(&queue, name, queue.partitions_or_all(&[])).await?;

@@ -1,6 +1,7 @@
 //! Subscription records, and the lock that serializes the commands on one subscriber across the cluster.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -8,7 +9,7 @@ use hqueue_coordination::{Claim, Node, Observed, claim};
 use hqueue_metadata::{GiveUpAfter, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
-use tokio::sync::{MutexGuard, oneshot};
+use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::notify_target::NotifyTarget;
@@ -27,7 +28,15 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// In a cluster this includes an ephemeral node, which disappears if the broker dies.
 pub struct SubscriberLock<'a> {
     _node: Option<LockNode>,
-    _local: MutexGuard<'a, ()>,
+    _name: OwnedMutexGuard<()>,
+    queue: Option<MutexGuard<'a, ()>>,
+}
+
+impl SubscriberLock<'_> {
+    /// Lets the commands on the queue's other subscribers run, before a wait that depends on this one's endpoint.
+    pub fn admit_others(&mut self) {
+        self.queue = None;
+    }
 }
 
 /// Deletes the node on drop.
@@ -73,11 +82,13 @@ impl Drop for LockNode {
 pub struct SubscriberRecords {
     broker: Arc<Context>,
     allow: Arc<AllowList>,
+    /// The local locks that are held or awaited, by the path of the record.
+    locks: parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>,
 }
 
 impl SubscriberRecords {
     pub const fn new(broker: Arc<Context>, allow: Arc<AllowList>) -> Self {
-        Self { allow, broker }
+        Self { allow, broker, locks: parking_lot::Mutex::new(BTreeMap::new()) }
     }
 
     /// Rejects a malformed `[tls://]host:port`, or one that the allow-list is certain to deny when it is dialed.
@@ -102,10 +113,10 @@ impl SubscriberRecords {
     }
 
     pub async fn lock<'a>(&'a self, queue: &'a Queue, name: &str) -> Result<SubscriberLock<'a>, Refusal> {
-        record_path(queue, name)?;
+        let of_name = self.local_lock(record_path(queue, name)?).lock_owned().await;
         let local = queue.commands.lock().await;
         let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else {
-            return Ok(SubscriberLock { _node: None, _local: local });
+            return Ok(SubscriberLock { _node: None, _name: of_name, queue: Some(local) });
         };
         let queue = queue.name.as_str();
         self.broker.metadata.create_node(&paths::changing(queue), &[]).await?;
@@ -125,7 +136,15 @@ impl SubscriberRecords {
                 return Err(Refusal::busy(format!("subscriber {name} of queue {queue} is being changed by another command")));
             }
         };
-        Ok(SubscriberLock { _node: Some(node), _local: local })
+        Ok(SubscriberLock { _node: Some(node), _name: of_name, queue: Some(local) })
+    }
+
+    fn local_lock(&self, path: String) -> Arc<Mutex<()>> {
+        let mut locks = self.locks.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(&path).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(path, Arc::downgrade(&lock));
+        lock
     }
 
     /// Whether any broker holds the subscriber's lock.
