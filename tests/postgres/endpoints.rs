@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use hqueue_metadata::paths;
 use hqueue_tests::attempts::attempts;
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::http::Http;
@@ -128,12 +127,12 @@ fn deleting_an_endpoint_that_hangs_holds_up_no_other_command() {
     broker.subscribe("q", "s", &receiver.url(), &[]);
     broker.put("q", 0, &["event"]);
     receiver.wait_for(1);
-    let count = |path: String| format!("SELECT count(*) FROM hqueue.nodes WHERE path = '{path}'");
+    let count = |path: &str| format!("SELECT count(*) FROM hqueue.nodes WHERE path LIKE '{path}'");
     std::thread::scope(|scope| {
         scope.spawn(|| broker.run(&["delete_subscriber", "q", "s", "--yes"]).text());
-        server.wait_until(&count(paths::subscriber("q", "s")), "0");
+        server.wait_until(&count("%subscribers%/s"), "0");
         broker.subscribe("q", "other", &receiver.url(), &[]);
-        assert_eq!(server.sql(&count(paths::checkpoint("q", 0, "s"))), "1", "the deletion has ended first");
+        assert_eq!(server.sql(&count("/queues/q/0/s")), "1", "the deletion has ended first");
         answer.set("200").unwrap();
     });
 }
