@@ -225,11 +225,13 @@ class Explanation(Struct):
 
 class DelayedPut(Struct):
     handle = ""
+    deliver_at_ms = 0
     topic = b""
     name: str | None = None
     key = b""
     thrift_spec = _spec(
         handle=(_fields.DELAYED_PUT_HANDLE, TEXT),
+        deliver_at_ms=(_fields.DELAYED_PUT_DELIVER_AT_MS, I64),
         topic=(_fields.DELAYED_PUT_TOPIC, BINARY),
         name=(_fields.DELAYED_PUT_NAME, TEXT),
         key=(_fields.DELAYED_PUT_KEY, BINARY),

@@ -64,6 +64,14 @@ class Scheduler:
             new.start()
         return self._workers[None]
 
+    def resize(self, limit: int) -> None:
+        """Changes an existing limit. Pushes that run beyond a lower one continue."""
+        self._free += limit - (self._limit or 0)
+        self._limit = limit
+        if workers := self._workers.get(None):
+            workers.set_limit(limit, starter=_runtime.process().logs)
+        self._fill()
+
     def close(self) -> None:
         if workers := self._workers.get(None):
             workers.post(None)

@@ -1,5 +1,7 @@
 """Remote commands, events and purging."""
 
+import time
+
 import pytest
 from celery.exceptions import TaskRevokedError
 from celery_rig import pools
@@ -107,3 +109,39 @@ def test_a_purge_beside_a_busy_worker_loses_no_later_task(shop):
     assert [running.get(TIMEOUT), later.get(TIMEOUT)] == ["running+", "later+"]
     wait_until_consumed(shop.broker, "celery")
     assert shop.begun() == ["running", "later"]
+
+
+@pools("threads")
+def test_a_revocation_outlasts_its_command(shop, pool, monkeypatch):
+    shop.broker.run("create", "celery.control", "--partitions", "1", "--ttl", "1s")
+    with monkeypatch.context() as patch:
+        days_ago = time.time() - 3 * 86400
+        patch.setattr(time, "time", lambda: days_ago)
+        revoked, kept = (shop.step.apply_async([name], countdown=1) for name in ("revoked", "kept"))
+    shop.app.control.revoke([*map(str, range(100)), "long" * 100, revoked.id])
+    wait(lambda: rows(shop.broker, "scan", "celery.control") == [])
+    shop.worker(pool)
+    kept.get(TIMEOUT)
+    wait(revoked.ready)
+    assert (revoked.state, shop.begun()) == ("REVOKED", ["kept"])
+
+
+@pytest.mark.parametrize(("flags", "command", "arguments"), [([], "pool_grow", [2]), (["--autoscale", "1,1"], "autoscale", [3, 3])])
+def test_a_larger_pool_gets_more_tasks(shop, flags, command, arguments):
+    shop.worker("prefork", *flags, concurrency=1)
+    results = [shop.step.delay(name, is_held=True) for name in "abc"]
+    shop.begun(1)
+    getattr(shop.app.control, command)(*arguments)
+    shop.begun(3)
+    shop.release()
+    assert [each.get(TIMEOUT) for each in results] == ["a+", "b+", "c+"]
+
+
+def test_a_smaller_pool_leaves_tasks_to_other_workers(shop):
+    shop.worker("prefork")
+    assert shop.app.control.pool_shrink(1, reply=True, limit=1, timeout=TIMEOUT)
+    shop.wait_for_pong()
+    for name in "ab":
+        shop.step.delay(name, is_held=True)
+    shop.worker()
+    assert sorted(shop.begun(2)) == ["a", "b"]

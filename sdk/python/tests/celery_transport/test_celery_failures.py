@@ -4,6 +4,7 @@ import contextlib
 import re
 import signal
 import subprocess
+import time
 
 import pytest
 from celery_rig import pools
@@ -140,3 +141,30 @@ def test_a_worker_keeps_its_slots_when_celery_reconnects(shop, pool):
     wait_until_consumed(shop.broker, "celery")
     shop.wait_for_pong()
     worker.stop()
+
+
+@pools("prefork")
+@pytest.mark.parametrize("expires", [-1, None], ids=["expired", "rejected"])
+def test_a_failing_backend_stops_neither_the_worker_nor_the_key(shop, pool, expires):
+    shop.worker(pool, concurrency=1)
+    redis = shop.app.backend.client
+    redis.acl_log_reset()
+    redis.execute_command("ACL", "SETUSER", "default", "-publish")
+    try:
+        shop.app.tasks["reject"].apply_async([False], expires=expires, headers={"hq-key": "k"})
+        wait(redis.acl_log)
+    finally:
+        redis.execute_command("ACL", "SETUSER", "default", "+publish")
+    assert shop.step.apply_async(["next"], headers={"hq-key": "k"}).get(TIMEOUT) == "next+"
+
+
+def test_the_first_send_of_a_child_waits_for_a_restart(shop):
+    shop.settings.update(task_publish_retry=False, broker_connection_timeout=0.1)
+    shop.worker("prefork", concurrency=1)
+    result = (shop.step.s("a", is_held=True) | shop.step.s()).delay()
+    shop.begun(1)
+    shop.broker.kill()
+    shop.release()
+    time.sleep(5)
+    shop.broker.start()
+    assert result.get(TIMEOUT) == "a++"

@@ -120,3 +120,15 @@ def test_a_topic_exchange_routes_a_task_and_its_retry(shop):
     shop.worker("threads", "-Q", "feeds")
     assert result.get(TIMEOUT) == "a+"
     assert shop.begun() == ["a", "a"]
+
+
+def test_more_greenlets_than_one_subscriber_has_slots(shop):
+    shop.settings.update(task_ignore_result=True, redis_max_connections=1000)
+    worker = shop.worker("gevent", concurrency=260)
+    for number in range(260):
+        shop.step.delay(str(number), is_held=True)
+    shop.begun(260)
+    shop.release()
+    wait_until_consumed(shop.broker, "celery")
+    worker.stop()
+    assert len(shop.begun()) == 260

@@ -1,5 +1,6 @@
 """AMQP's operations, as kombu calls them. This bypasses kombu's record of deliveries, which would put copies of them at shutdown."""
 
+import functools
 import uuid
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
@@ -9,15 +10,17 @@ from amqp.protocol import queue_declare_ok_t
 from celery.exceptions import ImproperlyConfigured
 from kombu.transport import virtual
 
+from .._blocking import Queue
 from .._dispatcher import MAX_CONCURRENCY
 from .._errors import Reject
-from .._runtime import block_on
+from .._runtime import block_on, call_soon
 from .._scheduler import Scheduler
-from . import _apps, _backlog, _envelope, _warnings
+from . import _apps, _backlog, _envelope, _tombstones, _warnings
 from ._consumer import Consumer
 from ._control import carries_commands
 from ._errors import translated
 from ._follower import Follower, Mailbox
+from ._unsettled import Unsettled
 
 if TYPE_CHECKING:
     from ._transport import Transport
@@ -35,6 +38,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         super().__init__(connection, **kwargs)
         self.tasks: Mapping[str, Any] | None = None
         """The tasks by name, if this is a worker's channel for them."""
+        self.worker_slots: Callable[[], int] | None = None
+        self.tombstones: Queue | None = None
+        """The control queue, if the worker obeys revocations."""
+        self.unsettled = Unsettled()
         self._transport = connection
         self._cluster = connection.cluster
         self._slots = MAX_CONCURRENCY
@@ -88,9 +95,12 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     def basic_publish(self, message: _envelope.Envelope, exchange: str, routing_key: str, **_: object) -> None:
         self._inplace_augment_message(message, exchange, routing_key)
         if self._transport.is_control(exchange):
-            if carries_commands(exchange) and _envelope.own_command(message) == "scheduled":
+            command = _envelope.own_command(message) if carries_commands(exchange) else {}
+            if command.get("method") == "scheduled":
                 raise NotImplementedError("with HQueue, scheduled tasks wait in the broker: use `hqueue delayed list QUEUE`")
             self._cluster.control.send(exchange, routing_key, _envelope.encode(message))
+            if task_ids := _envelope.revoked_by(command):
+                block_on(_tombstones.store(self._cluster.control.queue, task_ids))
             return
         if message["properties"].get("priority"):
             _warnings.once("HQueue ignores the priorities of tasks: give urgent tasks their own queue")
@@ -110,10 +120,16 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             raise ImproperlyConfigured(f"task_queues binds no queue to exchange {exchange!r} with routing key {routing_key!r}")
         return queues
 
+    @translated()
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
-        """The count is fixed by the first consumer. Celery raises it for each task with an `eta`, but those arrive when they are due."""
-        if self._scheduler is None:
-            self._slots = min(prefetch_count or MAX_CONCURRENCY, MAX_CONCURRENCY)
+        """A worker's slots follow its pool. Celery's count also rises for each task with an `eta`, and falls after a reconnect."""
+        slots = self.worker_slots() if self.worker_slots else min(prefetch_count or MAX_CONCURRENCY, MAX_CONCURRENCY)
+        before, self._slots = self._slots, slots
+        if self._scheduler is not None and slots != before:
+            call_soon(functools.partial(self._scheduler.resize, slots))
+            for consumer in list(self._by_tag.values()):
+                if isinstance(consumer, Consumer):
+                    consumer.grow(self._scheduler, slots)
 
     @translated()
     def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: object) -> None:
@@ -133,12 +149,13 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         raise NotImplementedError("HQueue's transport does not support basic_get: use a consumer")
 
     def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
-        self._settle(delivery_tag, None)
+        self.settle(delivery_tag, None)
 
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
-        self._settle(delivery_tag, Requeued("Celery has requeued the task") if requeue else Reject("Celery has rejected the task"))
+        self.settle(delivery_tag, Requeued("Celery has requeued the task") if requeue else Reject("Celery has rejected the task"))
 
-    def _settle(self, tag: str, failure: Exception | None) -> None:
+    def settle(self, tag: str, failure: Exception | None) -> None:
+        self.unsettled.requests.pop(tag, None)
         for consumer in self._unfinished:
             consumer.settle(tag, failure)
 

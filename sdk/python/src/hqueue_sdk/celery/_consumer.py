@@ -12,8 +12,11 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from celery.worker import state
+
 from .. import _runtime
 from .._blocking import Queue, Subscriber, _open
+from .._dispatcher import MAX_CONCURRENCY
 from .._errors import Busy, Error, Reject
 from .._health import State
 from .._job import current_job
@@ -22,19 +25,21 @@ from .._policy import Policy
 from .._scheduler import Scheduler
 from .._threads import Waiter
 from ..tasks._request import NO_KEY
-from . import _envelope, _warnings
+from . import _envelope, _tombstones, _warnings
 from ._inbox import Inbox
 
 SUBSCRIBER = "celery"
 _OPTIONS = {"ordering": "key", "max-run-time": "7d"}
 """That is the longest run time. Celery has its own time limits, and would not stop a task that the broker has given up."""
+_LOOKUP_PAUSE_SECONDS = 5
 
 
 class _Held:
     """A task whose listener is waiting."""
 
-    def __init__(self, message: Message) -> None:
+    def __init__(self, message: Message, revoked_id: str | None) -> None:
         self.message = message
+        self.revoked_id = revoked_id
         self.job = current_job()
         self._waiter = Waiter()
         self._failure: Exception | None = None
@@ -68,18 +73,32 @@ class Consumer:
         self._queued: dict[str, _Held] = {}
         self._delivered: dict[str, _Held] = {}
         self._is_cancelled = False
+        self._subscribers: list[Subscriber] = []
+        self._slots = 0
 
     @property
     def is_finished(self) -> bool:
-        return self._subscriber.state is State.STOPPED and not self._delivered
+        return self._is_cancelled and all(each.state is State.STOPPED for each in self._subscribers) and not self._delivered
 
     def attach(self, queue: Queue, scheduler: Scheduler, slots: int) -> None:
-        self._subscriber = Subscriber(queue, SUBSCRIBER, self._listen, start="earliest", concurrency=slots, options=_OPTIONS)
+        self._queue = queue
+        self.grow(scheduler, slots)
+
+    def grow(self, scheduler: Scheduler, slots: int) -> None:
+        """A subscriber's slots are fixed and limited, so further slots need further subscribers."""
+        while self._slots < slots and not self._is_cancelled:
+            added = min(slots - self._slots, MAX_CONCURRENCY)
+            self._add_subscriber(scheduler, added)
+            self._slots += added
+
+    def _add_subscriber(self, scheduler: Scheduler, slots: int) -> None:
+        subscriber = Subscriber(self._queue, SUBSCRIBER, self._listen, start="earliest", concurrency=slots, options=_OPTIONS)
         if self._tasks is not None:
-            self._subscriber._registration.tasks = dict.fromkeys([*self._tasks, _envelope.UNNAMED], Policy())
-        self._subscriber._use_scheduler(scheduler)
-        _open(self._subscriber)
-        _runtime.call_soon(lambda: _runtime.spawn(self._watch()))
+            subscriber._registration.tasks = dict.fromkeys([*self._tasks, _envelope.UNNAMED], Policy())
+        subscriber._use_scheduler(scheduler)
+        self._subscribers.append(subscriber)
+        _open(subscriber)
+        _runtime.call_soon(lambda: _runtime.spawn(self._watch(subscriber)))
 
     def settle(self, tag: str, failure: Exception | None) -> None:
         if held := self._delivered.pop(tag, None):
@@ -88,7 +107,8 @@ class Consumer:
     def cancel(self) -> None:
         """Takes no further tasks, but keeps the delivered ones without a deadline, as a warm shutdown does."""
         if not self._is_cancelled:
-            _runtime.call_soon(self._subscriber._retire)
+            for subscriber in self._subscribers:
+                _runtime.call_soon(subscriber._retire)
         self._is_cancelled = True
         _give_back(self._queued)
 
@@ -96,23 +116,31 @@ class Consumer:
         """Waits until the broker has the results. Only now is it certain that the pool will not start the remaining tasks."""
         self.cancel()
         _give_back(self._delivered)
-        self._subscriber.close()
+        for subscriber in self._subscribers:
+            subscriber.close()
 
-    async def _watch(self) -> None:
+    async def _watch(self, subscriber: Subscriber) -> None:
         try:
-            await self._subscriber._run()
+            await subscriber._run()
         except Error as error:
             self._inbox.fail(error)
 
     def _listen(self, message: Message) -> None:
         tag = str(uuid.uuid4())
-        held = _Held(message)
+        held = _Held(message, self._revoked_id(message))
         self._queued[tag] = held
         if self._is_cancelled:
             _give_back(self._queued)
         else:
             self._inbox.put(functools.partial(self._deliver, tag))
         held.wait()
+
+    def _revoked_id(self, message: Message) -> str | None:
+        control = self._channel.tombstones
+        try:
+            return None if control is None else _tombstones.revoked_id(control, message)
+        except Error as error:
+            raise Busy(f"cannot check whether the task was revoked: {error}", retry_after=_LOOKUP_PAUSE_SECONDS) from error
 
     def _deliver(self, tag: str) -> bool:
         held = self._queued.pop(tag, None)
@@ -127,6 +155,8 @@ class Consumer:
             held.settle(error)
             return False
         self._check_key(held.message)
+        if held.revoked_id is not None:
+            state.revoked.add(held.revoked_id)
         if self._no_ack:
             held.settle(None)
         else:
@@ -134,9 +164,11 @@ class Consumer:
         try:
             self._callback(received)
         except Exception as error:
-            # This ends the worker. The attempt must count, or the message would end every later worker too.
-            self.settle(tag, error)
-            raise
+            is_reported = tag in self._delivered
+            self._channel.settle(tag, error)
+            # Raising ends a worker, even if only its result backend has failed to record an expired task.
+            if self._tasks is None or not is_reported or isinstance(error, MemoryError):
+                raise
         return True
 
     def _check_key(self, message: Message) -> None:

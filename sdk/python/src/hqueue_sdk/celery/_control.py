@@ -26,6 +26,7 @@ def carries_commands(exchange: str) -> bool:
 class ControlQueue:
     def __init__(self, client: Client, name: str, retry_for: float) -> None:
         self.name = name
+        self.queue = client.queue(name)
         self.on_listening: Callable[[], None] = lambda: None
         """Called once this process is sure to get all further commands."""
         self._client = client
@@ -38,7 +39,7 @@ class ControlQueue:
         if is_command or self._producer is None:
             block_on(self._ensure())
         if self._producer is None:
-            self._producer = self._client.queue(self.name).producer(retry_for=self._retry_for)
+            self._producer = self.queue.producer(retry_for=self._retry_for)
         if is_command:
             self._producer.send(exchange, value, partition=0).result()
             return
@@ -74,7 +75,7 @@ class ControlQueue:
 
     def history(self, exchange: str, start: Position) -> Scanner:
         block_on(self._ensure())
-        return self._client.queue(self.name).scan(start=start, topics=exchange, partitions=[0], skip_damaged=True)
+        return self.queue.scan(start=start, topics=exchange, partitions=[0], skip_damaged=True)
 
     async def _ensure(self) -> None:
         await self._client._ensure_queue(self.name, 1, _TTL)

@@ -5,6 +5,7 @@
 
 import base64
 import contextlib
+import time
 from datetime import datetime, timezone
 from typing import Any
 
@@ -12,6 +13,7 @@ from celery.utils.time import maybe_iso8601
 from kombu import serialization
 from kombu.exceptions import KombuError
 from kombu.utils import json
+from kombu.utils.functional import maybe_list
 
 from .._errors import Reject
 from .._message import KEY_HEADER, Message
@@ -21,6 +23,8 @@ Envelope = dict[str, Any]
 
 UNNAMED = "celery.message"
 """The topic of a message that names no task."""
+_SENT = "celery-sent"
+"""A header with seconds since 1970. The id of a delayed message only tells when it was released."""
 
 
 def encode(envelope: Envelope) -> bytes:
@@ -41,18 +45,41 @@ def decode(message: Message, channel: Any, tag: str = "") -> Any:
 
 def job(envelope: Envelope) -> Request:
     """The task's id is not the idempotency key, because its retries have the same one."""
-    headers = envelope["headers"]
-    # Version 1 of Celery's protocol has these fields in the body.
-    fields = headers if "task" in headers else _body_fields(envelope, "application/json")
-    key = headers.get(KEY_HEADER)
+    fields = _task_fields(envelope)
+    key = envelope["headers"].get(KEY_HEADER)
     if not isinstance(key, str | bytes | None):
         key = str(key)
-    return Request(task=str(fields.get("task") or UNNAMED), value=encode(envelope), key=key, deliver_at=_due(fields.get("eta")))
+    headers = {_SENT: str(int(time.time()))}
+    return Request(task=str(fields.get("task") or UNNAMED), value=encode(envelope), key=key, headers=headers, deliver_at=_due(fields.get("eta")))
 
 
-def own_command(envelope: Envelope) -> object:
-    """Returns the name of a command. Only for one that this process has serialized, because it may be a pickle."""
-    return _body_fields(envelope, envelope["content-type"]).get("method")
+def sent_at(message: Message) -> int | None:
+    text = message.headers.get(_SENT, b"")
+    return int(text) if text.isdigit() else None
+
+
+def task_id(message: Message) -> str | None:
+    try:
+        return str(_task_fields(json.loads(message.value))["id"])
+    except (KeyError, TypeError, ValueError):
+        return None
+
+
+def own_command(envelope: Envelope) -> dict[str, Any]:
+    """Only for a command that this process has serialized, because it may be a pickle."""
+    return _body_fields(envelope, envelope["content-type"])
+
+
+def revoked_by(command: dict[str, Any]) -> list[str]:
+    if command.get("method") not in ("revoke", "terminate"):
+        return []
+    return [str(each) for each in maybe_list(command["arguments"].get("task_id")) or ()]
+
+
+def _task_fields(envelope: Envelope) -> dict[str, Any]:
+    """Version 1 of Celery's protocol has these fields in the body."""
+    headers: dict[str, Any] = envelope["headers"]
+    return headers if "task" in headers else _body_fields(envelope, "application/json")
 
 
 def _body_fields(envelope: Envelope, accepted: str) -> dict[str, Any]:

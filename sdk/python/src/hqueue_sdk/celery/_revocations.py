@@ -4,7 +4,6 @@ from typing import Any
 
 from celery.worker import state
 from kombu.serialization import prepare_accept_content
-from kombu.utils.functional import maybe_list
 
 from .._message import Message, Position
 from .._threads import logger
@@ -30,10 +29,7 @@ class Revocations:
                 except Exception as error:  # noqa: BLE001 - one bad command must not keep workers from starting
                     logger.debug("skipped the stored command %r: %r", message, error)
 
-    def _revoked_by(self, message: Message) -> set[str]:
+    def _revoked_by(self, message: Message) -> list[str]:
         received = _envelope.decode(message, self._channel)
         received.accept = self._accept
-        command = received.decode()
-        if command["method"] not in ("revoke", "terminate"):
-            return set()
-        return set(maybe_list(command["arguments"]["task_id"]))
+        return _envelope.revoked_by(received.decode())

@@ -4,15 +4,34 @@ from typing import Any
 
 from celery import bootsteps
 from celery.exceptions import ImproperlyConfigured
+from celery.signals import task_received
 from kombu.utils.compat import detect_environment
 
+from .._dispatcher import MAX_CONCURRENCY
+from ._channel import Channel
 from ._errors import translated
 from ._install import SCHEME
 from ._revocations import Revocations
+from ._unsettled import SWEEP_SECONDS
+
+
+def _slots(consumer: Any) -> int:
+    """Each slot can need a thread, so only the pool's own size takes them beyond one subscriber's limit."""
+    autoscaler = getattr(consumer.controller, "autoscaler", None)
+    size: int = autoscaler.max_concurrency if autoscaler else consumer.pool.num_processes
+    prefetch: int = max(size, 1) * consumer.prefetch_multiplier
+    return max(size, min(prefetch or MAX_CONCURRENCY, MAX_CONCURRENCY))
+
+
+def _note_request(request: Any, **_: object) -> None:
+    message = request.message
+    if isinstance(message.channel, Channel):
+        message.channel.unsettled.requests[message.delivery_tag] = request
 
 
 class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
     requires = ("celery.worker.consumer.tasks:Tasks",)
+    _sweeps: Any = None
 
     def include_if(self, consumer: Any) -> bool:
         is_used: bool = consumer.conninfo.transport.driver_type == SCHEME
@@ -24,12 +43,18 @@ class HQueue(bootsteps.StartStopStep):  # type: ignore[misc]
     def start(self, consumer: Any) -> None:
         channel = consumer.task_consumer.channel
         channel.tasks = consumer.app.tasks
-        # The count cannot change later, so it ignores Celery's temporary reduction after a reconnect.
-        concurrency = consumer.controller.max_concurrency or consumer.controller.concurrency
-        channel.basic_qos(prefetch_count=concurrency * consumer.prefetch_multiplier)
+        channel.worker_slots = lambda: _slots(consumer)
+        channel.basic_qos()
+        task_received.connect(_note_request)
+        self._sweeps = consumer.timer.call_repeatedly(SWEEP_SECONDS, channel.unsettled.sweep)
         if consumer.app.conf.worker_enable_remote_control:
             control = consumer.connection.transport.cluster.control
+            channel.tombstones = control.queue
             revocations = Revocations(control, consumer.app.control.mailbox, channel)
             # The worker may start to listen for commands only after this step, and must miss none in between.
             control.on_listening = revocations.catch_up
             revocations.catch_up()
+
+    def stop(self, consumer: Any) -> None:
+        if self._sweeps is not None:
+            self._sweeps.cancel()

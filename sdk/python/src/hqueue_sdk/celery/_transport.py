@@ -4,6 +4,7 @@ import os
 import re
 from typing import Any
 
+from celery._state import get_current_worker_task
 from kombu.transport import virtual
 
 from .._runtime import block_on
@@ -55,7 +56,9 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             self._event_exchanges.add(app.conf.event_exchange)
         self._pid = os.getpid()
         self.cluster = _cluster.shared(settings)
-        block_on(self.cluster.client._open())
+        # Celery fails a task for good if its retry cannot connect within a second. The send itself keeps trying for `retry_for`.
+        if get_current_worker_task() is None:
+            block_on(self.cluster.client._open())
         return super().establish_connection()
 
     def close_connection(self, connection: Any) -> None:
