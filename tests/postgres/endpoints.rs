@@ -77,7 +77,7 @@ fn a_call_that_fails_while_its_broker_stops_is_listed_and_announced() {
         old.create("q", 1);
         old.create("ops", 1);
         old.run(&["balancer", "off"]).text();
-        let options = ["--notify", "ops", "--notify-after", "2s", "--retry-min", "10m", "--retry-max", "10m"];
+        let options = [("notify", "ops"), ("notify-after", "2s"), ("retry-min", "10m"), ("retry-max", "10m")];
         old.subscribe("q", "s", &receiver.url(), &options);
         let new = join(&server);
         old.put("q", 0, &["event"]);
@@ -101,7 +101,7 @@ fn a_call_at_the_former_owner_outlasts_a_restart_of_the_database() {
     let (receiver, answer) = slow_receiver();
     let [old] = start([&server.url()], SESSION);
     old.create("q", 2);
-    old.subscribe("q", "s", &receiver.url(), &["--call-timeout", "5m", "--connections", "2"]);
+    old.subscribe("q", "s", &receiver.url(), &[("call-timeout", "5m"), ("connections", "2")]);
     for partition in 0..2 {
         old.put("q", partition, &["event"]);
     }
@@ -129,7 +129,7 @@ fn deleting_an_endpoint_that_hangs_holds_up_no_other_command() {
     receiver.wait_for(1);
     let count = |path: &str| format!("SELECT count(*) FROM hqueue.nodes WHERE path LIKE '{path}'");
     std::thread::scope(|scope| {
-        scope.spawn(|| broker.run(&["delete_subscriber", "q", "s", "--yes"]).text());
+        scope.spawn(|| broker.run(&["delete_subscriber", "q", "s", "--yes"]).text().to_owned());
         server.wait_until(&count("%subscribers%/s"), "0");
         broker.subscribe("q", "other", &receiver.url(), &[]);
         assert_eq!(server.sql(&count("/queues/q/0/s")), "1", "the deletion has ended first");
