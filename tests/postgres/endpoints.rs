@@ -100,14 +100,13 @@ fn a_call_at_the_former_owner_outlasts_a_restart_of_the_database() {
     let server = Postgres::start_with(&["fsync = off"]);
     let (receiver, answer) = slow_receiver();
     let [old] = start([&server.url()], SESSION);
-    old.create("q", 2);
-    old.subscribe("q", "s", &receiver.url(), &[("call-timeout", "5m"), ("connections", "2")]);
-    for partition in 0..2 {
-        old.put("q", partition, &["event"]);
-    }
-    receiver.wait_for(2);
+    old.create("q", 1);
+    old.run(&["balancer", "off"]).text();
+    old.subscribe("q", "s", &receiver.url(), &[("call-timeout", "5m")]);
+    old.put("q", 0, &["event"]);
+    receiver.wait_for(1);
     let brokers = [old, join(&server)];
-    wait_until_even(&brokers, "q");
+    brokers[1].run(&["move", "q", "0", &brokers[1].address()]).text();
     server.wait_until(FORMER_CALLS, "1");
     let sessions = server.sql("SELECT string_agg(id::text, ',') FROM hqueue.sessions");
     server.restart();
@@ -115,7 +114,7 @@ fn a_call_at_the_former_owner_outlasts_a_restart_of_the_database() {
     answer.set("200").unwrap();
     wait_until_even(&brokers, "q");
     brokers[1].wait_for_no_lag("q", "s");
-    assert_eq!(receiver.bodies(), ["event", "event"]);
+    assert_eq!(receiver.bodies(), ["event"]);
 }
 
 #[test]

@@ -200,7 +200,7 @@ fn a_redriven_letter_that_is_accepted_during_a_move_runs_once() {
     let (started, runs) = std::sync::mpsc::channel();
     consumer.answer_with(move |_| {
         started.send(()).unwrap();
-        // The handover waits for this call.
+        // This call outlasts the handover.
         std::thread::sleep(std::time::Duration::from_secs(2));
         Answer::Value(0)
     });

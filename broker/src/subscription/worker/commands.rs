@@ -250,7 +250,10 @@ impl Commands<'_> {
             let refusal = refusal.as_deref().or(state.is_closed.then_some("the subscription was stopped"));
             let refusal = refusal.or(state.is_stopped().then_some("its record of waiting messages is damaged"));
             let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
-            state.handle(Event::Offered { slice, are_letters, refusal });
+            // The former owner may be delivering these very letters. The command offers those that remain again.
+            if refusal.is_some() || !state.hold.awaits_former_owner() {
+                state.handle(Event::Offered { slice, are_letters, refusal });
+            }
         });
     }
 
@@ -259,6 +262,9 @@ impl Commands<'_> {
     }
 
     fn is_moving(&self) -> bool {
+        if self.0.state.lock().hold.awaits_former_owner() {
+            return true;
+        }
         let endpoint = self.0.context.group().route(self.0.partition());
         endpoint.is_some_and(|endpoint| endpoint.state() == State::Healthy && !endpoint.is_unreachable())
             || self.0.state.lock().delivery.details().is_redrive_moving()

@@ -84,6 +84,11 @@ impl Hold {
         self.former.as_mut()?.own.as_mut()
     }
 
+    /// Whether calls may be in flight of which this worker knows nothing.
+    pub(super) fn awaits_former_owner(&self) -> bool {
+        self.former.as_ref().is_some_and(|former| former.own.is_none())
+    }
+
     pub(super) fn expects_results(&self, token: u64) -> bool {
         token != 0 && self.former.as_ref().is_some_and(|former| former.token == token)
     }
