@@ -83,10 +83,8 @@ impl Drop for Stay {
             return;
         }
         let is_drained = self.is_call && slot.draining.load(Ordering::SeqCst);
-        if is_drained {
-            if let Some(waker) = slot.on_drained.lock().take() {
-                waker.wake();
-            }
+        if is_drained && let Some(waker) = slot.on_drained.lock().take() {
+            waker.wake();
         }
         if is_drained || slot.leaving.load(Ordering::SeqCst) {
             self.ownership.left.notify_waiters();
