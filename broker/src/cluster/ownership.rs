@@ -211,8 +211,11 @@ impl Ownership {
 
     /// Allows calls again. Returns true if the partition was draining.
     pub fn resume(&self, partition: i16) -> bool {
-        !self.is_closing.load(Ordering::SeqCst)
-            && self.of(partition).is_some_and(|slot| slot.draining.swap(false, Ordering::SeqCst))
+        !self.is_closing() && self.of(partition).is_some_and(|slot| slot.draining.swap(false, Ordering::SeqCst))
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::SeqCst)
     }
 
     /// Makes every later [`drain`](Self::drain) final.

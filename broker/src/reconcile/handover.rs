@@ -62,6 +62,10 @@ impl Handover<'_> {
 
     pub(super) async fn run(&self, mut partitions: Vec<i16>, reason: Reason) {
         let ownership = &self.queue.ownership;
+        // The stop would cancel this halfway, and hands over everything itself.
+        if reason == Reason::Move && ownership.is_closing() {
+            return;
+        }
         partitions.retain(|p| ownership.claim_of(*p).or_else(|| ownership.node_of(*p)).is_some());
         let turns = Semaphore::new(CONCURRENT_HANDOVERS.max(self.cluster.claims.coordinator.batch_size()));
         let handovers = partitions.into_iter().map(|partition| self.hand_over(partition, reason, &turns));
@@ -82,7 +86,9 @@ impl Handover<'_> {
     async fn hand_over(&self, partition: i16, reason: Reason, turns: &Semaphore) -> Option<i16> {
         let Queue { ownership, inbox, .. } = self.queue;
         let is_owned = self.queue.owns(partition);
-        let is_prepared = is_owned && reason != Reason::Close && self.can_leave_calls() && self.prepare(partition).await;
+        // This includes a partition that a cancelled move has closed already.
+        let has_claim = ownership.owned(partition).is_some();
+        let is_prepared = has_claim && reason != Reason::Close && self.can_leave_calls() && self.prepare(partition).await;
         // Older brokers would send the puts to the next owner during this wait.
         let can_wait = is_owned && reason == Reason::Move && self.can_use(Feature::LONG_HANDOVERS);
         if !is_prepared && can_wait && !ownership.drain(partition, inbox.waker(Change::Queue)) {

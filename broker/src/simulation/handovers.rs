@@ -108,6 +108,21 @@ fn a_stopping_broker_hands_over_before_its_slow_call_ends() {
 }
 
 #[test]
+fn a_stop_in_the_middle_of_a_move_does_not_wait_for_the_slow_call() {
+    simulate(seeds(12), async || {
+        let (scene, mut brokers) = Scene::new(6 * SECOND, None).await;
+        let former = owner(&scene.cluster);
+        let _ = tokio::time::timeout(Duration::from_millis(fastrand::u64(..400)), move_on(&scene.cluster)).await;
+        let check = async {
+            sleep(MAX_PAUSE).await;
+            assert_ne!(owner(&scene.cluster), former);
+        };
+        let (_broker, ()) = tokio::join!(brokers.remove(former.into()).restart(&scene.cluster, SECOND), check);
+        scene.check_each_ran_once().await;
+    });
+}
+
+#[test]
 fn a_rejection_after_the_move_becomes_a_dead_letter() {
     simulate(seeds(3), async || {
         let (scene, _brokers) = Scene::new(20 * SECOND, Some(TPushFailure::REJECTED)).await;
