@@ -247,6 +247,27 @@ tasks.run()
     wait(lambda: subscription(broker)["lag_messages"] == 0)
 
 
+@pytest.mark.parametrize("run", ["tasks.run()", "subscribe().run()", "subscribe(); client.run()"])
+def test_a_signal_that_reaches_another_thread_ends_run(broker, run):
+    code = f"""
+import signal, threading, time, hqueue_sdk.tasks
+client = hqueue_sdk.connect()
+tasks = hqueue_sdk.tasks.Tasks("q")
+tasks.task(name="nothing")(lambda: None).enqueue()
+def subscribe():
+    return client.queue("q").subscribe("s", lambda message: None)
+def interrupt():
+    while signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+        time.sleep(0.01)
+    time.sleep(0.5)  # The main thread should be asleep.
+    signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+threading.Thread(target=interrupt, daemon=True).start()
+{run}
+"""
+    environment = os.environ | {"HQUEUE_CONNECT": broker.url}
+    assert subprocess.run([sys.executable, "-c", code], env=environment, timeout=TIMEOUT, check=False).returncode == 0
+
+
 def test_schedules_are_declared_and_stale_ones_are_reported(broker, queue, tasks, caplog, monkeypatch):
     monkeypatch.setattr(_schedules, "_PAGE", 2)
     tasks.task(name="nightly", cron="0 3 * * *", time_zone="Europe/Berlin")(lambda: None)

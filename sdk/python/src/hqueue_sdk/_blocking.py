@@ -22,7 +22,7 @@ from ._registration import Options
 from ._runtime import block_on, process
 from ._scanner import BaseScanner, Reader
 from ._settings import File, check_timeout
-from ._signals import stopping
+from ._signals import CHECK_SECONDS, stopping
 from ._subscriber import BaseSubscriber, listening
 from ._threads import Action, Workers
 
@@ -113,7 +113,7 @@ class Subscriber(BaseSubscriber, _Closing):
     def run(self) -> None:
         """Waits for `stop`, or on the main thread for SIGINT or SIGTERM, and then for the drain. Raises if the subscriber has died."""
         with stopping(self.stop):
-            block_on(self._run())
+            block_on(self._run(), CHECK_SECONDS)
 
     def _prepare(self) -> None:
         if inspect.iscoroutinefunction(self._listener):
@@ -317,7 +317,7 @@ class Client(BaseClient, _Closing):
         If a subscriber dies, this drains the others and raises its `Error`.
         """
         with stopping(self.stop):
-            block_on(self._run())
+            block_on(self._run(), CHECK_SECONDS)
 
 
 def connect(

@@ -233,7 +233,7 @@ class _Call(Generic[T]):
         self._wake()
 
 
-def block_on(job: Job[T]) -> T:
+def block_on(job: Job[T], wake_every: float | None = None) -> T:
     """Runs a job for a thread of the application. The job enforces its own deadline."""
     try:
         check_can_wait()
@@ -242,7 +242,8 @@ def block_on(job: Job[T]) -> T:
         raise
     waiter = Waiter()
     with (call := _Call(job, waiter.wake)):
-        waiter.wait()
+        while not waiter.wait(wake_every):
+            pass
     return call.task.result()
 
 

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
+CHECK_SECONDS = 1
+"""How long `run` sleeps at a time. Python does not wake the main thread for a signal that another thread has received."""
 
 _forking = threading.local()
 _stops: list[Callable[[], None]] = []

@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from .._signals import stopping
+from .._signals import CHECK_SECONDS, stopping
 from .._threads import Action, logger
 from ._child import CANNOT_RUN, CHANNEL_VARIABLE, EXIT_SECONDS, READY, RETIRING, STOP
 
@@ -62,7 +62,7 @@ class Supervisor:
         return self._status
 
     def _handle_event(self, deadline: float | None) -> None:
-        timeout = None if deadline is None else min(max(deadline - time.monotonic(), 0), threading.TIMEOUT_MAX / 2)
+        timeout = CHECK_SECONDS if deadline is None else min(max(deadline - time.monotonic(), 0), CHECK_SECONDS)
         with contextlib.suppress(queue.Empty):
             self._events.get(timeout=timeout)()
 

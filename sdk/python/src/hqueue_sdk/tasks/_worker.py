@@ -1,5 +1,6 @@
 """Keeps subscribers running until it is stopped. They start on threads of their own, so that a stop never waits for a broker."""
 
+import contextlib
 import functools
 import itertools
 import queue
@@ -17,7 +18,7 @@ from .._policy import Policy
 from .._registration import Options
 from .._runtime import backoffs, block_on, call_soon
 from .._scheduler import Scheduler
-from .._signals import stopping
+from .._signals import CHECK_SECONDS, stopping
 from .._threads import logger
 from ._sender import Sender
 
@@ -118,7 +119,7 @@ class Worker:
             try:
                 for each in subscriptions:
                     threading.Thread(target=self._serve, args=(each,), name=f"hqueue-worker-{each.sender.name}", daemon=True).start()
-                error = self._ends.get()
+                error = self._wait_for_end()
             finally:
                 self._stopped.set()
                 for subscriber in self._subscribers:
@@ -127,6 +128,11 @@ class Worker:
                 subscriber.close()
         if error is not None:
             raise error
+
+    def _wait_for_end(self) -> BaseException | None:
+        while True:
+            with contextlib.suppress(queue.Empty):
+                return self._ends.get(timeout=CHECK_SECONDS)
 
     def follow_tasks(self) -> None:
         """Tells the brokers about the tasks that were added since the start."""
