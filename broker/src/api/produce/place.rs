@@ -82,20 +82,11 @@ impl DeferredPut {
 
     /// A request that only asks whether `partition` has this put. A named one also replaces what it finds.
     fn lookup(&self, partition: i16) -> Self {
-        let batch = self.batch.clone();
-        let mut options = self.options.clone();
-        let transport = Transport::Alone(None);
-        options.lookup_only = true;
-        Self {
-            context: self.context,
-            requested: Some(partition),
-            former: Vec::new(),
-            selector: None,
-            batch,
-            options,
-            transport,
-            ticket: None,
-        }
+        let mut lookup = self.with_batch(self.batch.clone());
+        lookup.requested = Some(partition);
+        lookup.transport = Transport::Alone(None);
+        lookup.options.lookup_only = true;
+        lookup
     }
 
     /// A put of other messages to the same place. It has no ticket, so the caller keeps it in order.
