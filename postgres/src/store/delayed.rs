@@ -9,10 +9,11 @@ use hqueue_storage::delayed::{Change, DelayTable, Row};
 use hqueue_storage::store::{IdRuns, StoreError};
 
 use super::columns::signed;
+use super::fence::{DELAYED_BITS, Fence};
 use super::owner::{Owned, with_owner};
 use super::pool::{Parameters, Role};
 use super::queue::Queue;
-use super::rows::{self, DELAYED_BITS, Fence};
+use super::rows;
 use super::shared::{failed, fenced};
 use super::state_row::{HORIZON, MOVE_BACK, StateRow};
 use super::tables::Table;
@@ -105,7 +106,8 @@ impl DelayTable for DelayedRows {
                     with_owner(&self.owned, partition, owner, |held| held.state.state_row.observe(row.get(0), row.get(1)));
                 }
             };
-            let (written, ()) = tokio::join!(fence.write(client, &self.queue, &self.queue.table.key, changes, WRITING), check);
+            let (written, ()) =
+                tokio::join!(fence.write(client, &self.queue.table, &self.queue.table.key, changes, WRITING), check);
             written
         })
     }

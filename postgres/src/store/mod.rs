@@ -5,6 +5,7 @@ mod columns;
 mod count;
 mod delayed;
 mod expiry;
+mod fence;
 mod health;
 mod insert;
 pub(crate) mod load;

@@ -4,7 +4,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::dedup::Receipt;
 use hqueue_storage::engine::{Partition, PartitionState, Partitions, Pending, Position};
 
-use super::rows::Fence;
+use super::fence::Fence;
 use super::saved::Saved;
 use super::state_row::StateRow;
 

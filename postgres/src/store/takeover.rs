@@ -15,10 +15,10 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::columns::{Id, unsigned};
+use super::fence::{DELAYED_BITS, WAITING_BITS};
 use super::owner::{Front, Owned, Owner, with_owner};
 use super::pool::Role;
 use super::queue::Queue;
-use super::rows::{DELAYED_BITS, WAITING_BITS};
 use super::saved::Saved;
 use super::shared::{damaged, failed, fenced};
 use super::state_row::StateRow;

@@ -62,8 +62,9 @@ pub(super) async fn save_witnesses(shared: &Shared, queues: &[OpenQueue<Postgres
     for (backend, _) in queues {
         has_changed |= backend.queue.witness.age();
     }
-    if let Some(file) = shared.witness_file.get().filter(|_| has_changed) {
-        file.save(queues).await;
+    if has_changed && let Some(file) = shared.witness_file.get() {
+        let ids: Vec<_> = queues.iter().map(|(backend, _)| (backend.queue.table.uid, backend.queue.witness.last_ids())).collect();
+        file.save(&ids).await;
     }
 }
 

@@ -17,10 +17,11 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::columns::signed;
+use super::fence::{DELAYED_BITS, Fence, IS_OURS, WAITING_BITS};
 use super::owner::{Owned, each_owned, with_owner};
 use super::pool::{Parameters, Pool, Role};
 use super::queue::Queue;
-use super::rows::{self, DELAYED_BITS, Fence, IS_OURS, WAITING_BITS};
+use super::rows;
 use super::shared::{Shared, failed, fenced};
 use super::tables::{LONG_STATEMENT, Table};
 use crate::error::Error;
@@ -124,7 +125,7 @@ impl DelayTable for WaitingRows {
         Box::pin(async move {
             let client = self.queue.client().transferring(changes.iter().map(Change::encoded_len).sum());
             let client = if changes.len() > MAX_GROUPED_CHANGES { client.alone() } else { client };
-            self.fence(partition)?.write(client, &self.queue, &self.queue.table.waiting_key(), changes, WRITING).await
+            self.fence(partition)?.write(client, &self.queue.table, &self.queue.table.waiting_key(), changes, WRITING).await
         })
     }
 

@@ -11,11 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
-use hqueue_storage::engine::OpenQueue;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::backend::PostgresBackend;
 use super::lost::LastIds;
 
 #[derive(Debug)]
@@ -36,9 +34,8 @@ impl WitnessFile {
         self.unclaimed.lock().remove(&queue).unwrap_or_default()
     }
 
-    pub(super) async fn save(&self, queues: &[OpenQueue<PostgresBackend>]) {
-        let text: String =
-            queues.iter().filter_map(|(backend, _)| encode(backend.queue.table.uid, &backend.queue.witness.last_ids())).collect();
+    pub(super) async fn save(&self, queues: &[(Uuid, LastIds)]) {
+        let text: String = queues.iter().filter_map(|(queue, ids)| encode(*queue, ids)).collect();
         let path = Arc::clone(&self.path);
         let write = move || -> io::Result<()> {
             let path = path.lock();

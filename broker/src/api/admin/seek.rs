@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::seek_count::SeekCounter;
 use crate::api::context::Context;
-use crate::api::status::merge::sum;
+use crate::api::status::counts::sum;
 use crate::api::subscribers::positions::{absolute, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
+use super::counts::sum;
 use super::{keys, tasks, workers, workload};
 use crate::problem::{list, older, released};
 
@@ -57,10 +58,6 @@ fn merge_by_name(
         by_name.insert(status.name.clone(), status);
     }
     Some(by_name.into_values().collect())
-}
-
-pub fn sum(a: Option<i64>, b: Option<i64>) -> Option<i64> {
-    Some(a.unwrap_or_default().saturating_add(b.unwrap_or_default()))
 }
 
 pub fn is_online(partition: &TPartitionStatus) -> bool {

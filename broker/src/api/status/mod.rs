@@ -1,5 +1,6 @@
 //! Reports on this broker and its cluster.
 
+pub mod counts;
 mod digests;
 pub mod figures;
 pub mod greeter;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::TTaskStatus;
 
-use super::merge::sum;
+use super::counts::sum;
 use crate::subscription::{MAX_TASK_ROWS, Subscription, TaskRow};
 use crate::wire::to_i64;
 
