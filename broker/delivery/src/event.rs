@@ -180,6 +180,8 @@ pub enum Demand<'a> {
     Adoption { ids: &'a [MessageId], fetched: Option<&'a StoredSlice>, can_read: bool },
     /// The same for the message of a dead letter, which the partition's previous owner has redriven. It needs no read or scan.
     LetterAdoption(&'a StoredSlice),
+    /// Read up to a message of a running job, as far as an adoption would. This gives [`Action::Read`].
+    ReadTo { id: MessageId, can_read: bool },
     /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
     ReadAhead { can_read: bool },
     /// Read the messages that have been given up unread. This gives [`Action::Read`].

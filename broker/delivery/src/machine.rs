@@ -252,6 +252,10 @@ impl Delivery {
                 let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
                 Some(redrives.adopt(slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send))
             }
+            Demand::ReadTo { id, can_read: true } if self.phase.reads() && ordinal(id) > self.cursor.mark().after => {
+                adoption::next_read(self.room(), 0).map(Action::Read)
+            }
+            Demand::ReadTo { .. } => None,
             Demand::ReadAhead { can_read } => match self.wanted_ahead(can_read) {
                 0 => regroup::range(&self.lanes, self.recorder.record(), self.regroup_depth()?).map(Action::Regroup),
                 messages => Some(Action::Read(messages)),

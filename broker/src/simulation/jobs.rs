@@ -1,9 +1,11 @@
 //! The guarantees for the jobs of workers.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hqueue_coordination::Coordinator;
 use hqueue_metadata::paths;
 use hqueue_protocol::generated::TPushFailure;
@@ -107,6 +109,36 @@ fn a_job_runs_once_across_crashes_handovers_and_broken_streams() {
         }
         seconds(20).await;
         scene.check_each_ran_once(ordering).await;
+    });
+}
+
+#[test]
+fn a_job_whose_result_is_lost_in_a_crash_does_not_overlap_the_next_of_its_key() {
+    const RUN_TIME: Duration = Duration::from_secs(60);
+    simulate(seeds(8), async || {
+        let ordering = fastrand::choice(["partition", "key"]).unwrap();
+        let (mut scene, brokers) = Scene::new(1, &[("ordering", ordering)], |_| RUN_TIME).await;
+        scene.put(0..if ordering == "key" { 3 } else { 1 }, 3).await;
+        scene.add_workers(3, 2).await;
+        let first_jobs = scene.runs().len();
+        while scene.runs().len() == first_jobs {
+            sleep(millis(1..50)).await;
+        }
+        let cluster = &scene.cluster;
+        let _brokers = join_all(brokers.into_iter().map(|broker| broker.crash(cluster, millis(0..3000)))).await;
+        sleep(5 * RUN_TIME).await;
+        cluster.drained("q").await;
+        let history = scene.consumer.history.lock();
+        let mut by_key: BTreeMap<u8, Vec<_>> = BTreeMap::new();
+        for (label, starts) in &history.begun {
+            by_key.entry(label.key).or_default().extend(starts.iter().map(|start| (*start, label.number)));
+        }
+        for mut runs in by_key.into_values() {
+            runs.sort_unstable();
+            assert!(runs.is_sorted_by(|a, b| a.0 + RUN_TIME <= b.0), "{ordering}: {runs:?}");
+            let numbers: Vec<_> = runs.iter().map(|(_, number)| number - runs[0].1).collect();
+            assert!(matches!(numbers[..], [0, 1, 2] | [0, 0, 1, 2] | [0, 1, 0, 1, 2]), "{ordering}: {numbers:?}");
+        }
     });
 }
 

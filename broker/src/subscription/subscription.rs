@@ -361,7 +361,10 @@ impl Subscription {
         if link.tasks().is_some() {
             self.reporter().tasks.enable(&self.task_rows);
         }
-        for job in link.named() {
+        let mut jobs = link.named();
+        // The result of an earlier job of its key may make a running one the next in its order.
+        jobs.sort_by_key(|job| job.ids.first().copied());
+        for job in jobs {
             if let Some(worker) = self.worker(job.partition)
                 && !self.gate().is_leaving(job.partition)
             {

@@ -1,5 +1,6 @@
 """A job belongs to its worker for as long as it takes, and keeps no other message waiting."""
 
+import shutil
 import time
 from pathlib import Path
 
@@ -56,6 +57,32 @@ def test_a_long_job_runs_once_despite_the_call_timeout_and_a_restart(broker: Bro
     (tmp_path / "1").touch()
     broker.wait_until_consumed()
     assert first.finish().values("begin") + second.finish().values("begin") == ["job/until1", "next"]
+
+
+@pytest.mark.parametrize("ordering", ["partition", "key"])
+def test_a_job_that_is_ahead_of_the_stored_progress_keeps_the_order(broker: Broker, work: Start, tmp_path: Path, ordering: str) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", ordering)
+    worker = work(broker.url)
+    broker.put("a/until1", "b/until2", "c")
+    worker.wait_for("begin")
+    data = broker.directory / "data"
+    # A crash loses only the last second. Going back to a copy loses the result of the first job every time.
+    broker.process.terminate()
+    broker.process.wait()
+    shutil.copytree(data, tmp_path / "copy")
+    broker.start()
+    (tmp_path / "1").touch()
+    worker.wait_for("begin", "b/until2")
+    broker.kill()
+    shutil.rmtree(data)
+    (tmp_path / "copy").rename(data)
+    broker.start()
+    # This is longer than the owner waits for workers to name their jobs.
+    time.sleep(5)
+    (tmp_path / "2").touch()
+    broker.wait_until_consumed()
+    assert worker.finish().values("done") == ["a/until1", "b/until2"] * 2 + ["c"]
 
 
 def test_a_draining_worker_keeps_its_job_across_a_restart(broker: Broker, work: Start) -> None:

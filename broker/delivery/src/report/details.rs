@@ -163,6 +163,19 @@ impl<'a> Details<'a> {
         }
     }
 
+    /// The oldest unfinished message that this one is ordered after, or else its own id. `None` if its ordered lane has passed it.
+    /// That lane must have been loaded.
+    pub fn first_in_order(&self, message: &StoredMessage<'_>) -> Option<MessageId> {
+        let lanes = self.room.lanes;
+        match lanes.rules().lane_of(Some(message)) {
+            Some(lane) if Group::of_parallel(lane).is_none() => {
+                let first = lanes.get(lane)?.first();
+                (first <= ordinal(message.id)).then(|| id_of(first))
+            }
+            _ => Some(message.id),
+        }
+    }
+
     /// The attempts that a message has used, if its lane is in memory.
     pub fn attempts_of(&self, id: MessageId) -> u32 {
         self.room.lanes.at(ordinal(id)).and_then(|(_, lane)| lane.trouble()).map_or(0, |trouble| trouble.attempts)

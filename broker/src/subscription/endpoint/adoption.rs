@@ -57,12 +57,16 @@ pub async fn adopt(
         let flight =
             Flight { context, endpoint, source, batch: &mut batch, active: &mut active, rooms: &mut [], dispatch: &|| () };
         let supervisor = Supervisor(flight);
-        let (outcome, acknowledged) = match handle {
+        let (mut outcome, mut acknowledged) = match handle {
             Some(handle) => {
                 supervisor.follow(Job { handle, unread: None }, named.age.saturating_add(named.named_at.elapsed())).await
             }
             None => (Outcome::GivenBack, 0),
         };
+        if batch.has_overtaken && !matches!(outcome, Outcome::Moved) {
+            outcome = Outcome::GivenBack;
+            acknowledged = 0;
+        }
         conclude(context, endpoint, source, batch, &active, &outcome, acknowledged).await;
         endpoint.scheduler().connections.take_back(None, 0);
         endpoint.sender_exited.notify_waiters();

@@ -23,6 +23,8 @@ pub struct Batch {
     pub suspicion: Suspicion,
     /// Its messages were finished before. Only its source acts on that.
     pub is_redelivery: bool,
+    /// Its job is ahead of unfinished messages, which the call holds back. The job's results do not count, so it runs again after them.
+    pub has_overtaken: bool,
     /// The policy of all its messages, if its worker has named its tasks.
     pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
@@ -49,6 +51,7 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            has_overtaken: false,
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::new(topics),
@@ -71,6 +74,7 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
+            has_overtaken: false,
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::default(),

@@ -24,6 +24,11 @@ pub struct Flight<'a> {
 impl Flight<'_> {
     /// Finishes the first `consumed` messages, continues with the `kept` ones after them, and gives back the rest.
     pub fn keep(&mut self, consumed: u32, kept: u32) {
+        if self.batch.has_overtaken {
+            self.batch.skip(consumed);
+            self.batch.truncate(kept);
+            return;
+        }
         let messages = self.batch.messages as usize;
         for room in self.rooms.iter_mut() {
             room.fit(kept, room.bytes() / messages * kept as usize);

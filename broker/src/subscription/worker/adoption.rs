@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Event, Rows, TopicId, TopicRuns, Unadopted};
+use hqueue_delivery::{Action, Demand, Event, Request, Rows, TopicId, TopicRuns, Unadopted};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::hold::Jobs;
 use super::host::Host;
 use super::keeper::Keeper;
+use super::overtaken;
 use super::reader::BatchReader;
 use super::state::WorkerState;
 use crate::partition::{Found, look_up};
@@ -53,7 +54,11 @@ pub(super) async fn adopt(
     began: Moment,
 ) -> Result<Batch, Unadopted> {
     let topics = topics_of(&**worker, ids).await;
-    let mut batch = match (start_call(worker, ids, attempt, Arc::clone(&endpoint), began).await, ids) {
+    let mut result = start_call(worker, ids, attempt, Arc::clone(&endpoint), began).await;
+    if matches!(result, Err(Unadopted::Never)) {
+        result = hold_overtaken(worker, ids, Arc::clone(&endpoint), began).await;
+    }
+    let mut batch = match (result, ids) {
         // A job that runs for long is alone in its call.
         (Err(Unadopted::Never), &[id]) => start_redriven_call(worker, id, endpoint, began).await?,
         (result, _) => result?,
@@ -100,6 +105,39 @@ pub(super) async fn start_call(
 ) -> Result<Batch, Unadopted> {
     let _one_at_a_time = worker.context().adopting.lock().await;
     let _exclusive = Exclusive::new(worker);
+    claim(worker, ids, attempt, |state, request| state.start_adopted(request, ids, endpoint, began)).await
+}
+
+/// Starts a call that holds the messages which a job has [overtaken].
+async fn hold_overtaken(
+    worker: &Arc<impl Host>,
+    ids: &[MessageId],
+    endpoint: Arc<str>,
+    began: Moment,
+) -> Result<Batch, Unadopted> {
+    if worker.lock().hold.has_released || !ids.is_sorted_by(|a, b| a < b) {
+        return Err(Unadopted::Never);
+    }
+    let _one_at_a_time = worker.context().adopting.lock().await;
+    let _exclusive = Exclusive::new(worker);
+    let held = overtaken::find(worker, ids).await.ok_or(Unadopted::Never)?;
+    let start = |state: &mut WorkerState, mut request: Request| {
+        // Reports show the job, and not the messages that wait for it.
+        request.gaps.clear();
+        state.start_adopted(request, ids, endpoint, began)
+    };
+    let mut batch = claim(worker, &held, 0, start).await?;
+    batch.has_overtaken = true;
+    Ok(batch)
+}
+
+/// Begins a call for these messages in the state machine, and passes it to `start` under the same lock.
+async fn claim(
+    worker: &Arc<impl Host>,
+    ids: &[MessageId],
+    attempt: u32,
+    start: impl FnOnce(&mut WorkerState, Request) -> Batch,
+) -> Result<Batch, Unadopted> {
     let reader = BatchReader::without_sender(worker);
     let mut keeper = Keeper::new(worker).await;
     // The keeper or the next sender reports a store error.
@@ -114,7 +152,7 @@ pub(super) async fn start_call(
             let state: &mut WorkerState = &mut worker.lock();
             let demand = Demand::Adoption { ids, fetched: fetched.as_ref(), can_read: state.reading.has_unread };
             match state.poll(demand) {
-                Some(Action::Send(request)) => return Ok(state.start_adopted(request, ids, endpoint, began)),
+                Some(Action::Send(request)) => return Ok(start(state, request)),
                 Some(Action::Refuse(why)) => return Err(why),
                 step => {
                     // The reservation covers one read.

@@ -32,6 +32,7 @@ mod keeping;
 pub mod lag;
 mod letter_gate;
 mod letters;
+mod overtaken;
 mod pull_cursor;
 mod pulls;
 mod reader;

@@ -24,7 +24,7 @@ use crate::subscription::report::{Mover, What};
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
-const OWN_READ_BYTES: usize = 256 << 10;
+pub(super) const OWN_READ_BYTES: usize = 256 << 10;
 /// A turn passes over this many jobs that are stale or for other workers, which takes about a millisecond.
 const MAX_STEPS: usize = 512;
 
