@@ -115,7 +115,7 @@ pub fn uncover(lanes: &mut Lanes, message: &StoredSlice, max_bytes: usize) -> Re
 
 /// Returns `None` if the message is in a parallel lane, or may be.
 fn lane_beginning_with(lanes: &mut Lanes, calls: &Calls, id: Ordinal, is_redelivery: bool) -> Result<Option<LaneId>, Unadopted> {
-    let is_ahead = |(lane, _): &(LaneId, Ordinal)| lanes.get(*lane).is_some_and(|lane| lane.backlog.may_hold(id));
+    let is_ahead = |(lane, _): &(LaneId, Ordinal)| lanes.get(*lane).is_some_and(|lane| lane.backlog.is_known_to_hold(id));
     if calls.iter().filter(|call| call.is_redelivery == is_redelivery).flat_map(|call| &call.lanes).any(is_ahead) {
         return Err(Unadopted::NotYet);
     }

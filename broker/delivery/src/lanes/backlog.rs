@@ -113,8 +113,12 @@ impl Backlog {
 
     /// Whether this message is in the backlog, or lies in the gap.
     pub fn may_hold(&self, id: Ordinal) -> bool {
-        self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id))
-            || self.loaded().any(|run| (run.first..run.end()).contains(&id))
+        self.gap().is_some_and(|gap| (gap.gap_start.first..gap.gap_end).contains(&id)) || self.is_known_to_hold(id)
+    }
+
+    /// Unlike [`may_hold`](Self::may_hold), this leaves out the ids inside the gap, which can belong to any lane.
+    pub fn is_known_to_hold(&self, id: Ordinal) -> bool {
+        self.loaded().any(|run| (run.first..run.end()).contains(&id))
     }
 
     /// The runs from `limit` on, newest first. `limit` must not lie before the end of the gap.

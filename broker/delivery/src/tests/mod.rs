@@ -450,3 +450,21 @@ fn the_job_of_a_key_with_a_stored_backlog_is_adopted_after_a_restart() {
     assert_eq!(fixture.delivery.report().read_position.id, id(30_000));
     assert_eq!([&[2, 5][..], &[3], &[4], &[9000]].map(|job| fixture.adopt(job).is_ok()), [true, true, false, false]);
 }
+
+#[test]
+fn the_stored_backlog_of_a_running_key_is_not_in_the_way_of_another_key() {
+    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
+    let mut fixture = Fixture::with(options, 60_000, 2);
+    let running = loop {
+        let (call, ids) = fixture.next_call().unwrap();
+        if ids[0] > id(40_000) {
+            break ids[0];
+        } else if ids[0] != id(1) {
+            fixture.complete(call, Reply::All);
+        } else {
+            fixture.delivery.handle(Event::Kept { call, count: 1 }, fixture.now);
+        }
+    };
+    fixture.restart();
+    assert_eq!([1, running.timestamp].map(|job| fixture.adopt(&[job]).err()), [None, None]);
+}
