@@ -59,30 +59,56 @@ def test_a_long_job_runs_once_despite_the_call_timeout_and_a_restart(broker: Bro
     assert first.finish().values("begin") + second.finish().values("begin") == ["job/until1", "next"]
 
 
-@pytest.mark.parametrize("ordering", ["partition", "key"])
-def test_a_job_that_is_ahead_of_the_stored_progress_keeps_the_order(broker: Broker, work: Start, tmp_path: Path, ordering: str) -> None:
-    broker.create_queue("q")
-    broker.add_subscriber("--ordering", ordering)
-    worker = work(broker.url)
+def lose_a_result(broker: Broker, worker: Adapter, gates: Path) -> None:
+    """Kills the broker while job b runs, with data in which job a is still running."""
     broker.put("a/until1", "b/until2", "c")
     worker.wait_for("begin")
     data = broker.directory / "data"
     # A crash loses only the last second. Going back to a copy loses the result of the first job every time.
     broker.process.terminate()
     broker.process.wait()
-    shutil.copytree(data, tmp_path / "copy")
+    shutil.copytree(data, gates / "copy")
     broker.start()
-    (tmp_path / "1").touch()
+    (gates / "1").touch()
     worker.wait_for("begin", "b/until2")
     broker.kill()
     shutil.rmtree(data)
-    (tmp_path / "copy").rename(data)
-    broker.start()
+    shutil.move(gates / "copy", data)
+
+
+@pytest.mark.parametrize(("ordering", "absence"), [("partition", 0), ("key", 5)])
+def test_a_job_that_is_ahead_of_the_stored_progress_keeps_the_order(
+    broker: Broker, work: Start, tmp_path: Path, ordering: str, absence: int
+) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", ordering)
+    first = work(broker.url)
+    lose_a_result(broker, first, tmp_path)
+    with frozen(first):
+        broker.start()
+        second = work(broker.url)
+        time.sleep(absence)
     # This is longer than the owner waits for workers to name their jobs.
     time.sleep(5)
+    assert (first.values("begin"), second.values("begin")) == (["a/until1", "b/until2"], [])
+    second.finish()
     (tmp_path / "2").touch()
     broker.wait_until_consumed()
-    assert worker.finish().values("done") == ["a/until1", "b/until2"] * 2 + ["c"]
+    assert first.finish().values("done") == ["a/until1", "b/until2"] * 2 + ["c"]
+
+
+def test_a_job_that_is_ahead_of_the_stored_progress_can_be_interrupted(broker: Broker, work: Start, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", "key")
+    worker = work(broker.url)
+    lose_a_result(broker, worker, tmp_path)
+    broker.start()
+    job = broker.rows("scan", "q")[1]["id"]
+    wait("the job", lambda: job in broker.run("jobs", "q", "s"))
+    broker.run("skip", "q", "s", "--partition", "0", "--id", job, "--interrupt", "--yes")
+    worker.wait_for("done", "c")
+    assert worker.values("begin") == ["a/until1", "b/until2", "a/until1", "c"]
+    assert job in broker.run("dlq", "list", "q", "s")
 
 
 def test_a_draining_worker_keeps_its_job_across_a_restart(broker: Broker, work: Start) -> None:

@@ -45,6 +45,13 @@ pub struct Running {
     pub is_stored: bool,
 }
 
+impl Running {
+    /// A condemned message that a worker runs under this call, although the call holds other messages.
+    pub const fn outside(call: CallId) -> Self {
+        Self { call, position: 0, is_condemned: true, is_stored: true }
+    }
+}
+
 impl Target<'_> {
     fn includes(self, lanes: &Lanes, lane: LaneId, message: Ordinal) -> bool {
         match self {

@@ -139,6 +139,7 @@ impl Supervisor<'_> {
             }
         };
         loop {
+            let mut is_back = false;
             for link in attached.of_worker(worker, &reporter.queue, &reporter.name) {
                 let ids = self.0.batch.free_bodies();
                 if let Some(named) = link.named().iter().find(|named| named.partition == partition && ids.starts_with(&named.ids))
@@ -146,11 +147,15 @@ impl Supervisor<'_> {
                     && let Some(handle) = link.take_named(named.id)
                 {
                     return Ok((Job { handle, unread: Some(Report::Kept { consumed: 0, kept }) }, named.age));
-                } else if link.is_responsive() {
-                    deadline = deadline.min(Instant::now() + JOB_GRACE);
                 }
+                is_back |= link.is_responsive();
             }
-            if self.is_unwanted() || scope.stop.is_cancelled() {
+            if is_back {
+                deadline = deadline.min(Instant::now() + JOB_GRACE);
+            }
+            // The checkpoint that listed the job was out of date. Releasing it holds the partition while the worker's real jobs are adopted.
+            let is_outdated = is_back && job.handle.link().is_stand_in();
+            if is_outdated || self.is_unwanted() || scope.stop.is_cancelled() {
                 return Err(Outcome::Moved);
             } else if Instant::now() < deadline {
                 sleep(CHECK_INTERVAL).await;

@@ -117,6 +117,11 @@ impl Link {
         link
     }
 
+    /// Whether it was made by [`absent`](Self::absent).
+    pub fn is_stand_in(&self) -> bool {
+        self.worker.is_some() && self.state.lock().last_heard.is_none()
+    }
+
     pub const fn worker(&self) -> Option<&Worker> {
         self.worker.as_ref()
     }

@@ -115,7 +115,7 @@ async fn hold_overtaken(
     endpoint: Arc<str>,
     began: Moment,
 ) -> Result<Batch, Unadopted> {
-    if worker.lock().hold.has_released || !ids.is_sorted_by(|a, b| a < b) {
+    if worker.lock().hold.is_repositioned || !ids.is_sorted_by(|a, b| a < b) {
         return Err(Unadopted::Never);
     }
     let _one_at_a_time = worker.context().adopting.lock().await;
@@ -124,6 +124,7 @@ async fn hold_overtaken(
     let start = |state: &mut WorkerState, mut request: Request| {
         // Reports show the job, and not the messages that wait for it.
         request.gaps.clear();
+        state.hold.overtaking.insert(request.call, ids.to_vec());
         state.start_adopted(request, ids, endpoint, began)
     };
     let mut batch = claim(worker, &held, 0, start).await?;

@@ -65,8 +65,10 @@ pub(super) struct Hold {
     /// How many of those a task is waiting for.
     searched: usize,
     has_new_jobs: bool,
-    /// This owner has released a job, as after a seek. A job that it cannot adopt then is no sign of lost results.
-    pub(super) has_released: bool,
+    /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
+    pub(super) is_repositioned: bool,
+    /// The calls that hold [overtaken](super::overtaken) messages, each with the messages of its job.
+    pub(super) overtaking: BTreeMap<CallId, Vec<MessageId>>,
 }
 
 impl Hold {
@@ -104,7 +106,6 @@ impl Hold {
     pub(super) fn end_call(&mut self, call: CallId, continues: bool) {
         let job = self.running.remove(&call);
         self.is_due |= continues;
-        self.has_released |= continues;
         self.has_new_jobs |= job.is_some();
         if continues {
             self.awaited.extend(job);

@@ -168,7 +168,10 @@ impl Source for SubscriptionWorker {
                 results.add(ids, attempts, reply, error);
             }
             let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
-            state.hold.end_call(call, matches!(outcome, Outcome::Moved));
+            let is_released = matches!(outcome, Outcome::Moved);
+            state.hold.is_repositioned |= is_released && call <= state.delivery.report().obsolete_to;
+            state.hold.overtaking.remove(&call);
+            state.hold.end_call(call, is_released);
             if let Some(ended) = state.end_call(call) {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }
