@@ -9,6 +9,7 @@ import time
 import pytest
 from celery_rig import pools
 from helpers import TIMEOUT, rows, wait, wait_until_consumed
+from kombu.exceptions import OperationalError
 from postgres import Postgres
 
 from hqueue_sdk.testing import Broker
@@ -168,3 +169,31 @@ def test_the_first_send_of_a_child_waits_for_a_restart(shop):
     time.sleep(5)
     shop.broker.start()
     assert result.get(TIMEOUT) == "a++"
+
+
+@pools("prefork")
+def test_a_retry_and_a_chain_wait_for_space(shop, pool):
+    """A full queue gives the same error as a full disk."""
+    retried = shop.step.delay("a", retries=1)
+    chained = (shop.step.s("b") | shop.step.s()).delay()
+    shop.broker.run("alter", "celery", "--max-bytes", "1KB", "--yes")
+    shop.settings["task_publish_retry"] = False
+    worker = shop.worker(pool)
+    wait(lambda: worker.output.count("is waiting for space") >= 2 or retried.ready())
+    shop.broker.run("alter", "celery", "--max-bytes", "none")
+    assert [retried.get(TIMEOUT), chained.get(TIMEOUT)] == ["a+", "b++"]
+    wait_until_consumed(shop.broker, "celery")
+    assert sorted(shop.begun()) == ["a", "a", "b", "b+"]
+    assert rows(shop.broker, "dlq", "list", "celery", "celery") == []
+
+
+def test_a_client_does_not_wait_for_space(shop):
+    @shop.app.task(shared=False)
+    def send():
+        shop.step.delay("a" * 1000)
+
+    shop.broker.run("create", "celery", "--max-bytes", "1KB")
+    with pytest.raises(OperationalError, match="queue celery is full"):
+        send()
+    with pytest.raises(OperationalError, match="queue celery is full"):
+        send.apply(throw=True)

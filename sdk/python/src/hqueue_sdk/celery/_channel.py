@@ -15,7 +15,7 @@ from .._dispatcher import MAX_CONCURRENCY
 from .._errors import Reject
 from .._runtime import block_on, call_soon
 from .._scheduler import Scheduler
-from . import _apps, _backlog, _envelope, _tombstones, _warnings
+from . import _apps, _backlog, _envelope, _space, _tombstones, _warnings
 from ._consumer import Consumer
 from ._control import carries_commands
 from ._errors import translated
@@ -106,7 +106,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             _warnings.once("HQueue ignores the priorities of tasks: give urgent tasks their own queue")
         job = _envelope.job(message)
         for queue in self._route(exchange, routing_key):
-            self._cluster.sender(queue).put(job)
+            _space.put(self._cluster.sender(queue), job)
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
         """The broker stores no bindings, and Celery declares only one queue with each task. The others come from `task_queues`."""
