@@ -154,7 +154,7 @@ class BaseClient(Resource, _runtime.ForkAware):
             raise ClosedError("the client is closed")
 
     async def _ensure_queue(self, name: str, partitions: int, ttl: float | timedelta) -> None:
-        await _create.ensure(self._brokers, name, _create.encode(name, partitions, ttl))
+        await _create.ensure(self._brokers, name, _create.specify(name, partitions, ttl))
 
 
 class BaseQueue:

@@ -2,22 +2,30 @@
 
 import math
 from datetime import timedelta
+from typing import NamedTuple
 
 from . import _decode, _encode, _fields
 from ._brokers import Brokers
 from ._encode import I32, I64
-from ._errors import Error, ErrorCode, has_code
+from ._errors import BrokerError, Error, ErrorCode, has_code
 from ._silence import Patience
 
 
-def encode(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool = False) -> bytes:
-    """Returns the argument of `createQueue`. The broker reports a queue for jobs while it has no subscriber."""
+class Spec(NamedTuple):
+    argument: bytes
+    """That of `createQueue`."""
+    command: str
+    """Creates the queue from the command line."""
+
+
+def specify(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool = False) -> Spec:
+    """The broker reports a queue for jobs while it has no subscriber."""
     seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
     if not (isinstance(seconds, int | float) and 1 <= seconds < math.inf):
         raise ValueError(f"invalid ttl {ttl!r}: expected seconds or a timedelta, at least 1 s")
     if not (isinstance(partitions, int) and 1 <= partitions <= 32767):
         raise ValueError("partitions must be 1 to 32767")
-    return _encode.nested(
+    argument = _encode.nested(
         _fields.CREATE_QUEUE_ARGS_SPEC,
         _encode.string(_fields.QUEUE_SPEC_NAME, name),
         _encode.number(_fields.QUEUE_SPEC_PARTITIONS, I32, partitions),
@@ -25,9 +33,10 @@ def encode(name: str, partitions: int, ttl: float | timedelta, *, for_jobs: bool
         _encode.options(_fields.QUEUE_SPEC_CONFIGURATION, {}),
         _encode.string(_fields.QUEUE_SPEC_PURPOSE, "jobs" if for_jobs else ""),
     )
+    return Spec(argument, f"hqueue create {name} --partitions {partitions} --ttl {round(seconds)}")
 
 
-async def ensure(brokers: Brokers, name: str, spec: bytes) -> None:
+async def ensure(brokers: Brokers, name: str, spec: Spec) -> None:
     named = _encode.string(_fields.DESCRIBE_QUEUE_ARGS_QUEUE_NAME, name)
     patience = Patience()
     try:
@@ -38,7 +47,10 @@ async def ensure(brokers: Brokers, name: str, spec: bytes) -> None:
         if not has_code(error, ErrorCode.NOT_FOUND):
             raise
     try:
-        await brokers.call_with_retries("createQueue", _decode.list_of(_decode.TEXT), spec)
+        await brokers.call_with_retries("createQueue", _decode.list_of(_decode.TEXT), spec.argument)
     except Error as error:
+        if has_code(error, ErrorCode.FORBIDDEN):
+            message = f"queue {name!r} does not exist, and this client cannot create it ({error}): run `{spec.command}` as an admin"
+            raise BrokerError(message, ErrorCode.FORBIDDEN) from error
         if not has_code(error, ErrorCode.EXISTS):
             raise

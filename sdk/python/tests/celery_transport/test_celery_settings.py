@@ -46,10 +46,19 @@ def test_tls_and_the_documented_grants(shop, pool, tmp_path):
         shop.settings["broker_transport_options"] = {"tls_ca": f"{security}/ca.pem", "token_file": str(tmp_path / name)}
 
     with Broker("standalone", "--security", security) as broker:
-        for queue in ("celery", "celery.control"):
-            broker.run("create", queue, "--partitions", "1", "--tls-ca", f"{security}/ca.pem", "--token-file", str(tmp_path / "admin"))
         shop.settings["broker_url"] = broker.url
+        log_in("worker")
+        early = shop.celery("worker", "--pool", pool, "-c", "1")
+        assert early.process.wait(TIMEOUT) == 1
         log_in("web")
+        with pytest.raises(OperationalError, match="queue 'celery' does not exist.*admin:celery") as missing:
+            shop.step.delay("a")
+        for command, error in (
+            ("create celery --partitions 4 --ttl 604800", str(missing.value)),
+            ("create celery.control --partitions 1 --ttl 10800", early.output),
+        ):
+            assert f"`hqueue {command}`" in error
+            broker.run(*command.split(), "--tls-ca", f"{security}/ca.pem", "--token-file", str(tmp_path / "admin"))
         result = (shop.step.s("a") | shop.step.s()).delay()
         with pytest.raises(OperationalError, match="celery.control"):
             result.revoke()
@@ -86,6 +95,13 @@ def test_a_password_in_the_url_is_refused_and_not_logged(shop):
     assert worker.process.wait(TIMEOUT) == 1
     assert "token_file" in worker.output
     assert "secret" not in worker.output
+
+
+def test_eventlet_is_refused(shop):
+    worker = shop.celery("worker", "--pool", "eventlet")
+    assert worker.process.wait(TIMEOUT) == 1
+    assert "HQueue does not support eventlet: use the pool gevent" in worker.output
+    assert rows(shop.broker, "list")[0]["queues"] == []
 
 
 def test_scheduled_tasks_are_not_reported_as_none(shop):

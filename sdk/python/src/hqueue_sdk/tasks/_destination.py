@@ -42,7 +42,7 @@ class Numbering:
 
 
 class Destination:
-    def __init__(self, brokers: Brokers, queue: str, spec: bytes, retry_for: float) -> None:
+    def __init__(self, brokers: Brokers, queue: str, spec: _create.Spec, retry_for: float) -> None:
         self.brokers = brokers
         self.queue = queue
         self.retry_for = retry_for

@@ -27,7 +27,7 @@ _MAX_RETRY_SECONDS = 60
 _TRY_SECONDS = 30
 """The client's default timeout, for which one try can wait for a broker."""
 
-_batchers: weakref.WeakKeyDictionary[Client, dict[tuple[bytes, float], Batcher]] = weakref.WeakKeyDictionary()
+_batchers: weakref.WeakKeyDictionary[Client, dict[tuple[_create.Spec, float], Batcher]] = weakref.WeakKeyDictionary()
 """Senders with the same client and settings share their batches and producer ids, even if each lives for only one enqueue."""
 
 
@@ -108,7 +108,7 @@ class Sender:
 
     def _find_batcher(self) -> Batcher:
         if self._batcher is None:
-            spec = _create.encode(self.name, self._partitions, self._ttl, for_jobs=True)
+            spec = _create.specify(self.name, self._partitions, self._ttl, for_jobs=True)
             settings = (spec, self._retry_for)
             known = _batchers.setdefault(self.client, {})
             new_destination = functools.partial(Destination, self.client._brokers, self.name, *settings)
