@@ -300,3 +300,47 @@ def test_missing_schedules_are_declared_after_a_reconnection(broker, client, que
         client.ensure_queue("q", partitions=1, ttl=3600).put("changed", "{}", name="changed", key="changed", cron="0 5 * * *")
         wait(lambda: "missing" in stored())
     assert stored() == {"changed": "0 5 * * *", "missing": "0 4 * * *"}
+
+
+def test_a_stop_drains_a_job_that_began_while_the_worker_was_starting(tasks, monkeypatch):
+    def enter_late(subscriber):
+        has_returned.wait(TIMEOUT)
+        return subscriber
+
+    @tasks.task
+    def first():
+        tasks.stop()
+        wait(lambda: hqueue_sdk.current_job().is_stopping)
+        finished.append(True)
+
+    finished = []
+    has_returned = threading.Event()
+    monkeypatch.setattr(hqueue_sdk.Subscriber, "__enter__", enter_late)
+    first.enqueue()
+    try:
+        tasks.run()
+        assert finished == [True]
+    finally:
+        has_returned.set()
+
+
+def test_a_worker_does_not_attach_after_it_has_returned(tasks, hqueue_broker, monkeypatch):
+    def prepare_late(subscriber):
+        starters.append(threading.current_thread())
+        tasks.stop()
+        has_returned.wait(TIMEOUT)
+        prepare(subscriber)
+
+    @tasks.task
+    def never():
+        pass
+
+    starters = []
+    has_returned = threading.Event()
+    prepare = hqueue_sdk.Subscriber._prepare
+    monkeypatch.setattr(hqueue_sdk.Subscriber, "_prepare", prepare_late)
+    never.enqueue()
+    tasks.run()
+    has_returned.set()
+    starters[0].join(TIMEOUT)
+    assert rows(hqueue_broker, "status", "q")[0]["subscriptions"] == []

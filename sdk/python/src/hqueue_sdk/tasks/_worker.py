@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from .._blocking import Queue, Subscriber, _open
+from .._blocking import Queue, Subscriber
 from .._errors import Error, is_refusal
 from .._health import State
 from .._message import Message
@@ -122,9 +122,10 @@ class Worker:
                 error = self._wait_for_end()
             finally:
                 self._stopped.set()
-                for subscriber in self._subscribers:
+                opened = self._opened.copy().values()
+                for subscriber in opened:
                     subscriber.stop()
-            for subscriber in self._subscribers:
+            for subscriber in opened:
                 subscriber.close()
         if error is not None:
             raise error
@@ -164,14 +165,16 @@ class Worker:
         def attach(jobs: Queue) -> Subscriber:
             subscription.on_attaching()
             self.check_running()
-            self._opened[id(subscription)] = subscription.subscriber(jobs)
-            return _open(self._opened[id(subscription)])
+            subscriber = subscription.subscriber(jobs)
+            self._opened[id(subscription)] = subscriber
+            subscriber._prepare()
+            block_on(self._open(subscriber))
+            return subscriber
 
         sender = subscription.sender
         try:
             with self.retrying(sender, functools.partial(sender.with_queue, attach)) as subscriber:
                 self._subscribers.append(subscriber)
-                # `run` may have stopped the other subscribers before this one was in the list.
                 self.check_running()
                 if self.is_retiring:
                     call_soon(self.retire)
@@ -185,6 +188,13 @@ class Worker:
         else:
             if next(self._drained) == self._subscription_count or not self.is_retiring:
                 self.stop()
+
+    async def _open(self, subscriber: Subscriber) -> None:
+        """Stopping a subscriber has no effect before it opens. On the I/O thread, no stop can come between the check and that."""
+        if self._stopped.is_set():
+            subscriber._release()
+            raise Stopped
+        await subscriber._open()
 
     def _watch(self, subscription: Subscription, subscriber: Subscriber) -> None:
         seen = 1
