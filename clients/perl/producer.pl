@@ -5,8 +5,13 @@ use Scalar::Util 'blessed';
 use Thrift::BinaryProtocol;
 use Thrift::BufferedTransport;
 use Thrift::Socket;
-use HQueue::HQueueService;
 use HQueue::Types;
+
+BEGIN {
+    # The generated REST class, which is not used here, declares $request twice for an argument of that name.
+    local $SIG{__WARN__} = sub { };
+    require HQueue::HQueueService;
+}
 
 my ($address, $queue, $topic, @values) = @ARGV;
 my ($host, $port) = split /:/, $address;
