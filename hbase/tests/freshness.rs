@@ -6,6 +6,7 @@ use std::process::Command;
 const GENERATED: &str = "hbase/src/generated/hbase.rs";
 
 #[test]
+#[ignore = "needs Thrift"]
 fn the_committed_code_is_what_the_contract_says() {
     // scripts/generate would install a missing compiler; a test must not.
     let version = Command::new("thrift").arg("--version").output();

@@ -14,6 +14,7 @@ const GENERATED: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs Thrift"]
 fn the_committed_code_is_what_the_contract_says() {
     // scripts/generate would install a missing compiler; a test must not.
     let version = Command::new("thrift").arg("--version").output();

@@ -249,7 +249,7 @@ fn a_backup_that_cannot_start_leaves_no_directory() {
 fn backups_of_earlier_versions_verify_and_restore() {
     for name in ["226a437", "list-v1"] {
         let (dir, archive) =
-            (tempfile::tempdir().unwrap(), format!("{}/compat/fixtures/backups/{name}.tar.gz", env!("CARGO_MANIFEST_DIR")));
+            (tempfile::tempdir().unwrap(), format!("{}/../compat/fixtures/backups/{name}.tar.gz", env!("CARGO_MANIFEST_DIR")));
         assert!(Command::new("tar").args(["-xf", &archive]).current_dir(&dir).status().unwrap().success());
         assert_eq!(dir.path().join("backup-list").exists(), name == "list-v1");
         assert_eq!(texts(&restore(dir.path()), 0)[..2], ["first", "last"], "{name}");

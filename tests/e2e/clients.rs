@@ -6,7 +6,7 @@ use std::process::Command;
 /// Nothing is installed and nothing built before it is clear what is wanted.
 #[test]
 fn wrong_words_are_answered_by_the_usage() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("clients");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients");
     let build = tempfile::tempdir().unwrap();
     let mut scripts = 0;
     for entry in std::fs::read_dir(&folder).unwrap() {

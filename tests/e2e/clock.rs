@@ -47,6 +47,7 @@ fn ids_go_on_above_those_that_are_gone() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_clock_that_was_behind_ends_nothing_early_after_a_restart() {
     for crashes in [false, true] {
         let (clock, mut broker) = LateClock::start(Setup::default());
@@ -64,6 +65,7 @@ fn a_clock_that_was_behind_ends_nothing_early_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_short_delay_stays_short_after_a_jump() {
     let (clock, broker) = LateClock::start(Setup::default());
     for offset in ["-10h", "-6h"] {

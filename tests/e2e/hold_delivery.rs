@@ -55,6 +55,7 @@ fn no_connection_is_opened_and_polls_still_work() {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn a_longer_ttl_keeps_the_messages_and_dead_letters_that_would_have_expired() {
     let (clock, mut broker) = LateClock::start(Setup::default());
     let consumer = Consumer::answering(failing_at(|message| message.text() == "plain", Answer::Value(-3)));

@@ -16,7 +16,7 @@ use hqueue_tests::silent::{HangsUp, NeverReads};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, Setup, wait};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// The modules of the broker in which messages can wait, each with one of its parts.
 const HOLDING: [(&str, &str); 11] = [

@@ -19,7 +19,7 @@ impl Rig {
     /// The broker has a thread for lookups for every six descriptors.
     fn start(threads: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/lookups.c");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/lookups.c");
         let built = Command::new("cc").args(["-shared", "-fPIC", source, "-ldl", "-o", "lookups.so"]).current_dir(&dir).status();
         assert!(built.unwrap().success());
         fs::write(dir.path().join("asked"), "").unwrap();

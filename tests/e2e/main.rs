@@ -1,4 +1,4 @@
-//! The end-to-end tests: a module is a behaviour. `cargo test -p hqueue-tests crash` runs one.
+//! The end-to-end tests: a module is a behaviour. `cargo test --test e2e crash::` runs one.
 
 mod access_rules;
 mod alerts;

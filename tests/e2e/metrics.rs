@@ -70,6 +70,7 @@ fn many_at_once_can_ask() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_official_openmetrics_parser_accepts_them() {
     hqueue_tests::openmetrics::check(&Broker::start());
 }

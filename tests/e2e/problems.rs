@@ -70,7 +70,7 @@ fn every_kind_is_documented_and_provoked() {
 #[test]
 fn the_status_the_overview_the_metrics_and_the_log_agree() {
     thread::scope(|scope| {
-        for scene in [of_subscribers, of_tasks, of_store, of_cluster] {
+        for scene in [of_subscribers, of_tasks, of_store] {
             scope.spawn(scene);
         }
         assert_agreement(&Broker::with_flags(&["--hold-delivery"]), "held", "");
@@ -153,7 +153,9 @@ fn of_store() {
     }
 }
 
-fn of_cluster() {
+#[test]
+#[ignore = "needs ZooKeeper"]
+fn the_reports_of_a_cluster_agree() {
     let mut cluster = Cluster::with_session(2, SHORT);
     cluster.brokers[0].create("q", 2);
     run(&cluster.brokers[0], "add_subscriber q s").text();

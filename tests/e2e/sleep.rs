@@ -17,10 +17,11 @@ fn replace(file: &Path, text: &str) {
 }
 
 #[test]
+#[ignore = "needs faketime"]
 fn what_came_due_during_a_sleep_is_released_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
     let library = dir.path().join("sleep.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/sleep.c");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/sleep.c");
     assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
     let uptime = dir.path().join("uptime");
     let offset = dir.path().join("offset");

@@ -43,6 +43,7 @@ async fn consumers_create_subscribers_with_their_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn filters_apply_across_brokers_and_through_zookeeper() {
     let cluster = Cluster::start(2).await;
     let queue = cluster.create_queue(&cluster.connect().await, 2).await;

@@ -37,6 +37,7 @@ async fn outlive_a_queue(hqueue: HQueue, name: &str, attach: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn every_kind_of_subscriber_reads_a_recreated_queue_from_its_start() {
     let cluster = Cluster::start(1).await;
     tokio::join!(
@@ -48,6 +49,7 @@ async fn every_kind_of_subscriber_reads_a_recreated_queue_from_its_start() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn an_address_in_zookeeper_that_leads_to_another_cluster_is_not_used() {
     let (mut cluster, mut foreign) = (Cluster::start(1).await, Broker::start().await);
     foreign.queue("q", 1).await;

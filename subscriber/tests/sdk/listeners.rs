@@ -139,6 +139,7 @@ async fn an_invalid_number_of_connections_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn connections_and_ordering_also_work_through_zookeeper() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 1).await;

@@ -33,6 +33,7 @@ async fn change_the_code(client: HQueue, name: &str, attach: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn every_kind_of_subscriber_keeps_its_stored_options_and_reports_a_difference() {
     let cluster = Cluster::start(1).await;
     tokio::join!(

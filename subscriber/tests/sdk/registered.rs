@@ -10,6 +10,7 @@ use hqueue_coordination::NodeKind;
 const BOTH: &[&str] = &["address", "topics"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn it_registers_gets_messages_and_leaves_nothing() {
     let cluster = Cluster::start(2).await;
     let queue = cluster.create_queue(&cluster.connect().await, 4).await;
@@ -44,6 +45,7 @@ async fn it_registers_gets_messages_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn each_partition_begins_where_it_is_told() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 3).await;
@@ -70,6 +72,7 @@ async fn each_partition_begins_where_it_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn nodes_that_vanish_or_are_changed_are_put_right() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 2).await;
@@ -97,6 +100,7 @@ async fn nodes_that_vanish_or_are_changed_are_put_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn what_the_queue_loses_comes_back_with_it() {
     let cluster = Cluster::start(1).await;
     let hqueue = cluster.connect().await;
@@ -126,6 +130,7 @@ async fn what_the_queue_loses_comes_back_with_it() {
 
 /// Cases Z1 and Z3: another process's nodes stand there, until its session ends.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn while_the_name_is_taken_it_has_one_of_its_own() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 1).await;
@@ -154,6 +159,7 @@ async fn while_the_name_is_taken_it_has_one_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn two_of_one_name_share_a_session() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 2).await;
@@ -177,6 +183,7 @@ async fn two_of_one_name_share_a_session() {
 
 /// Cases Z4 and Z1: ZooKeeper is gone for a while; afterwards everything stands there again, in a session that lives.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn it_registers_again_in_a_new_session() {
     let mut cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 2).await;
@@ -206,6 +213,7 @@ async fn it_registers_again_in_a_new_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn dropped_without_a_stop_it_takes_its_nodes_back() {
     let cluster = Cluster::start(1).await;
     let hqueue = cluster.connect().await;
@@ -220,6 +228,7 @@ async fn dropped_without_a_stop_it_takes_its_nodes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn a_start_that_fails_says_why_and_leaves_nothing() {
     let cluster = Cluster::start(1).await;
     let hqueue = cluster.connect().await;
@@ -244,6 +253,7 @@ async fn a_start_that_fails_says_why_and_leaves_nothing() {
 
 /// Longer than the session of anybody here.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn a_stop_while_zookeeper_is_away_ends() {
     let mut cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 1).await;
@@ -255,6 +265,7 @@ async fn a_stop_while_zookeeper_is_away_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn a_second_member_adds_its_partitions_to_the_subscription() {
     let cluster = Cluster::start(1).await;
     let queue = cluster.create_queue(&cluster.connect().await, 3).await;

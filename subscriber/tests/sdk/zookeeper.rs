@@ -9,6 +9,7 @@ use hqueue_broker::Coordination;
 use hqueue_coordination::zookeeper::ZooKeeperOptions;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn brokers_are_found_and_followed() {
     let mut cluster = Cluster::start(1).await;
     let hqueue = cluster.connect().await;
@@ -40,6 +41,7 @@ async fn without_zookeeper_the_hosts_are_named_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn without_a_broker_that_is_said_in_time() {
     let cluster = Cluster::start(0).await;
     let began = Instant::now();
@@ -52,6 +54,7 @@ async fn without_a_broker_that_is_said_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn the_session_ends_with_the_last_of_what_shares_it() {
     let cluster = Cluster::start(1).await;
     let sessions = || async {
@@ -72,6 +75,7 @@ async fn the_session_ends_with_the_last_of_what_shares_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
 async fn brokers_that_have_a_user_are_reached_with_it() {
     let cluster = Cluster::start(0).await;
     let auth = Some(("hqueue".to_owned(), "secret".to_owned()));
