@@ -148,6 +148,7 @@ class Subscription(Struct):
     topics: Sequence[bytes] = ()
     lag_messages = 0
     lag_exact = False
+    lag_partial = False
     lag_seconds = 0.0
     options: Mapping[str, str] | None = None
     thrift_spec = _spec(
@@ -155,6 +156,7 @@ class Subscription(Struct):
         topics=(_fields.SUBSCRIPTION_STATUS_TOPICS, list_of(BINARY)),
         lag_messages=(_fields.SUBSCRIPTION_STATUS_LAG_MESSAGES, I64),
         lag_exact=(_fields.SUBSCRIPTION_STATUS_LAG_EXACT, BOOL),
+        lag_partial=(_fields.SUBSCRIPTION_STATUS_LAG_PARTIAL, BOOL),
         lag_seconds=(_fields.SUBSCRIPTION_STATUS_LAG_SECONDS, DOUBLE),
         options=(_fields.SUBSCRIPTION_STATUS_OPTIONS, (_encode.MAP, (*TEXT, *TEXT, False))),
     )

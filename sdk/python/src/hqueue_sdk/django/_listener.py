@@ -46,7 +46,7 @@ class Listener:
             running_message.reset(token)
 
     def _running(self, task: Any, message: Message) -> Any:
-        args, kwargs = arguments_of(task).decode(message.value, message.headers)
+        args, kwargs = arguments_of(task, self._backend._settings).decode(message.value, message.headers)
         now = timezone.now()
         return base.TaskResult(
             task=task,

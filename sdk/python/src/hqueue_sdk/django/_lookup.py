@@ -3,7 +3,7 @@
 import functools
 import json
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
@@ -11,6 +11,7 @@ from django.dispatch import Signal
 
 from ..tasks._arguments import Arguments, Headers
 from ._framework import base
+from ._settings import Settings
 
 ID_HEADER = "django-task-id"
 
@@ -36,19 +37,19 @@ def loaded_topics() -> list[str]:
     return [topic for topic in topics if find_task(topic) is not None]
 
 
-def arguments_of(task: Any) -> Arguments:
-    return _arguments(task.module_path, task.func, task.takes_context)
+def arguments_of(task: Any, settings: Settings) -> Arguments:
+    return _arguments(task.module_path, task.func, task.takes_context, settings.arguments_by_name)
 
 
 @functools.cache
-def _arguments(topic: str, function: Callable[..., Any], takes_context: bool) -> Arguments:
+def _arguments(topic: str, function: Callable[..., Any], takes_context: bool, by_name: bool) -> Arguments:
     """Django's own backends ignore annotations, and a task must get the same values from this one."""
-    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False)
+    return Arguments(topic, function, skips_first=takes_context, uses_annotations=False, by_name=by_name)
 
 
-def encode_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any], headers: Headers) -> tuple[bytes, Headers]:
+def encode_arguments(result: Any, settings: Settings, headers: Headers) -> tuple[bytes, Headers]:
     """Takes the arguments of a TaskResult, which Django has normalized."""
-    return arguments_of(task).encode(_with_text_keys(args), _with_text_keys(kwargs), headers)
+    return arguments_of(result.task, settings).encode(_with_text_keys(result.args), _with_text_keys(result.kwargs), headers)
 
 
 def _with_text_keys(value: Any) -> Any:

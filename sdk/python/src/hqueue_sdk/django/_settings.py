@@ -29,6 +29,8 @@ class Settings:
     subscription: Options = field(default_factory=dict)
     policies: Mapping[str, Policy] = field(default_factory=dict)
     schedules: Mapping[str, Request] = field(default_factory=dict)
+    uuid_ids: bool = False
+    arguments_by_name: bool = False
 
     @classmethod
     def read(cls, alias: str, options: Mapping[str, Any]) -> "Settings":

@@ -1,6 +1,7 @@
 """The backend to name in the TASKS setting."""
 
 import dataclasses
+import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,7 +11,7 @@ from django.db import connections
 from django.utils import timezone
 
 from ..tasks import _outbox
-from ..tasks._request import Request, invent_key
+from ..tasks._request import NO_KEY, Request, invent_key
 from ._framework import backends, base, signals
 from ._key import current_key
 from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
@@ -39,7 +40,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Returns a TaskResult that stays READY, because results are not stored. Raises TypeError if the arguments do not fit the task."""
         result = self._new_result(task, args, kwargs)
-        self._put(task.queue_name, _request(result))
+        self._put(task.queue_name, _request(result, self._settings))
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -48,7 +49,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
         if self._settings.outbox is not None:
             return await super().aenqueue(task, args, kwargs)
         result = self._new_result(task, args, kwargs)
-        await self._settings.sender(task.queue_name).aput(_request(result))
+        await self._settings.sender(task.queue_name).aput(_request(result, self._settings))
         await sync_to_async(signals.task_enqueued.send)(type(self), task_result=result)
         return result
 
@@ -58,7 +59,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
             raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
         return base.TaskResult(
             task=task,
-            id=invent_key(),
+            id=uuid.uuid4().hex if self._settings.uuid_ids else invent_key(),
             status=base.TaskResultStatus.READY,
             enqueued_at=timezone.now(),
             started_at=None,
@@ -86,12 +87,12 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
             _outbox.put(self._settings.queue(queue_name), dataclasses.replace(request, transaction=connections[self._settings.outbox]))
 
 
-def _request(result: Any) -> Request:
+def _request(result: Any, settings: Settings) -> Request:
     """The worker reads the id from the header, because it is the key only if the application gives none."""
     task = result.task
     run_after = task.run_after
     if run_after is not None and timezone.is_naive(run_after):
         run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-    value, headers = encode_arguments(task, result.args, result.kwargs, {ID_HEADER: result.id})
-    key = current_key.get() or result.id
+    value, headers = encode_arguments(result, settings, {ID_HEADER: result.id})
+    key = current_key.get() or NO_KEY + result.id.removeprefix(NO_KEY)
     return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after)

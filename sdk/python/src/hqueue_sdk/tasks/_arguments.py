@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from .._errors import Reject
 from .._message import Data
 from . import _annotations, _values
+from ._forwarding import Forwarding, forwarding
 
 Headers = Mapping[str, Data] | None
 Call = tuple[list[Any], dict[str, Any]]
@@ -55,14 +56,20 @@ class _Layout(NamedTuple):
 
 
 class Arguments:
-    """Encodes and decodes the arguments of one function. With `skips_first`, the worker supplies the first one."""
+    """Encodes and decodes the arguments of one function. With `skips_first`, the worker supplies the first one.
 
-    def __init__(self, task: str, function: Callable[..., Any], *, skips_first: bool = False, uses_annotations: bool = True) -> None:
+    A function gets its arguments by name, unless one of its decorators may depend on their positions. `by_name` ignores the decorators.
+    """
+
+    def __init__(
+        self, task: str, function: Callable[..., Any], *, skips_first: bool = False, uses_annotations: bool = True, by_name: bool = False
+    ) -> None:
         self._task = task
         self._function = function
         self._declared = _signature(function, skips_first, follow_wrapped=True)
         self._names = _positional_names(self._declared)
-        self._wrapper = _wrapper_signature(function, skips_first)
+        self._wrapper = None if by_name else _wrapper_signature(function, skips_first)
+        self._forwarding = Forwarding.EVERYTHING if self._wrapper is None else forwarding(function)
         if self._wrapper is not None:
             own = _positional_names(self._wrapper)
             self._names = own + [name for name in self._names[len(own) :] if name not in own]
@@ -103,23 +110,26 @@ class Arguments:
         if positional is None:
             self._apply_annotations(named)
             return self._by_signature(named)
-        args = []
+        leading = {}
         for name in self._names[:positional]:
             if name not in named:
                 break
-            args.append(named.pop(name))
-        # A decorator may shift or replace these, so the annotations say nothing about them.
-        args += named.pop(_REST, ())
+            leading[name] = named.pop(name)
+        rest = named.pop(_REST, ())
+        # A decorator may shift or replace positional arguments, so annotations apply only to the keywords.
         self._apply_annotations(named)
-        return args, named
+        if rest or self._forwarding is Forwarding.UNKNOWN:
+            return [*leading.values(), *rest], named
+        return self._by_signature(leading | named)
 
     def round_trip(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Call:
         """Returns the arguments as a worker would get them."""
         return self.decode(*self.encode(args, kwargs))
 
     def _find_layout(self, count: int, *keywords: str) -> _Layout:
-        if self._wrapper is None:
+        if self._forwarding is Forwarding.EVERYTHING:
             self._declared.bind(*range(count), **dict.fromkeys(keywords))
+        if self._wrapper is None:
             names = self._names[:count]
             keeps_positions = False
         else:
@@ -130,7 +140,7 @@ class Arguments:
         return _Layout(names, sorted(keywords, key=lambda name: places.get(name, len(places))), keeps_positions)
 
     def _name_for_wrapper(self, wrapper: Signature, count: int, keywords: Sequence[str]) -> tuple[list[str], bool]:
-        """Only the wrapper can refuse a call, because it may add or remove arguments."""
+        """The call need not fit the function, because the wrapper may add or remove arguments."""
         names = self._names[:count]
         if not _fits(self._declared, count, keywords):
             names = _positional_names(wrapper)[:count]

@@ -79,9 +79,9 @@ class Enqueuer(Generic[P]):
 class Task(Enqueuer[P], Generic[P, R_co]):
     """A function that `Tasks.task` has decorated. Calling it runs the function here, without a broker and without the hook."""
 
-    def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str) -> None:
+    def __init__(self, outlet: Outlet, function: Callable[P, R_co], name: str, arguments: Arguments) -> None:
         functools.update_wrapper(self, function, updated=())
-        super().__init__(outlet, Arguments(name, function), Request(task=name))
+        super().__init__(outlet, arguments, Request(task=name))
         self.name = name
         """The topic of its jobs."""
         self._function = function

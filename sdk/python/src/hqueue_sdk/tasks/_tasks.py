@@ -12,6 +12,7 @@ from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
 from . import _bulk, _schedules
+from ._arguments import Arguments
 from ._async_runner import AsyncRunner
 from ._listener import Hook, Listener
 from ._recording import Recorder, Recording
@@ -35,6 +36,9 @@ class Tasks:
     created with `partitions` and `ttl`. An enqueue or a cancel is retried for `retry_for` seconds, at most 60.
 
     `around` is called with each job's message, and returns a context manager in which the task runs.
+
+    With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time. With
+    `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
     """
 
     def __init__(
@@ -46,10 +50,14 @@ class Tasks:
         ttl: float | timedelta = DEFAULT_TTL,
         retry_for: float = DEFAULT_RETRY_SECONDS,
         around: Hook | None = None,
+        convert_strings: bool = True,
+        arguments_by_name: bool = False,
     ) -> None:
         self._sender = Sender(queue, client, partitions, ttl, retry_for)
         self._outlet = Outlet(self._sender)
         self._around = around
+        self._convert_strings = convert_strings
+        self._arguments_by_name = arguments_by_name
         self._tasks: dict[str, Task[..., Any]] = {}
         self._policies: dict[str, Policy] = {}
         """Has only the tasks that the worker runs."""
@@ -122,7 +130,9 @@ class Tasks:
         def define(function: Callable[P, R], /) -> Task[P, R]:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("a task must be a function that is not a generator; to name it, use task(name=...)")
-            task = Task(self._outlet, function, function.__name__ if name is None else name)
+            topic = function.__name__ if name is None else name
+            arguments = Arguments(topic, function, uses_annotations=self._convert_strings, by_name=self._arguments_by_name)
+            task = Task(self._outlet, function, topic, arguments)
             task._request.check()
             if task.name in self._tasks:
                 raise ValueError(f"there is already a task named {task.name!r}: give one of them another name")
