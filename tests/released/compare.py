@@ -2,12 +2,12 @@
 
 import argparse
 import sys
+import tomllib
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import reports
-import tomllib
 from reports import Outcome
 
 SUITES = ("python", "celery", "go", "typescript", "java", "rust", "conformance")
