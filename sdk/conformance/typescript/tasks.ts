@@ -95,7 +95,8 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
     cancel: async (name, key) => String(await tasks.cancel({ name, key })),
     work(concurrency, ...words) {
       const { hung, ...options } = Object.fromEntries(pairs(words));
-      tasks.run({ concurrency: Number(concurrency), options, stopOnHang: hung === "end" }).catch(fatal);
+      const supervision = hung === "end" ? { stopOnHang: true, drainTimeoutMs: 1000 } : {};
+      tasks.run({ concurrency: Number(concurrency), options, ...supervision }).catch(fatal);
     },
   };
   for await (const [call, ...words] of input()) {

@@ -40,6 +40,15 @@ const TASK: Names<TaskOptions<never>> = {
   missed: true,
   parse: true,
 };
+const TASKS: Names<TasksOptions> = {
+  ...QUEUE,
+  client: true,
+  timeoutMs: true,
+  around: true,
+  logger: true,
+  lossyArguments: true,
+  directCalls: true,
+};
 const CLIENT: Names<ClientOptions> = {
   url: true,
   tls: true,
@@ -55,7 +64,7 @@ const KNOWN = {
   Busy: { retryAfterMs: true, cause: true } satisfies Names<BusyOptions>,
   Client: CLIENT,
   Reject: { cause: true },
-  Tasks: { ...QUEUE, client: true, timeoutMs: true, around: true, logger: true } satisfies Names<TasksOptions>,
+  Tasks: TASKS,
   cancel: CALL,
   close: CALL,
   enqueue: { ...JOB, ...CALL } satisfies Names<EnqueueOptions>,

@@ -8,7 +8,8 @@ import { decodeArguments, sortProperties } from "../src/tasks/arguments";
 test("values that JSON would change are refused", async () => {
   const echo = new Tasks("jobs").task("echo", ({ value }: { value: unknown }) => value);
   const objects = [new Date(NaN), new Set(), new Error("x"), /x/, Uint8Array.of(1), [undefined], [() => 1]];
-  for (const value of [NaN, -Infinity, 1n, Symbol(), ...objects]) {
+  const tagged = [new URLSearchParams("a=1"), new Blob(["x"]), [1].values(), Object.assign(new Error("x"), { code: 1 }), Object(NaN)];
+  for (const value of [NaN, -Infinity, 1n, Symbol(), ...objects, ...tagged]) {
     assert.throws(() => echo.job({ value }), /arguments of task echo/);
     await assert.rejects(echo.call({ value }), TypeError);
   }
@@ -24,13 +25,36 @@ test("a direct call passes through JSON and parse", async () => {
   assert.deepEqual(await remind.call({ at: new Date(0) }), ["1970-01-01T00:00:00.000Z"]);
 });
 
-test("a stored job is rejected if parsing would change it", () => {
-  const decode = (json: string) => decodeArguments(Buffer.from(`{"a\\\\": ${json}}`, "latin1"));
-  for (const json of ["9007199254740993", "[1,\n-1152921504606846976]", "1.5E+999", '"\xff"']) {
-    assert.throws(() => decode(json), { name: "Reject" });
+test("an object with a tag is accepted if JSON keeps its content", async () => {
+  class Row {
+    id = 1;
+    get [Symbol.toStringTag]() {
+      return "Row";
+    }
   }
-  // Version 0.1.3 could enqueue this.
-  assert.deepEqual(Object.values(decode(JSON.stringify(2 ** 60))), [2 ** 60]);
+  const echo = new Tasks("jobs").task("echo", ({ value }: { value: unknown }) => value);
+  const value = [{ id: 1, [Symbol.toStringTag]: "Row" }, { [Symbol.toStringTag]: "Empty" }, new Row(), Object("text"), Object(2)];
+  assert.deepEqual(await echo.call({ value }), [{ id: 1 }, {}, { id: 1 }, "text", 2]);
+});
+
+test("directCalls skips JSON and parse", async () => {
+  const parse = (): { at: Date } => assert.fail("parsed");
+  const at = new Date(0);
+  const remind = new Tasks("jobs", { directCalls: true }).task("remind", (args) => args.at, { parse });
+  assert.equal(await remind.call({ at }), at);
+});
+
+test("a stored job is rejected only when it reads a value that parsing has changed", () => {
+  for (const json of ["9007199254740993", "\n-1152921504606846976", "1.5E+999", '"\xff"', '{"\xff": 1}']) {
+    const stored = Buffer.from(`{"a\\\\": ["\xef\xbf\xbd", ${json}, ${2 ** 60}]}`, "latin1");
+    const [items] = Object.values(decodeArguments(stored));
+    assert.deepEqual([items[0], items[2]], ["\ufffd", 2 ** 60]);
+    assert.throws(() => items[1], { name: "Reject" });
+    assert.throws(() => JSON.stringify(items), { name: "Reject" });
+    items[1] = 0;
+    assert.deepEqual(items, ["\ufffd", 0, 2 ** 60]);
+  }
+  assert.throws(() => decodeArguments(Buffer.from('{"\xff": 1}', "latin1")), { name: "Reject" });
 });
 
 test("the order of properties does not change an idempotent job", () => {

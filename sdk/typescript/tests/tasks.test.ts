@@ -1,9 +1,10 @@
 // What the conformance suite cannot test of the task layer.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Tasks, type TasksOptions, type WorkerOptions } from "hqueue-sdk";
+import { Reject, Tasks, type TasksOptions, type WorkerOptions } from "hqueue-sdk";
 import { all, atEnd, Broker, Lines, until } from "./support";
 
 const HOUR_MS = 3_600_000;
@@ -67,6 +68,41 @@ test("the hook sees the failure of parse", async (t) => {
   await work(tasks);
   assert.match(await until("the error", () => logger.with("failed on its last attempt")[0]), /not a number/);
   assert.deepEqual(seen, ["parsed"]);
+});
+
+test("lossyArguments lets JSON change the arguments", async (t) => {
+  const tasks = define(t, { client: (await Broker.start(t)).client(), lossyArguments: true });
+  const seen: unknown[] = [];
+  const echo = tasks.task("echo", ({ value }: { value: unknown }) => seen.push(value));
+  await assert.rejects(echo.enqueue({ value: new Map() }), TypeError);
+  await echo.enqueue({ value: [new Error("x"), undefined, Uint8Array.of(7)] }, { key: "k" });
+  await tasks.queue.put("echo", '{"value": 9007199254740993}', { key: "k" });
+  await work(tasks);
+  await until("both jobs", () => seen.length === 2);
+  assert.deepEqual(seen, [[{}, null, { 0: 7 }], 2 ** 53]);
+});
+
+test("each job starts in the worker's async context, and its final failure is logged once in its own", async (t) => {
+  // This many quick jobs of one key arrive in batches.
+  const count = 200;
+  const user = new AsyncLocalStorage<string>();
+  const inherited = new Set<string | undefined>();
+  const errors: string[] = [];
+  const logger = { warn: () => undefined, error: (line: string) => errors.push(`${user.getStore()} ${line}`) };
+  const tasks = define(t, { client: (await Broker.start(t)).client(), logger });
+  const logIn = ({ n }: { n: number }) => {
+    inherited.add(user.getStore());
+    user.enterWith(`user-${n}`);
+    if (n === count) throw new Reject("no such user");
+  };
+  const task = tasks.task("log-in", logIn);
+  await tasks.enqueueMany(Array.from({ length: count }, (_, index) => task.job({ n: index + 1 }, { key: "k" })));
+  await user.run("worker", () => work(tasks));
+  await until("the error", () => errors.length > 0);
+  await tasks.close();
+  assert.deepEqual([...inherited], ["worker"]);
+  assert.equal(errors.length, 1);
+  assert.match(errors[0], /^user-200 .*no such user\n +at /);
 });
 
 test("a task can be defined while a job is running", async (t) => {

@@ -1,21 +1,25 @@
 // Converts a job's arguments to and from JSON, and refuses those that would change on the way.
 
-import { isUtf8 } from "node:buffer";
+import { types } from "node:util";
 import { Reject } from "../errors";
+import { guardInexactValues } from "./inexact";
 
-/** 2^53 has 16 digits, and only a long number or an exponent of 3 digits overflows. Most jobs have neither, and need no closer look. */
-const LARGE_NUMBER = /[:,[]\s*-?(?:\d{16}|[\d.]+[eE]\+?\d{3})/;
-/** An escape, a quote or a number. Matching whole strings would overflow the stack for long ones. */
-const TOKENS = /\\.|"|-?\d[\d.eE+-]*/g;
+/** JSON leaves out the content of these objects, or changes its shape, whichever properties they also have. */
+const OPAQUE_TYPES = [types.isMap, types.isSet, types.isPromise, types.isNativeError, types.isRegExp, types.isArrayBufferView];
 
-export function encodeArguments(task: string, args: unknown): string {
+/** `isLossy` is the option `lossyArguments`. */
+export function encodeArguments(task: string, args: unknown, isLossy = false): string {
   const text = JSON.stringify(args ?? {}, function (this: Record<string, unknown>, name, value: unknown) {
-    const problem = problemOf(this, name, value);
+    const problem = isLossy && !isAlwaysChecked(value) ? undefined : problemOf(this, name, value);
     if (problem) throw new TypeError(`the arguments of task ${task} are not JSON: ${name ? JSON.stringify(name) : "it"} is ${problem}`);
     return value;
   }) as string | undefined;
   if (!text?.startsWith("{")) throw new TypeError(`the arguments of task ${task} must be an object`);
   return text;
+}
+
+function isAlwaysChecked(value: unknown): boolean {
+  return typeof value === "number" || value instanceof Map || value instanceof Set || value instanceof Promise;
 }
 
 /** `value` is the result of `toJSON` if the property has that method. */
@@ -32,12 +36,23 @@ function problemOf(holder: Record<string, unknown>, name: string, value: unknown
       return Array.isArray(holder) ? `of type ${typeof value} in an array` : undefined;
     case "object": {
       if (value === null) return holder[name] instanceof Date ? "an invalid Date" : undefined;
+      if (types.isBoxedPrimitive(value)) return problemOf(holder, name, value.valueOf());
       const tag = Object.prototype.toString.call(value);
-      return tag === "[object Object]" || tag === "[object Array]" ? undefined : tag;
+      return tag === "[object Object]" || Array.isArray(value) || isTaggedData(value) ? undefined : tag;
     }
     default:
       return `a ${typeof value}`;
   }
+}
+
+/**
+ * Whether an object with a `Symbol.toStringTag` has its content in its properties, as the records of many libraries do. Classes such as
+ * `Headers` and `Blob` have a tag too, but they hide their content, so JSON finds no property in them.
+ */
+function isTaggedData(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return true;
+  return Object.keys(value).length > 0 && !OPAQUE_TYPES.some((isOfType) => isOfType(value));
 }
 
 /** Gives equal arguments the same text, whatever the order of their properties. */
@@ -47,10 +62,9 @@ export function sortProperties(json: string): string {
   });
 }
 
-export function decodeArguments(value: Buffer): object {
+export function decodeArguments(value: Buffer, isLossy = false): object {
   if (value.length === 0) return {};
   const text = value.toString();
-  if (text.includes("\ufffd") && !isUtf8(value)) throw new Reject("the value is not a JSON object: it is not valid UTF-8");
   let args: unknown;
   try {
     args = JSON.parse(text);
@@ -58,19 +72,8 @@ export function decodeArguments(value: Buffer): object {
     throw new Reject("the value is not a JSON object", { cause });
   }
   if (!isObject(args)) throw new Reject("the value is not a JSON object");
-  if (LARGE_NUMBER.test(text)) checkNumbers(text);
+  if (!isLossy) guardInexactValues(args, value, text);
   return args;
-}
-
-function checkNumbers(json: string): void {
-  let isInString = false;
-  for (const [token] of json.matchAll(TOKENS)) {
-    if (token === '"') isInString = !isInString;
-    if (token === '"' || isInString) continue;
-    const number = Number(token);
-    const isKept = /[.eE]/.test(token) ? Number.isFinite(number) : Number.isSafeInteger(number) || String(number) === token;
-    if (!isKept) throw new Reject(`JavaScript would read the number ${token} as ${number}: enqueue it as a string`);
-  }
 }
 
 function isObject(value: unknown): value is object {

@@ -7,7 +7,6 @@ import type { CallOptions } from "../net/link";
 import { checkOptions } from "../options";
 import { Pending } from "../pending";
 import type { Receipt } from "../put";
-import { encodeArguments } from "./arguments";
 import { Many } from "./many";
 import { putInOutbox } from "./outbox";
 import { errorOf, Outgoing } from "./outgoing";
@@ -22,7 +21,7 @@ function checkTimeout(timeoutMs: number): number {
   return checkNumber("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
 }
 
-/** It encodes the arguments at once, so the caller may change or reuse their object. */
+/** It holds the encoded arguments, so the caller may change or reuse their object. */
 export class QueueJob implements Job {
   readonly task: string;
   readonly args: unknown;
@@ -30,12 +29,12 @@ export class QueueJob implements Job {
   readonly #queue: string;
   readonly #value: string;
 
-  constructor(queue: string, task: string, args: unknown, options: JobOptions) {
+  constructor(queue: string, task: string, args: unknown, value: string, options: JobOptions) {
     this.task = task;
     this.args = args;
     this.options = { ...options };
     this.#queue = queue;
-    this.#value = encodeArguments(task, args);
+    this.#value = value;
   }
 
   static prepare(job: Job, queue: string): Outgoing {
@@ -59,8 +58,8 @@ export class Enqueuer {
     this.#timeoutMs = checkTimeout(timeoutMs);
   }
 
-  async enqueue(task: string, args: unknown, options: EnqueueOptions): Promise<Receipt> {
-    const job = new Outgoing(task, encodeArguments(task, args), { ...checkOptions("enqueue", options) });
+  async enqueue(task: string, value: string, options: EnqueueOptions): Promise<Receipt> {
+    const job = new Outgoing(task, value, { ...checkOptions("enqueue", options) });
     await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
     if (!job.receipt) throw errorOf(job);
     return job.receipt;

@@ -18,7 +18,7 @@ const MIN_DEFER_MS = 1000;
 /** Bounds how long a job waits once a worker that knows its task has started. */
 const MAX_DEFER_MS = 30_000;
 
-export function listener(definitions: ReadonlyMap<string, Definition>, around: TaskHook | undefined): Handler {
+export function listener(definitions: ReadonlyMap<string, Definition>, around: TaskHook | undefined, isLossy: boolean): Handler {
   return (message, handlerContext) => {
     const definition = definitions.get(message.topic);
     if (!definition) {
@@ -26,7 +26,7 @@ export function listener(definitions: ReadonlyMap<string, Definition>, around: T
       const ageMs = Date.now() - timestampOf(message.id);
       throw new Busy(`unknown task ${message.topic}`, { retryAfterMs: Math.min(Math.max(ageMs, MIN_DEFER_MS), MAX_DEFER_MS) });
     }
-    const args = decodeArguments(message.value);
+    const args = decodeArguments(message.value, isLossy);
     const context: TaskContext = Object.assign(handlerContext, { message });
     if (!around) return definition.run(args, context);
     const run = async () => void (await definition.run(args, context));

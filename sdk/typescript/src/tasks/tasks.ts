@@ -33,6 +33,10 @@ export interface TasksOptions extends QueueOptions {
   around?: TaskHook | undefined;
   /** Gets the warnings and errors of the task layer, and of the client that it creates. By default `console`. */
   logger?: Logger | undefined;
+  /** Lets JSON change arguments, for example round a large integer or empty an `Error`, instead of failing. Off by default. */
+  lossyArguments?: boolean | undefined;
+  /** Makes a task's `call` pass its arguments to the handler as they are, without JSON and `parse`. Off by default. */
+  directCalls?: boolean | undefined;
 }
 
 const SUBSCRIBER = "tasks";
@@ -89,8 +93,10 @@ export class Tasks {
     return {
       ...declared,
       call: async (args, context): Promise<Awaited<Result>> => {
-        const direct = directContext(name, encodeArguments(name, args));
-        return await handler(parse(decodeArguments(direct.message.value)), { ...direct, ...context });
+        const { directCalls, lossyArguments } = this.#options;
+        if (directCalls) return await handler(args, { ...directContext(name, "{}"), ...context });
+        const direct = directContext(name, encodeArguments(name, args, lossyArguments));
+        return await handler(parse(decodeArguments(direct.message.value, lossyArguments)), { ...direct, ...context });
       },
     };
   }
@@ -100,10 +106,11 @@ export class Tasks {
     encodePut("", name, "", {});
     if (this.#names.has(name)) throw new TypeError(`there are two tasks named ${name}`);
     this.#names.add(name);
+    const encode = (args: Args) => encodeArguments(name, args, this.#options.lossyArguments);
     return {
       name,
-      enqueue: (args, options = {}) => this.#enqueuer.enqueue(name, args, options),
-      job: (args, options = {}) => new QueueJob(this.#queueName, name, args, checkOptions("job", options)),
+      enqueue: async (args, options = {}) => this.#enqueuer.enqueue(name, encode(args), options),
+      job: (args, options = {}) => new QueueJob(this.#queueName, name, args, encode(args), checkOptions("job", options)),
     };
   }
 
@@ -199,7 +206,7 @@ export class Tasks {
     const sender = this.#sender();
     const { queue } = this;
     const startup = new Startup(queue, this.#log, signal);
-    const handler = listener(this.#definitions, this.#options.around);
+    const handler = listener(this.#definitions, this.#options.around, this.#options.lossyArguments ?? false);
     this.#link = this.#newLink(startup);
     const { concurrency, drainTimeoutMs, stopOnHang } = options;
     const settings = { ordering: "key", ...options.options };

@@ -32,7 +32,7 @@ export class Driver {
   #phase: "starting" | "running" | "draining" | "givingUp" | "stopped" = "starting";
   #ticker: NodeJS.Timeout | undefined;
   #isFlushScheduled = false;
-  /** Set if the worker drains because of a hung job. */
+  /** Set if the worker is retiring because of a hung job. */
   #hung: HQueueError | undefined;
   #cancelDrainTimeout: (() => void) | undefined;
 
@@ -82,7 +82,7 @@ export class Driver {
     this.#port.on("message", (mail: ToStreams) => {
       this.#collect();
       if (mail === "collect") return this.#scheduleFlush();
-      if (mail.kind === "drain") return this.#drain();
+      if (mail.kind === "drain") return this.#close();
       if (mail.kind === "giveUp") return this.#giveUp();
       if (mail.kind === "addTask") this.#subscription.tasks?.push(mail.task);
       else this.#finish(mail.slot, mail.consumed, mail.failure);
@@ -188,25 +188,44 @@ export class Driver {
     this.#ticker = undefined;
     this.#collect();
     this.#machine.tick(now());
-    if (this.#subscription.stopOnHang && this.#phase === "running") this.#drainIfHung();
+    if (this.#subscription.stopOnHang) this.#advanceRetirement();
     this.#review();
   }
 
-  #drainIfHung(): void {
+  /** A hang must cut off no healthy job, so the timeout of its drain starts only when none is left. */
+  #advanceRetirement(): void {
+    if (this.#phase === "running" && !this.#hung) this.#retireIfHung();
+    if (this.#phase === "running" && this.#machine.isDrainDue(now())) {
+      this.#post({ kind: "draining" });
+      this.#drain();
+    }
+    if (this.#phase === "draining" && this.#machine.isIdle(now())) this.#limitDrain();
+  }
+
+  #retireIfHung(): void {
     const run = this.#machine.firstHung(now());
     if (!run) return;
     const job = `partition ${run.push.partition}, id ${run.lastId}`;
     this.#hung = new HQueueError("HUNG", `a job of ${this.#subscription.label} was given up and has not returned: ${job}`);
-    this.#post({ kind: "hung" });
-    this.#drain();
+    this.#health.log("warn", "a job hangs, so the worker will end when its other jobs have finished");
+    this.#machine.retire();
+  }
+
+  /** The application has told the worker to stop. */
+  #close(): void {
+    if (this.#phase === "starting") return this.#stop();
+    if (this.#phase === "running") this.#drain();
+    if (this.#phase === "draining") this.#limitDrain();
   }
 
   #drain(): void {
-    if (this.#phase !== "running") return this.#phase === "starting" ? this.#stop() : undefined;
     this.#phase = "draining";
     this.#machine.drain();
-    this.#cancelDrainTimeout = afterTimeout(this.#subscription.drainTimeoutMs, () => this.#giveUp());
     this.#review();
+  }
+
+  #limitDrain(): void {
+    this.#cancelDrainTimeout ??= afterTimeout(this.#subscription.drainTimeoutMs, () => this.#giveUp());
   }
 
   #giveUp(): void {

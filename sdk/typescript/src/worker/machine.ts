@@ -31,6 +31,8 @@ const SLOW_MS = 200;
 const STOPPING: Failure = { kind: BUSY, reason: "the worker is stopping" };
 const CONFLICT: Failure = { kind: BUSY, reason: "the worker is still handling an earlier push" };
 const STILL_HUNG: Failure = { kind: FAILED, reason: "an earlier run of this job was given up and has not returned" };
+/** The next process can run the job, so this costs no attempt. The wait keeps the retry from spinning until then. */
+const LEFT_TO_OTHERS: Failure = { kind: BUSY, reason: STILL_HUNG.reason, retryAfterMs: 1000 };
 
 export class Machine {
   readonly #handlers: Handlers;
@@ -45,6 +47,8 @@ export class Machine {
   readonly #reserved = new Map<Lane, number>();
   #concurrency: number;
   #isDraining = false;
+  /** Set once the worker is retiring: the runs that had a slot at that moment. */
+  #delayingDrain: Set<Run> | undefined;
 
   constructor(concurrency: number, handlers: Handlers) {
     this.#concurrency = concurrency;
@@ -66,6 +70,17 @@ export class Machine {
 
   firstHung(time: number): Run | undefined {
     return [...this.#slots.values()].find((run) => run.isHung(time));
+  }
+
+  /** A hung job is going to end the worker. It cannot be replaced while its current jobs run, so it keeps taking others until then. */
+  retire(): void {
+    this.#delayingDrain = new Set(this.#slots.values());
+  }
+
+  /** Whether a retiring worker should stop taking jobs. */
+  isDrainDue(time: number): boolean {
+    const delaying = this.#delayingDrain;
+    return delaying !== undefined && [...this.#slots.values()].every((run) => !delaying.has(run) || run.isHung(time));
   }
 
   /** Whether hung jobs fill every slot. */
@@ -162,6 +177,7 @@ export class Machine {
     if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
     const others = this.#runs().filter((run) => run.push.partition === push.partition && !run.isRevoked);
     if (others.some((run) => run.isRetriedBy(push, time))) {
+      if (this.#delayingDrain) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
       this.#handlers.refused(push, STILL_HUNG.reason);
       return lane.report({ id, consumed: 0, failure: STILL_HUNG });
     }

@@ -40,7 +40,7 @@ export type FailedJob = Pick<Message, "topic" | "partition" | "id">;
 /** All times are by the stream thread's clock. */
 export type ToApplication =
   | { kind: "offers"; sentAt: number; offers: Offer[] }
-  | { kind: "hung" }
+  | { kind: "draining" }
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }
   | { kind: "error"; error: PlainError; isLast: boolean }

@@ -1,5 +1,6 @@
 // Runs the handler over offered pushes, on the application's thread.
 
+import { AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import * as F from "../fields";
 import type { Log } from "../log";
@@ -55,6 +56,8 @@ export class Runner {
   readonly #label: string;
   readonly #tasks: TaskLink | undefined;
   readonly #stopping = new AbortController();
+  /** The async context in which the worker was started. */
+  readonly #scope = new AsyncResource("hqueue.worker");
   /** The job that is running in each slot. */
   readonly #jobs = new Map<number, Job>();
   /** How far this thread's clock is ahead of the stream thread's. */
@@ -75,35 +78,49 @@ export class Runner {
     this.#aheadMs = Math.min(this.#aheadMs, now() - sentAt);
   }
 
-  /** Passes the outcome to `answer` without a further await, so that no other handler can block the event loop in between. */
   async run([slot, encoded, from, startBy]: Offer, answer: Answer): Promise<void> {
     const push = decode(Buffer.from(encoded, "latin1"));
     const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
     const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
+    const messages = push.structs(F.PUSH_MESSAGES);
     const stopping = this.#stopping.signal;
     const handler = this.#handler;
     let consumed = from;
-    let failure: Failure | undefined;
-    for (const each of push.structs(F.PUSH_MESSAGES).slice(from)) {
-      // The time is checked here, because this thread may wake from a freeze before the stream thread does.
-      if (stopping.aborted || now() - this.#aheadMs > startBy || !this.#starts.claim(slot, consumed)) break;
-      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
+    const finish = (failure?: Failure) => {
+      this.#jobs.delete(slot);
+      answer(slot, consumed, failure);
+    };
+    // This returns whether the push has ended. It answers without a further await, so that no other handler can block the event loop first.
+    const runMessage = async (message: Message): Promise<boolean> => {
       const job = new Job();
       this.#jobs.set(slot, job);
       const limit = this.#tasks && !push.has(F.PUSH_LAST_ATTEMPT) ? new AttemptLimit(this.#tasks, message) : undefined;
+      let failure: Failure | undefined;
       try {
         limit?.check();
         await handler(message, contextOf(job, stopping));
         consumed += 1;
+        if (consumed < messages.length) return false;
       } catch (thrown) {
         failure = failureOf(thrown);
         if (limit) failure = limit.applyTo(failure);
         if (!job.controller.signal.aborted) this.#logFailure(message, failure, push.bool(F.PUSH_LAST_ATTEMPT));
-        break;
       }
+      finish(failure);
+      return true;
+    };
+    for (const each of messages.slice(from)) {
+      // The time is checked here, because this thread may wake from a freeze before the stream thread does.
+      if (stopping.aborted || now() - this.#aheadMs > startBy || !this.#starts.claim(slot, consumed)) break;
+      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
+      if (await this.#newScope().runInAsyncScope(runMessage, undefined, message)) return;
     }
-    this.#jobs.delete(slot);
-    answer(slot, consumed, failure);
+    finish();
+  }
+
+  /** Copies the worker's async context, so that a store which a handler sets with `enterWith` does not reach the next message. */
+  #newScope(): AsyncResource {
+    return this.#scope.runInAsyncScope(() => new AsyncResource("hqueue.job"));
   }
 
   #logFailure(message: Message, { kind, trace = "" }: Failure, isLastAttempt: boolean): void {

@@ -16,7 +16,7 @@ export interface WorkerOptions {
   options?: Readonly<Record<string, string | number | boolean>> | undefined;
   /** How long running handlers get to finish when the worker stops. By default 30 s. */
   drainTimeoutMs?: number | undefined;
-  /** If a job was given up and does not return, drains the other jobs and ends with the error `HUNG`. Off by default. */
+  /** If a job was given up and does not return, lets the other jobs finish and ends with the error `HUNG`. Off by default. */
   stopOnHang?: boolean | undefined;
   /** Stops the worker, which then drains. */
   signal?: AbortSignal | undefined;

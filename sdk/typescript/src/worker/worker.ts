@@ -72,12 +72,16 @@ class ThreadWorker implements Worker {
   }
 
   close(): Promise<void> {
-    if (this.#isOpen()) {
-      this.state = "STOPPING";
-      this.#post({ kind: "drain" });
-      this.#runner.drain();
-    }
+    // If a hung job has already started the drain, this starts its timeout.
+    if (this.state !== "STOPPED") this.#post({ kind: "drain" });
+    this.#noteDraining();
     return this.closed;
+  }
+
+  #noteDraining(): void {
+    if (!this.#isOpen()) return;
+    this.state = "STOPPING";
+    this.#runner.drain();
   }
 
   giveUp(): void {
@@ -96,8 +100,8 @@ class ThreadWorker implements Worker {
         for (const offer of mail.offers)
           soon(() => this.#runner.run(offer, this.#answer).catch((error) => this.#end(asHQueueError(error))));
         break;
-      case "hung":
-        void this.close();
+      case "draining":
+        this.#noteDraining();
         break;
       case "abandon":
         this.#runner.abandon(mail.slot, mail.why);

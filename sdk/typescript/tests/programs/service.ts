@@ -14,6 +14,8 @@ const worker = await events.subscribe(
     console.log("begin", message.text());
     if (message.text() !== "slow") return;
     await once(stopping, "abort");
+    // A launcher such as npm forwards a signal that the whole process group has already received.
+    process.kill(process.pid, "SIGTERM");
     await sleep(300, undefined, { signal });
     await producer.send("ignored", "sent while draining");
   },
@@ -29,4 +31,4 @@ app.get("/health", (_request, response) => {
   response.send(worker.state);
 });
 const server = app.listen(Number(process.env.PORT), "127.0.0.1", () => console.log("listening"));
-process.once("SIGTERM", () => server.close(() => client.close()));
+process.on("SIGTERM", () => server.close(() => client.close()));
