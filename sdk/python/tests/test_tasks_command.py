@@ -2,19 +2,26 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import sys
+import time
+import uuid
+from pathlib import Path
 
 import pytest
 from helpers import TIMEOUT, wait, wait_until_consumed
 
-SHOP = """
-import asyncio, ctypes, os, threading, time
-from hqueue_sdk import current_job
-from hqueue_sdk.tasks import Tasks, _child
+from hqueue_sdk._signals import REPEAT_SECONDS
+from hqueue_sdk.tasks import _resources
 
-_child._ALARM_SECONDS = 0.5
+SHOP = """
+import asyncio, ctypes, os, subprocess, threading, time
+from hqueue_sdk import current_job
+from hqueue_sdk.tasks import Tasks, _alarm
+
+_alarm._POSTPONE_SECONDS = 0.5
 tasks = Tasks("q")
 other = Tasks("other")
 invalid = Tasks("no such name!")
@@ -71,13 +78,36 @@ def crash():
 def hold_the_gil():
     if is_first("hold_the_gil"):
         ctypes.PyDLL(None).sleep(3600)
+
+@tasks.task(timeout=3, attempts=1)
+def convert(end):
+    if is_first("convert"):
+        # Only the descent identifies a program without an environment, and only the environment one whose parent has died.
+        script = "sleep 600 & echo $! $$ >programs; wait"
+        program = subprocess.Popen(script, shell=True, start_new_session=True, env={} if end == "hang" else None)
+        while not os.path.exists("programs") or not os.path.getsize("programs"):
+            time.sleep(0.01)
+        if end == "crash":
+            os._exit(3)
+        if end == "hang":
+            program.wait()
+            say("woken")
+
+@tasks.task
+def leave_an_orphan():
+    subprocess.run("sleep 0.2 & echo $! >orphan", shell=True)
+
+if os.path.exists("broken"):
+    os._exit(0)
 """
+# This makes the command inherit orphans, as a container's first process does.
+SUBREAPER = "import ctypes, os, sys; assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0; os.execv(sys.argv[1], sys.argv[1:])"
 
 
 @pytest.fixture
 def start(broker, tmp_path):
-    def start(*arguments):
-        command = [sys.executable, "-m", "hqueue_sdk.tasks", *arguments]
+    def start(*arguments, through=("env", "--default-signal=HUP")):
+        command = [*through, sys.executable, "-m", "hqueue_sdk.tasks", *arguments]
         environment = os.environ | {"HQUEUE_CONNECT": broker.url}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
         process = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, env=environment, start_new_session=True, **pipes))
@@ -99,6 +129,13 @@ def said(tmp_path):
         return file.read_text().split()
 
     return said
+
+
+def is_alive(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False
 
 
 def errors_of(process, status):
@@ -157,17 +194,123 @@ def test_a_lost_process_is_replaced(start, said, broker, queue, task):
     assert f"worker process {old} has ended" in errors_of(worker, 0)
 
 
-@pytest.mark.parametrize("kill", [os.kill, os.killpg])
-def test_a_signal_drains_every_process(start, said, broker, queue, tmp_path, kill):
+@pytest.mark.parametrize(("kill", "number"), [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGTERM), (os.killpg, signal.SIGHUP)])
+def test_a_signal_drains_every_process(start, said, broker, queue, tmp_path, kill, number):
     worker = start("shop:tasks", "--processes", "2", "--concurrency", "1")
     for key in "ab":
         queue.put("slow", "", key=key)
     assert len(set(said("slow", 2))) == 2
-    kill(worker.pid, signal.SIGTERM)
+    kill(worker.pid, number)
+    # Unlike the same signal again, this cannot merge with the first.
+    kill(worker.pid, signal.SIGINT)
     wait(lambda: len(set(said("stopping"))) == 2)
     (tmp_path / "gate").touch()
     errors_of(worker, 0)
     wait_until_consumed(broker)
+
+
+def test_a_later_signal_ends_the_drain(start, said, queue):
+    worker = start("shop:tasks")
+    queue.put("slow", "")
+    said("slow")
+    worker.terminate()
+    said("stopping")
+    time.sleep(REPEAT_SECONDS)
+    worker.terminate()
+    errors_of(worker, -signal.SIGTERM)
+
+
+@pytest.mark.parametrize("obstacle", ["the limit on children", "a port", "a broken deployment"])
+def test_jobs_keep_starting_while_a_process_cannot_be_replaced(start, said, queue, tmp_path, obstacle):
+    if obstacle == "a port":
+        listen = f"import socket; port = socket.socket(socket.AF_UNIX); port.bind('\\x00{uuid.uuid4()}'); port.listen()"
+        (tmp_path / "shop.py").write_text(SHOP + listen)
+    start("shop:tasks", "--max-jobs", "1", "--drain-timeout", "0")
+    for turn in (1, 2, 3):
+        queue.put("slow", "")
+        busy = said("slow", turn)
+        if obstacle == "a broken deployment":
+            (tmp_path / "broken").touch()
+        queue.put("alone", "")
+        said("alone", turn)
+    assert len(set(busy)) == (2 if obstacle == "the limit on children" else 1)
+    (tmp_path / "broken").unlink(missing_ok=True)
+    (tmp_path / "gate").touch()
+    assert sorted(said("finished", 3)) == sorted(busy)
+    wait(lambda: not any(map(is_alive, busy)))
+    for turn in (4, 5):
+        queue.put("alone", "")
+        said("alone", turn)
+    assert len(set(said("alone")[-3:])) == 3
+
+
+def test_a_child_that_exits_quietly_has_failed_to_start(start, tmp_path):
+    (tmp_path / "broken").touch()
+    assert "has failed to start" in errors_of(start("shop:tasks", "--processes", "3"), 1)
+
+
+@pytest.mark.parametrize("end", ["hang", "crash"])
+def test_the_programs_of_an_unfinished_job_end_with_its_process(start, said, queue, tmp_path, end):
+    start("shop:tasks")
+    queue.put("convert", f'{{"end": "{end}"}}')
+    programs = said("programs", 2)
+    wait(lambda: not any(map(is_alive, programs)))
+    assert not (tmp_path / "woken").exists()
+
+
+def test_a_finished_job_may_leave_a_program_running(start, said, queue):
+    start("shop:tasks", "--max-jobs", "1")
+    queue.put("convert", '{"end": "return"}')
+    programs = said("programs", 2)
+    wait(lambda: not is_alive(said("convert")[0]))
+    for turn in (1, 2):
+        queue.put("alone", "")
+        said("alone", turn)
+    assert all(map(is_alive, programs))
+    os.killpg(int(programs[1]), signal.SIGKILL)
+
+
+def test_programs_are_also_found_without_proc(monkeypatch):
+    monkeypatch.setattr(_resources, "_processes", _resources._from_ps)
+    with subprocess.Popen("sleep 600 & echo; wait $!", shell=True, stdout=subprocess.PIPE) as shell:
+        shell.stdout.readline()
+        _resources.kill_programs("unused", _resources.programs_of(shell.pid))
+        assert shell.wait(TIMEOUT) == 128 + signal.SIGKILL
+
+
+def test_orphans_are_reaped(start, said, queue):
+    start("shop:tasks", through=[sys.executable, "-c", SUBREAPER])
+    queue.put("leave_an_orphan", "")
+    [orphan] = said("orphan")
+    wait(lambda: not os.path.exists(f"/proc/{orphan}"))
+
+
+def test_the_health_file_is_fresh_only_with_a_broker(start, broker, tmp_path):
+    def age():
+        return time.time() - file.stat().st_mtime
+
+    file = tmp_path / "alive"
+    worker = start("shop:tasks", "--health-file", "alive")
+    wait(file.exists)
+    broker.kill()
+    wait(lambda: age() > 3)
+    broker.start()
+    wait(lambda: age() < 1)
+    worker.terminate()
+    errors_of(worker, 0)
+    assert not file.exists()
+
+
+def test_the_log_has_a_level_and_a_line_for_each_job(start, broker, queue):
+    queue.put("alone", "")
+    queue.put("alone", "[]")
+    worker = start("shop:tasks", "--log-level", "INFO", "--log-jobs")
+    assert worker.stdout.readline().startswith("Running")
+    wait_until_consumed(broker)
+    worker.terminate()
+    log = errors_of(worker, 0)
+    assert "the worker of queue 'q' is ready" in log
+    assert sorted(re.findall(r"INFO .* task 'alone' (.*) after .* attempt 1", log)) == ["succeeded", "was rejected"]
 
 
 def test_children_end_with_their_parent(start, said, queue):
@@ -183,6 +326,8 @@ def test_children_end_with_their_parent(start, said, queue):
     [
         ("shop", 2, "shop.jobs:tasks"),
         ("shop:tasks --processes 0", 2, "positive"),
+        ("shop:tasks --health-file no/such/directory", 1, "cannot write the health file"),
+        ("shop:tasks --health-file shop.py", 1, "not an empty file"),
         ("missing:tasks", 1, "No module named 'missing'"),
         ("shop:slow", 1, "must be a Tasks object"),
         ("shop:tasks shop:invalid", 1, "no such name!"),

@@ -22,6 +22,7 @@ class Dispatcher:
     ) -> None:
         self.member = Member(concurrency, self._start, self._answer)
         self.orphans = Orphans()
+        self.is_paused = False
         self.unfinished: dict[Push, Stream | None] = {}
         """The stream that gets each result, or None for an orphan."""
         self._scheduler = scheduler
@@ -36,6 +37,10 @@ class Dispatcher:
     def submit(self, stream: Stream, push: Push) -> None:
         push.lease = stream.lease
         self.orphans.note_push(push, self._given_up.add)
+        if self.is_paused and push.messages:
+            push.is_given_back = stream.is_worker
+            stream.report(push.result())
+            return
         if not self._ledger.admit(push):
             stream.report(push.result())
             return
@@ -86,6 +91,25 @@ class Dispatcher:
         if stream.placeholder is not None:
             stream.placeholder.abandon()
 
+    def set_paused(self, is_paused: bool, streams: Iterable[Stream]) -> None:
+        """While it is paused, the running messages continue and all others are given back. Unlike a drain, a pause can be undone."""
+        self.is_paused = is_paused
+        for each in streams:
+            each.set_paused(is_paused)
+        if not is_paused:
+            return
+        for push, stream in self._divisible():
+            if push in self.member.waiting:
+                push.is_given_back = True
+                self._scheduler.withdraw(self.member, push)
+            elif progress := push.split():
+                stream.report(progress)
+
+    def _divisible(self) -> list[tuple[Push, Stream]]:
+        """Returns the pushes whose unstarted messages can still be given back."""
+        of_workers = [(push, stream) for push, stream in self.unfinished.items() if stream and stream.is_worker]
+        return [(push, stream) for push, stream in of_workers if not (push.is_slow or push.job.is_abandoned)]
+
     def drain(self) -> None:
         for push in (*self.unfinished, *self._placeholders):
             push.must_stop = push.job.is_stopping = True
@@ -130,8 +154,8 @@ class Dispatcher:
         self._is_sweep_scheduled = False
         for placeholder in [each for each in self._placeholders if each in self.member.running and self._is_due(each)]:
             self.finish(placeholder)
-        for push, stream in list(self.unfinished.items()):
-            if stream and stream.is_worker and not (push.is_slow or push.job.is_abandoned) and self._is_due(push):
+        for push, stream in self._divisible():
+            if self._is_due(push):
                 if push in self.member.waiting:
                     self._give_back(stream, push)
                 elif progress := push.split():

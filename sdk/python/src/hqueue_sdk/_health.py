@@ -2,11 +2,12 @@
 
 import copy
 import enum
+import functools
 import logging
 import time
 from collections import deque
 
-from . import _runtime
+from . import _runtime, _sentry
 from ._errors import Error, is_refusal
 from ._message import Message
 
@@ -73,7 +74,8 @@ class Health:
         text = "%s: a job was given up after %.1f s: partition %d, id %s"
         arguments = (self._label, seconds, message.partition, message.id)
         if is_last_attempt:
-            _runtime.log(logging.ERROR, text + ", on the last attempt of task %s", *arguments, message.topic)
+            text += ", on the last attempt of task %s"
+            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments, message.topic))
         else:
             _runtime.log(logging.WARNING, text, *arguments)
 

@@ -2,15 +2,16 @@
 
 import asyncio
 import contextlib
+import contextvars
+import functools
 import inspect
-import logging
 import struct
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from . import _decode, _encode, _job, _runtime, _trace
+from . import _decode, _encode, _job, _runtime, _sentry, _trace
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._fields import (
@@ -24,7 +25,7 @@ from ._fields import (
 )
 from ._lease import UNLIMITED
 from ._message import KEY_HEADER, Message, MessageId
-from ._threads import logger
+from ._threads import logger, run_logged
 
 _FAILED, _BUSY, _REJECTED = 1, 2, 3
 _MAX_REASON_BYTES = 1024
@@ -40,7 +41,9 @@ class Push:
     _stack_trace: str | None = None
     """A default of the class, so that a push that succeeds spends nothing on it."""
 
-    def __init__(self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False) -> None:
+    def __init__(
+        self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False, new_context: Callable[[], contextvars.Context] | None = None
+    ) -> None:
         self.id = pushed.id
         self.partition = pushed.partition
         self.messages = pushed.messages
@@ -66,6 +69,7 @@ class Push:
         """Once it is hung: the message that it still holds up, if any, and the attempt of this run."""
         self._is_batch = is_batch
         self._runs_tasks = runs_tasks
+        self._new_context = new_context
         self._unstarted: deque[Message]
         self._retry_after_ms: int | None = None
         self._failure = _BUSY
@@ -80,7 +84,9 @@ class Push:
         self._reason = reason
         self._failure = failure
         if failure == _FAILED and self.job._is_last_attempt:
-            _runtime.log(logging.ERROR, "task %s has failed for good: %r: %s", self.current().topic, self.current(), reason)
+            message = self.current()
+            text = "task %s has failed for good: %r: %s"
+            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, message.topic, message, reason))
 
     def current(self) -> Message:
         """Returns the message that its listener is running, or the first of a batch."""
@@ -122,12 +128,30 @@ class Push:
 
     def run(self, listener: Listener) -> None:
         try:
+            if self._new_context is not None:
+                self._run_jobs(listener, self._new_context)
+                return
             for argument in self._arguments():
                 result = listener(argument)
                 if result is not None and inspect.isawaitable(result):
                     raise TypeError("the listener returned an awaitable: use hqueue_sdk.aio")
         except BaseException as error:  # noqa: BLE001 - even SystemExit must not end the thread or leave the push unanswered
             self._fail(error)
+
+    def _run_jobs(self, listener: Listener, new_context: Callable[[], contextvars.Context]) -> None:
+        for _ in self._arguments():
+            if not new_context().run(self._run_job, listener, self.messages[self.consumed]):
+                return
+
+    def _run_job(self, listener: Listener, message: Message) -> bool:
+        """Returns whether it has succeeded. A failure is reported here, where log filters and Sentry see what the job has set."""
+        with _sentry.job_scope(message):
+            try:
+                listener(message)
+            except BaseException as error:  # noqa: BLE001 - as in `run`
+                self._fail(error)
+                return False
+        return True
 
     async def run_async(self, listener: Listener) -> None:
         try:
@@ -185,14 +209,14 @@ class Push:
             self._failure, self._reason = _REJECTED, text
         else:
             self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
-        self._log_failure(error)
+        run_logged(functools.partial(self._log_failure, error))
 
     def _log_failure(self, error: BaseException) -> None:
         message = self.messages[self.consumed]
         is_final = self._failure == _REJECTED or self.job._is_last_attempt
         # The broker ignores the result of a job that it has given up.
         if self._runs_tasks and is_final and not self.job.is_abandoned:
-            logger.error("task %s has failed for good: %r", message.topic, message, exc_info=error)
+            _sentry.report_final_failure(message, "task %s has failed for good: %r", message.topic, message, error=error)
         elif self._failure == _FAILED:
             logger.warning("the listener failed on %r", message, exc_info=error)
 

@@ -152,11 +152,16 @@ def died(cause: BaseException) -> Error:
 
 
 def log(level: int, text: str, *arguments: object, cause: BaseException | None = None) -> None:
+    post_log(functools.partial(logger.log, level, text, *arguments, exc_info=cause))
+
+
+def post_log(action: Action) -> None:
+    """Runs an action that logs on the thread for the application's log handlers."""
     current = process()
 
     def write() -> None:
         try:
-            logger.log(level, text, *arguments, exc_info=cause)
+            action()
         finally:
             current.unwritten.discard(write)
 

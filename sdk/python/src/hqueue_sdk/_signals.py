@@ -5,15 +5,29 @@ import contextlib
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_HANGUP = (signal.SIGHUP,) if hasattr(signal, "SIGHUP") else ()
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, *_HANGUP)
+REPEAT_SECONDS = 1
+"""Signals within this time count as one. A signal to a process group arrives twice if a launcher such as `uv run` passes its own on."""
 CHECK_SECONDS = 1
 """How long `run` sleeps at a time. Python does not wake the main thread for a signal that another thread has received."""
 
 _forking = threading.local()
-_stops: list[Callable[[], None]] = []
+
+
+class _Stops:
+    """The functions that the first signal calls, and when it came."""
+
+    def __init__(self) -> None:
+        self.functions: list[Callable[[], None]] = []
+        self.called_at: float | None = None
+
+
+_stops = _Stops()
 
 
 class _Handler:
@@ -21,13 +35,18 @@ class _Handler:
         self.previous = previous
 
     def __call__(self, number: int, frame: object) -> None:
-        _restore()
-        for stop in _stops:
-            stop()
-        if callable(self.previous) and not (_stops and _only_interrupts(self.previous)):
+        now = time.monotonic()
+        if _stops.called_at is None:
+            _stops.called_at = now
+            for stop in _stops.functions:
+                stop()
+        # Without functions, the application had saved this handler, and put it back after `run` had ended.
+        is_draining = bool(_stops.functions) and now - _stops.called_at < REPEAT_SECONDS
+        if not is_draining:
+            _restore()
+        if callable(self.previous) and not (is_draining and _only_interrupts(self.previous)):
             self.previous(number, frame)
-        elif not _stops and signal.getsignal(number) is signal.SIG_DFL:
-            # The application had saved this handler, and put it back after `run` had ended.
+        elif not is_draining and signal.getsignal(number) is signal.SIG_DFL:
             signal.raise_signal(number)
 
 
@@ -58,7 +77,7 @@ def _restore() -> None:
 
 def _before_fork() -> None:
     """Python would drop a signal that reaches the child before `_in_child` has run."""
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS if _stops else ())
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS if _stops.functions else ())
 
 
 def _unblock() -> None:
@@ -67,7 +86,7 @@ def _unblock() -> None:
 
 def _in_child() -> None:
     """The subscribers stay with the parent, so signals have their usual effect again."""
-    _stops.clear()
+    _stops.functions.clear()
     _restore()
     _unblock()
 
@@ -77,19 +96,25 @@ if hasattr(os, "register_at_fork"):
 
 
 @contextlib.contextmanager
-def stopping(stop: Callable[[], None]) -> Iterator[None]:
-    """The first signal calls `stop` and the application's handler, and a second has its usual effect. This needs the main thread."""
+def stopping(stop: Callable[[], None], *, at_hangup: bool = False) -> Iterator[None]:
+    """The first signal calls `stop` and the application's handler, and a later one has its usual effect. This needs the main thread.
+
+    With `at_hangup`, SIGHUP counts too, unless the application handles or ignores it.
+    """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    _stops.append(stop)
+    _stops.functions.append(stop)
+    _stops.called_at = None
     for number in _SIGNALS:
-        if not isinstance(previous := signal.getsignal(number), _Handler) and not _is_handled_in_c(number):
+        previous = signal.getsignal(number)
+        is_wanted = number not in _HANGUP or (at_hangup and previous is signal.SIG_DFL)
+        if is_wanted and not isinstance(previous, _Handler) and not _is_handled_in_c(number):
             signal.signal(number, _Handler(previous))
     try:
         yield
     finally:
-        if stop in _stops:
-            _stops.remove(stop)
-        if not _stops:
+        if stop in _stops.functions:
+            _stops.functions.remove(stop)
+        if not _stops.functions:
             _restore()

@@ -30,6 +30,7 @@ class Stream:
         self.unconfirmed: dict[int, Push] = {}
         """The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already."""
         self.placeholder: Push | None = None
+        self._is_paused = False
         self._slots = ALL_SLOTS
         self._announced_slots = ALL_SLOTS
         self._is_send_scheduled = False
@@ -76,6 +77,12 @@ class Stream:
         self._send_soon()
         self._slots = slots
 
+    def set_paused(self, is_paused: bool) -> None:
+        """A paused stream offers no slots."""
+        if self.is_worker and is_paused != self._is_paused:
+            self._is_paused = is_paused
+            self._send_soon()
+
     def name(self, job: bytes) -> None:
         self.connection.send(_encode.frame(_encode.sequence(_fields.CONSUMER_FRAME_RUNNING, STRUCT, [job])))
 
@@ -98,7 +105,7 @@ class Stream:
         self._is_send_scheduled = False
         self.lease.note_sent()
         # Without slots, the broker does not push again at once what a suspended worker gives back.
-        wanted = 0 if self.lease.is_suspended else self._slots
+        wanted = 0 if self.lease.is_suspended or self._is_paused else self._slots
         slots = _encode.number(_fields.CONSUMER_FRAME_SLOTS, I32, None if wanted == self._announced_slots else wanted)
         self._announced_slots = wanted
         results, self._results = self._results, []

@@ -35,6 +35,8 @@ listening: contextvars.ContextVar["BaseSubscriber | None"] = contextvars.Context
 class BaseSubscriber(Draining, _runtime.ForkAware):
     name: str = ""
     _is_batch = False
+    _new_job_context: Callable[[], contextvars.Context] | None = None
+    """With this, each message runs in a context and a Sentry scope of its own."""
 
     def __init__(
         self,
@@ -139,11 +141,12 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         is_current = self._registration.connections_is_default and stream in self._streams.open
         if is_current and stream.connections:
             self._dispatcher.member.concurrency = max(1, min(stream.connections, MAX_CONCURRENCY))
+        stream.set_paused(self._dispatcher.is_paused)
         self._scheduler.review(self._dispatcher.member)
         self._changes.notify()
 
     def _on_push(self, stream: Stream, pushed: _decode.Pushed) -> None:
-        push = Push(pushed, self._is_batch, self._registration.tasks is not None)
+        push = Push(pushed, self._is_batch, self._registration.tasks is not None, self._new_job_context)
         if self._streams.is_detached:
             stream.answer(push)
             return

@@ -12,6 +12,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from . import _test_broker
+
 if TYPE_CHECKING:
     from typing_extensions import Self
 
@@ -85,6 +87,7 @@ class Broker:
                 raise RuntimeError(f"the broker did not start:\n{log.read_text(errors='replace')}")
             time.sleep(0.01)
         self.address = serving[1].decode()
+        _test_broker.addresses.add(self.address)
 
     def run(self, *arguments: str) -> str:
         """Runs an `hqueue` command against this broker, and returns its output."""
@@ -108,6 +111,7 @@ class Broker:
     def close(self) -> None:
         """Kills the broker and deletes its data."""
         self.kill()
+        _test_broker.addresses.discard(self.address)
         self._reservation.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 

@@ -1,6 +1,7 @@
 """Runs the Django task that a message names, with its context and signals."""
 
 import contextlib
+import contextvars
 import functools
 import os
 import socket
@@ -10,21 +11,41 @@ from datetime import datetime
 from typing import Any
 
 from django import db
+from django.core.cache import caches
 from django.utils import timezone
 
 from .._errors import Busy
 from .._message import Message
 from .._threads import logger
 from ..tasks import _fallback
-from ..tasks._listener import current_message, running_message
-from ._framework import base, signals
+from ..tasks._listener import NO_HOOK, current_message, running_message
+from ._framework import base, signals, tasks
 from ._lookup import ID_HEADER, arguments_of, find_task
+from ._settings import load_hook
+
+_has_backends = contextvars.ContextVar("has_backends", default=False)
+
+
+def new_context() -> contextvars.Context:
+    """Returns the context for a job. Django keeps its caches and task backends in context variables, so they are created here first.
+
+    The jobs of a thread then share them, as its requests would, instead of each opening connections of its own.
+    """
+    if not _has_backends.get():
+        _has_backends.set(True)
+        for backends in (caches, tasks.task_backends):
+            for alias in backends:
+                # A broken backend fails only the jobs that use it.
+                with contextlib.suppress(Exception):
+                    backends[alias]
+    return contextvars.copy_context()
 
 
 class Listener:
     def __init__(self, backend: Any, queue_name: str) -> None:
         self._backend = backend
         self._queue_name = queue_name
+        self._around = load_hook(backend._settings.around)
         self._worker_id = f"{socket.gethostname()}-{os.getpid()}"
 
     def __call__(self, message: Message) -> None:
@@ -38,12 +59,9 @@ class Listener:
         if (task.backend, task.queue_name) != (self._backend.alias, self._queue_name):
             task = task.using(backend=self._backend.alias, queue_name=self._queue_name)
         result = self._running(task, message)
-        token = running_message.set(message)
-        try:
-            with _usable_connections():
-                self._run(result)
-        finally:
-            running_message.reset(token)
+        running_message.set(message)
+        with _usable_connections():
+            self._run(result)
 
     def _running(self, task: Any, message: Message) -> Any:
         args, kwargs = arguments_of(task, self._backend._settings).decode(message.value, message.headers)
@@ -68,8 +86,10 @@ class Listener:
         with _bookkeeping():
             signals.task_started.send_robust(type(self._backend), task_result=result)
         context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
+        value = None
         try:
-            value = result.task.call(*context, *result.args, **result.kwargs)
+            with NO_HOOK if self._around is None else self._around(current_message()):
+                value = result.task.call(*context, *result.args, **result.kwargs)
         except BaseException as error:
             with _bookkeeping():
                 self._fail(result, error)

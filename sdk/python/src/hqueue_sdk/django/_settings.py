@@ -6,11 +6,14 @@ from datetime import timedelta
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
 
+from .. import _test_broker
 from .._blocking import Client
 from .._policy import Policy
 from .._registration import Options
-from ..tasks._request import Request
+from ..tasks._listener import Hook
+from ..tasks._request import Request, SetHeaders
 from ..tasks._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender, client_timeout
 
 _clients: dict[str, Client] = {}
@@ -29,6 +32,8 @@ class Settings:
     subscription: Options = field(default_factory=dict)
     policies: Mapping[str, Policy] = field(default_factory=dict)
     schedules: Mapping[str, Request] = field(default_factory=dict)
+    around: Hook | str | None = None
+    set_headers: SetHeaders | str | None = None
     uuid_ids: bool = False
     arguments_by_name: bool = False
 
@@ -39,6 +44,9 @@ class Settings:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has the unknown option {unknown[0]!r}: expected one of {', '.join(known)}")
         if isinstance(options.get("imports"), str):
             raise ImproperlyConfigured(f"the option 'imports' of TASKS[{alias!r}] must be a list of modules")
+        for name in ("around", "set_headers"):
+            if not (callable(options.get(name)) or isinstance(options.get(name), str | None)):
+                raise ImproperlyConfigured(f"the option {name!r} of TASKS[{alias!r}] must be a function or its module path")
         policies = _read_by_task(alias, options, "policies", lambda _, arguments: Policy(**arguments))
         schedules = _read_by_task(alias, options, "schedules", _schedule)
         return cls(**{**options, "policies": policies, "schedules": schedules})
@@ -48,10 +56,20 @@ class Settings:
         return self.queue_prefix + queue_name
 
     def sender(self, queue_name: str) -> Sender:
-        arguments: dict[str, Any] = {"timeout": client_timeout(self.retry_for), **self.connect}
+        arguments: dict[str, Any] = {"timeout": client_timeout(self.retry_for)}
+        clients = _test_broker.stand_ins
+        if clients is None or _test_broker.is_named_by(self.connect.get("url")):
+            arguments.update(self.connect)
+            clients = _clients
         key = repr(arguments)
-        client = _clients.get(key) or _clients.setdefault(key, Client(**arguments))
+        client = clients.get(key) or clients.setdefault(key, Client(**arguments))
         return Sender(self.queue(queue_name), client, self.partitions, self.ttl, self.retry_for)
+
+
+def load_hook(hook: Callable[..., Any] | str | None) -> Callable[..., Any] | None:
+    """A path is imported at its first use, because its module may define tasks, which need the backend to exist."""
+    found: Callable[..., Any] | None = import_string(hook) if isinstance(hook, str) else hook
+    return found
 
 
 def _read_by_task(alias: str, options: Mapping[str, Any], option: str, read: Callable[[str, Any], object]) -> dict[str, Any]:

@@ -11,11 +11,11 @@ from django.db import connections
 from django.utils import timezone
 
 from ..tasks import _outbox
-from ..tasks._request import NO_KEY, Request, invent_key
+from ..tasks._request import NO_KEY, Request, invent_key, with_hook_headers
 from ._framework import backends, base, signals
 from ._key import current_key
 from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
-from ._settings import Settings
+from ._settings import Settings, load_hook
 
 __all__ = ["HQueueBackend"]
 
@@ -93,6 +93,7 @@ def _request(result: Any, settings: Settings) -> Request:
     run_after = task.run_after
     if run_after is not None and timezone.is_naive(run_after):
         run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-    value, headers = encode_arguments(result, settings, {ID_HEADER: result.id})
+    headers = with_hook_headers(load_hook(settings.set_headers), {ID_HEADER: result.id})
+    value, headers = encode_arguments(result, settings, headers)
     key = current_key.get() or NO_KEY + result.id.removeprefix(NO_KEY)
     return Request(task=task.module_path, value=value, key=key, headers=headers, deliver_at=run_after)

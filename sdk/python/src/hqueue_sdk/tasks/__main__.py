@@ -2,7 +2,6 @@
 
 import argparse
 import dataclasses
-import functools
 import os
 import pkgutil
 import sys
@@ -11,19 +10,21 @@ import traceback
 from .._errors import Error
 from .._scheduler import Scheduler
 from .._subscriber import DEFAULT_CONCURRENCY
+from . import _logs
 from ._async_runner import AsyncRunner
-from ._child import CANNOT_RUN, Child, inherited_channel
+from ._channel import CANNOT_RUN, Channel
+from ._child import Child
 from ._flags import add_flags
-from ._supervisor import Supervisor
+from ._launch import become_supervisor
 from ._tasks import Tasks
 from ._worker import Worker
 
 
 def _main() -> int:
     flags = _parse()
-    channel = inherited_channel()
+    channel = Channel.inherited()
     if channel is None:
-        return Supervisor(flags.processes or 1, flags.drain_timeout, functools.partial(print, flush=True)).run()
+        become_supervisor(vars(flags))
     try:
         _work(channel, flags)
     except Error as error:
@@ -36,7 +37,7 @@ def _main() -> int:
 
 
 def _parse() -> argparse.Namespace:
-    description = "Runs tasks in supervised processes until SIGINT or SIGTERM."
+    description = "Runs tasks in supervised processes until SIGINT, SIGTERM or SIGHUP."
     parser = argparse.ArgumentParser(prog="python -m hqueue_sdk.tasks", description=description)
     parser.add_argument("paths", nargs="+", type=_path, metavar="MODULE:OBJECT", help="A Tasks object, such as shop.jobs:tasks.")
     add_flags(parser, "Run this many jobs at a time in each process, over all queues. Default: 16.")
@@ -60,8 +61,9 @@ def _load(path: str) -> Tasks:
     return found
 
 
-def _work(channel: int, flags: argparse.Namespace) -> None:
+def _work(channel: Channel, flags: argparse.Namespace) -> None:
     served = dict.fromkeys(_load(path) for path in flags.paths)
+    _logs.configure(flags.log_level, flags.log_jobs)
     worker = Worker()
     runner = AsyncRunner()
     scheduler = Scheduler(flags.concurrency or DEFAULT_CONCURRENCY) if len(served) > 1 else None
@@ -69,6 +71,8 @@ def _work(channel: int, flags: argparse.Namespace) -> None:
     for tasks in served:
         tasks._worker = worker
         subscription = tasks._subscription(runner, flags.concurrency, flags.drain_timeout, None)
+        if flags.log_jobs:
+            subscription = subscription.logging_jobs()
         subscriptions.append(dataclasses.replace(subscription, scheduler=scheduler))
     try:
         Child(channel, worker, flags.max_jobs).run(subscriptions)

@@ -8,10 +8,11 @@ from .. import _runtime
 from .._errors import Error
 from .._threads import Waiter
 from ._entry import MAX_BYTES, MAX_JOBS, Entry
+from ._outlet import Outlet
 from ._request import invented_keys
 from ._sender import Sender
 from ._shipment import Shipment, not_sent
-from ._task import Outlet, PreparedJob
+from ._task import PreparedJob
 
 
 @dataclass(frozen=True)

@@ -1,12 +1,8 @@
-"""A worker process under a supervisor. It *retires* when a job hangs or it has run enough: it finishes its other jobs, and exits.
-
-The two share a socket, the *channel*. The child sends the lines `READY` and `RETIRING`, and the parent sends `STOP`.
-"""
+"""A worker process under a supervisor. It reports its state and follows orders, and `Pool` explains the decisions behind them."""
 
 import asyncio
 import contextlib
 import dataclasses
-import faulthandler
 import functools
 import itertools
 import logging
@@ -15,59 +11,41 @@ import sys
 from collections.abc import Callable, Sequence
 
 from .. import _runtime
-from .._errors import Error, ErrorCode, has_code
-from .._message import Message, duration_ms
-from .._registration import option_text
-from ._worker import SUBSCRIBER, Subscription, Worker
+from .._message import Message
+from .._push import Push
+from . import _resources
+from ._alarm import Alarm
+from ._channel import Channel, Note, Order, Report
+from ._worker import Subscription, Worker
 
-CHANNEL_VARIABLE = "HQUEUE_WORKER_CHANNEL"
-READY = b"ready "
-"""The rest of the line is an escaped text to print."""
-RETIRING = b"retiring\n"
-STOP = b"stop\n"
-CANNOT_RUN = 78
-"""The exit status after an error that a restart is unlikely to repair. It is EX_CONFIG of sysexits.h."""
-EXIT_SECONDS = 20
-"""How long a child may take to exit after its last job. The SDK's own `atexit` function can need 17 s."""
-
-_ALARM_SECONDS = 5
-"""How often the alarm is postponed. Each time starts a thread."""
-_DEFAULT_WORKER_TIMEOUT = "30s"
-_LONGEST_WORKER_TIMEOUT = 3600.0
-"""The limit of the option, which is assumed until a broker has been asked."""
-_STDERR = 2
-
-
-def inherited_channel() -> int | None:
-    """Returns the channel if this process is a child, and hides it from the programs that jobs start."""
-    if CHANNEL_VARIABLE not in os.environ:
-        return None
-    channel = int(os.environ.pop(CHANNEL_VARIABLE))
-    os.set_inheritable(channel, False)
-    os.set_blocking(channel, True)
-    return channel
-
-
-def _set_alarm(seconds: float) -> None:
-    """Prints all stacks and exits after this time, even if a job holds the GIL. It replaces the previous alarm."""
-    faulthandler.dump_traceback_later(seconds, exit=True, file=_STDERR)
+_CHECK_SECONDS = 1
+"""How often a child looks at its jobs and its connections, which costs less than a hook in every job."""
+_PAUSED_CHECK_SECONDS = 0.05
+"""A paused child looks more often, because jobs may be waiting for its replacement."""
 
 
 class Child:
-    """Only the I/O thread uses the channel."""
+    """Only the I/O thread uses the channel and changes the state."""
 
-    def __init__(self, channel: int, worker: Worker, max_jobs: int | None) -> None:
+    def __init__(self, channel: Channel, worker: Worker, max_jobs: int | None) -> None:
         self._channel = channel
         self._worker = worker
         self._max_jobs = max_jobs
+        self._mark = os.environ.get(_resources.MARK_VARIABLE, "")
+        self._alarm = Alarm()
         self._finished = itertools.count(1)
-        self._worker_timeouts: dict[str, float] = {}
-        self._alarm_timer: asyncio.TimerHandle | None = None
+        self._unattached = 0
+        self._is_ready = False
+        self._is_due = False
+        self._awaited: tuple[set[Push], Report] | None = None
+        """Some jobs, and what to report when they have ended."""
+        self._timer: asyncio.TimerHandle | None = None
 
     def run(self, subscriptions: Sequence[Subscription]) -> None:
+        self._unattached = len(subscriptions)
         _runtime.block_on(self._begin())
         try:
-            self._worker.run([self._supervised(each).announcing(self._announce) for each in subscriptions])
+            self._worker.run([self._supervised(each) for each in subscriptions])
         finally:
             _runtime.block_on(self._end())
             with contextlib.suppress(OSError, ValueError):
@@ -75,65 +53,16 @@ class Child:
 
     def _supervised(self, subscription: Subscription) -> Subscription:
         def on_attaching() -> None:
-            _runtime.block_on(self._read_worker_timeout(subscription))
+            _runtime.block_on(self._alarm.read_worker_timeout(subscription))
 
-        listener = subscription.listener
-        if self._max_jobs is not None:
-            listener = functools.partial(self._count, listener)
-        return dataclasses.replace(subscription, listener=listener, on_attaching=on_attaching, on_hung=self._on_hung)
+        listener = functools.partial(self._run_job, subscription.listener)
+        supervised = dataclasses.replace(subscription, listener=listener, on_attaching=on_attaching, on_hung=self._on_hung)
+        return supervised.announcing(lambda text: _runtime.block_on(self._on_attached(text)))
 
-    def _announce(self, text: str) -> None:
-        _runtime.call_soon(functools.partial(self._send, READY + text.encode("unicode_escape") + b"\n"))
-
-    async def _begin(self) -> None:
-        _runtime.loop().add_reader(self._channel, self._read)
-        self._postpone_alarm()
-
-    async def _end(self) -> None:
-        """Python waits for an executor's threads when it exits, and a hung job may have one."""
-        if self._alarm_timer is not None:
-            self._alarm_timer.cancel()
-            self._alarm_timer = None
-        _set_alarm(EXIT_SECONDS)
-
-    def _postpone_alarm(self) -> None:
-        """This thread also sends the heartbeats, so the alarm goes off only after the broker has taken all jobs away."""
-        if self._alarm_timer is not None:
-            self._alarm_timer.cancel()
-        self._alarm_timer = _runtime.loop().call_later(_ALARM_SECONDS, self._postpone_alarm)
-        _set_alarm(max(self._worker_timeouts.values(), default=_LONGEST_WORKER_TIMEOUT) + _ALARM_SECONDS)
-
-    async def _read_worker_timeout(self, subscription: Subscription) -> None:
-        """This precedes the attach, because the first job may already hold the GIL."""
-        sender = subscription.sender
-        # Unlike the call below, this fails at once without a broker, so that the worker logs that it is waiting.
-        await sender.client._open()
-        try:
-            options = (await sender.client._brokers.subscription(sender.name, SUBSCRIBER)).options
-        except Error as error:
-            if not has_code(error, ErrorCode.NOT_FOUND):
-                return
-            options = {name: option_text(name, value) for name, value in (subscription.options or {}).items()}
-        seconds = duration_ms((options or {}).get("worker-timeout", _DEFAULT_WORKER_TIMEOUT)) / 1000
-        self._worker_timeouts[sender.name] = seconds or _LONGEST_WORKER_TIMEOUT
-        if self._alarm_timer is not None:
-            self._postpone_alarm()
-
-    def _read(self) -> None:
-        with contextlib.suppress(OSError):
-            if os.read(self._channel, len(STOP)):
-                # Under gevent, only a thread of the application can wake the worker.
-                _runtime.process().callbacks.post(self._worker.stop)
-                return
-        # The parent was killed, which must end the whole worker.
-        os._exit(1)
-
-    def _send(self, line: bytes) -> None:
-        with contextlib.suppress(OSError):
-            while line:
-                line = line[os.write(self._channel, line) :]
-
-    def _count(self, listener: Callable[[Message], None], message: Message) -> None:
+    def _run_job(self, listener: Callable[[Message], None], message: Message) -> None:
+        # A job that crashes the process must not look like a failed start, which could end the command.
+        if not self._is_ready:
+            _runtime.block_on(self._report_ready())
         try:
             listener(message)
         finally:
@@ -141,14 +70,85 @@ class Child:
                 # Waiting keeps this thread from starting the next job of its batch.
                 _runtime.block_on(self._on_max_jobs())
 
+    async def _begin(self) -> None:
+        _runtime.loop().add_reader(self._channel.descriptor, self._read)
+        self._alarm.keep_postponing()
+
+    async def _end(self) -> None:
+        self._alarm.limit_exit()
+        if self._worker.slots.has_jobs():
+            # The supervisor kills them after the exit. Doing it here would wake the jobs that are waiting for them.
+            self._channel.send(Note.LEAVES, " ".join(_resources.programs_of(os.getpid())))
+
+    async def _on_attached(self, text: str) -> None:
+        self._unattached -= 1
+        if not self._unattached:
+            await self._report_ready()
+        self._channel.send(Note.PRINT, text)
+
+    async def _report_ready(self) -> None:
+        if not self._is_ready:
+            self._channel.send(Report.READY)
+            self._is_ready = True
+            self._check()
+
     async def _on_max_jobs(self) -> None:
-        self._retire(logging.INFO, f"it has run {self._max_jobs} jobs")
+        self._become_due(logging.INFO, f"it has run {self._max_jobs} jobs")
 
     def _on_hung(self, message: Message) -> None:
-        self._retire(logging.WARNING, f"a job of task {message.topic} is hung")
+        self._become_due(logging.WARNING, f"a job of task {message.topic} is hung")
 
-    def _retire(self, level: int, reason: str) -> None:
-        if not self._worker.is_retiring:
-            _runtime.log(level, "worker process %d ends after its other jobs, because %s", os.getpid(), reason)
-            self._worker.retire()
-            self._send(RETIRING)
+    def _become_due(self, level: int, reason: str) -> None:
+        if self._is_due:
+            return
+        self._is_due = True
+        _runtime.log(level, "worker process %d ends after its other jobs, because %s", os.getpid(), reason)
+        if _resources.holds_port():
+            self._channel.send(Report.HOLDS_PORT)
+        self._channel.send(Report.DUE)
+        self._set_paused(True)
+
+    def _read(self) -> None:
+        for word, _ in self._channel.receive():
+            if word is Order.PAUSE:
+                self._set_paused(True)
+            elif word is Order.RESUME:
+                _runtime.log(logging.WARNING, "worker process %d takes jobs again, because it cannot be replaced yet", os.getpid())
+                self._set_paused(False)
+            elif word is Order.RETIRE:
+                self._awaited = None
+                self._worker.retire()
+            elif word is Order.STOP:
+                # Under gevent, only a thread of the application can wake the worker.
+                _runtime.process().callbacks.post(self._worker.stop)
+        if self._channel.is_closed:
+            self._follow_parent()
+
+    def _follow_parent(self) -> None:
+        """The parent was killed, which must end the whole worker."""
+        try:
+            if self._worker.slots.has_jobs():
+                _resources.kill_programs(self._mark, _resources.programs_of(os.getpid()))
+        finally:
+            os._exit(1)
+
+    def _set_paused(self, is_paused: bool) -> None:
+        self._worker.slots.set_paused(is_paused)
+        self._awaited = (self._worker.slots.healthy_jobs(), Report.IDLE if is_paused else Report.CLEARED)
+        self._check()
+
+    def _check(self) -> None:
+        slots = self._worker.slots
+        if self._awaited is not None:
+            jobs, report = self._awaited
+            if jobs.isdisjoint(slots.healthy_jobs()):
+                self._awaited = None
+                self._channel.send(report)
+        if slots.are_all_hung():
+            self._channel.send(Report.BLOCKED)
+        if not slots.is_paused and slots.are_attached():
+            self._channel.send(Note.HEALTHY)
+        if self._timer is not None:
+            self._timer.cancel()
+        seconds = _PAUSED_CHECK_SECONDS if slots.is_paused and self._awaited else _CHECK_SECONDS
+        self._timer = _runtime.loop().call_later(seconds, self._check)

@@ -4,6 +4,7 @@ import contextlib
 from argparse import ArgumentParser, ArgumentTypeError
 
 from .._dispatcher import MAX_CONCURRENCY
+from ._logs import LEVELS
 
 
 def add_flags(parser: ArgumentParser, concurrency_help: str) -> None:
@@ -17,6 +18,9 @@ def add_flags(parser: ArgumentParser, concurrency_help: str) -> None:
         metavar="SECONDS",
         help="After a signal, wait this long for the running jobs. Default: %(default)g.",
     )
+    parser.add_argument("--health-file", metavar="PATH", help="Touch this file every second while the worker can take jobs.")
+    parser.add_argument("--log-level", type=str.lower, choices=LEVELS, help="Log from this level on. Default: as the application sets it.")
+    parser.add_argument("--log-jobs", action="store_true", help="Log a line with the outcome and the duration of each job.")
 
 
 def _positive(text: str) -> int:

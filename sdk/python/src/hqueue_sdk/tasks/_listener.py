@@ -14,7 +14,7 @@ from ._task import Task
 
 Hook = Callable[[Message], contextlib.AbstractContextManager[object]]
 
-_NO_HOOK = contextlib.nullcontext()
+NO_HOOK = contextlib.nullcontext()
 
 running_message: contextvars.ContextVar[Message | None] = contextvars.ContextVar("message", default=None)
 
@@ -43,11 +43,8 @@ class Listener:
     def _run(self, message: Message) -> None:
         task = self._tasks[message.topic]
         args, kwargs = task._arguments.decode(message.value, message.headers)
-        token = running_message.set(message)
-        try:
-            with _NO_HOOK if self._around is None else self._around(message):
-                result = task._function(*args, **kwargs)
-                if result is not None and inspect.isawaitable(result):
-                    self._runner.wait(result)
-        finally:
-            running_message.reset(token)
+        running_message.set(message)
+        with NO_HOOK if self._around is None else self._around(message):
+            result = task._function(*args, **kwargs)
+            if result is not None and inspect.isawaitable(result):
+                self._runner.wait(result)

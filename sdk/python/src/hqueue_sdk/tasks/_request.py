@@ -1,9 +1,10 @@
 """A job that is about to be enqueued."""
 
+import inspect
 import math
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -13,6 +14,22 @@ from .._named import IfPending, Naming
 
 NO_KEY = "hq-any-"
 """A key with this prefix tells a broker that the job has none. One before 0.1.4 runs such jobs in parallel only because their keys differ."""
+
+SetHeaders = Callable[[dict[str, str]], object]
+
+
+def with_hook_headers(set_headers: SetHeaders | None, given: Mapping[str, Data] | None) -> Mapping[str, Data] | None:
+    """Adds what the application's hook sets. The headers that were given for this job have priority."""
+    if set_headers is None:
+        return given
+    added: dict[str, str] = {}
+    set_headers(added)
+    return {**added, **(given or {})} if added else given
+
+
+def check_set_headers(set_headers: object) -> None:
+    if set_headers is not None and (not callable(set_headers) or inspect.iscoroutinefunction(set_headers)):
+        raise TypeError("set_headers must be a function that is not async")
 
 
 def invent_key() -> str:

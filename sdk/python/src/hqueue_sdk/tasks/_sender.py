@@ -65,6 +65,10 @@ class Sender:
     def queue(self) -> Queue:
         return self.client.queue(self.name)
 
+    def without_client(self) -> "Sender":
+        """Returns a sender with the same settings that connects through the environment."""
+        return Sender(self.name, None, self._partitions, self._ttl, self._retry_for)
+
     def with_queue(self, call: Callable[[Queue], T]) -> T:
         """Creates the queue only if the call finds it missing, so an existing queue needs no further grant or round trip."""
         try:

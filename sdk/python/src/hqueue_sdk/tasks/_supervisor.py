@@ -1,131 +1,229 @@
-"""The parent process of a worker command. It runs no job, and keeps its children running until SIGINT or SIGTERM.
+"""The parent process of a worker command. It tells `Pool` what happens to its children, and carries out the decisions.
 
-Each child runs the same command line again. A fork would lose the threads that the application has started, and share its connections.
+Each child runs the original command line again. A fork would lose the threads that the application has started, and share its connections.
 """
 
 import contextlib
-import functools
+import json
 import os
-import queue
+import selectors
+import signal
 import socket
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
 
-from .._signals import CHECK_SECONDS, stopping
-from .._threads import Action, logger
-from ._child import CANNOT_RUN, CHANNEL_VARIABLE, EXIT_SECONDS, READY, RETIRING, STOP
+from .._threads import logger
+from . import _channel, _logs, _resources
+from ._channel import Channel, Note, Order, Report
+from ._pool import Ending, Pool, Step
 
-_RESTART_SECONDS = 1
-"""The pause after a child has died, so that one that dies at once does not keep a core busy."""
+PLAN_VARIABLE = "HQUEUE_WORKER_PLAN"
+
+_TICK_SECONDS = 0.5
+"""The pool's shortest deadline is twice as long."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    command: list[str]
+    directory: str
+    processes: int
+    drain_timeout: float
+    health_file: str | None
+    log_level: str | None
+    is_quiet: bool
+    forwarded_signals: list[int]
+    """The application has handlers for these, which now exist only in the children."""
+
+
+def main() -> NoReturn:
+    plan = Plan(**json.loads(os.environ.pop(PLAN_VARIABLE)))
+    _logs.configure(plan.log_level)
+    try:
+        health = _HealthFile(plan.health_file)
+    except OSError as error:
+        sys.exit(f"error: cannot write the health file: {error}")
+    status = _Supervisor(plan, health).run()
+    health.remove()
+    if status < 0:
+        signal.signal(-status, signal.SIG_DFL)
+        signal.raise_signal(-status)
+        # A container's first process survives that, so it reports the signal as a shell does.
+        status = 128 - status
+    elif status > 0:
+        logger.critical("the worker cannot run")
+    # An ordinary exit would first restore the signals, so that a repeated one could change the status.
+    os._exit(status)
+
+
+class _HealthFile:
+    def __init__(self, path: str | None) -> None:
+        """Raises OSError if the file cannot be written. A file that an earlier command has left must not pass a probe."""
+        self._path = None if path is None else Path(path)
+        self._is_failing = False
+        if self._path is not None:
+            if self._path.exists() and (not self._path.is_file() or self._path.stat().st_size):
+                raise FileExistsError(f"{path} exists and is not an empty file")
+            self._path.touch()
+            self.remove()
+
+    def touch(self) -> None:
+        if self._path is None:
+            return
+        try:
+            self._path.touch()
+            self._is_failing = False
+        except OSError as error:
+            if not self._is_failing:
+                logger.error("cannot write the health file: %s", error)
+            self._is_failing = True
+
+    def remove(self) -> None:
+        if self._path is not None:
+            with contextlib.suppress(OSError):
+                self._path.unlink()
 
 
 class _Process:
-    def __init__(self) -> None:
-        self.channel, theirs = socket.socketpair()
-        with theirs:
-            environment = {**os.environ, CHANNEL_VARIABLE: str(theirs.fileno())}
-            self.popen = subprocess.Popen([sys.executable, *sys.orig_argv[1:]], env=environment, pass_fds=[theirs.fileno()])
+    def __init__(self, child_id: int, plan: Plan) -> None:
+        self.id = child_id
         self.is_ready = False
-        self.is_retiring = False
+        self.mark = os.urandom(16).hex()
+        self.programs: list[str] | None = None
+        """The processes that it has started. This is set only if it ends with unfinished jobs."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _resources.MARK_VARIABLE: self.mark}
+            self.popen = subprocess.Popen(plan.command, cwd=plan.directory, env=environment, pass_fds=[theirs.fileno()])
+            self.channel = Channel(ours.detach())
+
+    def send_signal(self, number: int) -> None:
+        """Unlike the method of `Popen`, this leaves the exit status for the supervisor to collect."""
+        with contextlib.suppress(OSError):
+            os.kill(self.popen.pid, number)
 
 
-class Supervisor:
-    """Other threads and signal handlers only post events, which `run` handles."""
-
-    def __init__(self, processes: int, drain_timeout: float, announce: Callable[[str], object]) -> None:
-        self._wanted = processes
-        self._drain_timeout = drain_timeout
-        self._announce = announce
-        self._announced: set[bytes] = set()
-        self._children: set[_Process] = set()
-        self._events: queue.SimpleQueue[Action] = queue.SimpleQueue()
-        self._next_start = 0.0
-        self._status: int | None = None
-        """Is set when the command has to end."""
+class _Supervisor:
+    def __init__(self, plan: Plan, health: _HealthFile) -> None:
+        self._plan = plan
+        self._health = health
+        self._pool = Pool(plan.processes, plan.drain_timeout)
+        self._children: dict[int, _Process] = {}
+        self._printed: set[str] = set()
+        self._selector = selectors.DefaultSelector()
+        self._stop_signals = {signal.SIGINT, signal.SIGTERM}
+        # Under `nohup`, SIGHUP is ignored.
+        if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL and signal.SIGHUP not in plan.forwarded_signals:
+            self._stop_signals.add(signal.SIGHUP)
 
     def run(self) -> int:
-        """Returns the command's exit status."""
-        with stopping(lambda: self._events.put(lambda: self._end(0))):
-            try:
-                while self._status is None:
-                    self._start_missing()
-                    self._handle_event(self._next_start if self._has_vacancy() else None)
-                self._drain()
-            finally:
-                for child in self._children:
-                    logger.warning("killing worker process %d, which has not ended", child.popen.pid)
-                    child.popen.kill()
-                    child.popen.wait()
-        return self._status
+        self._catch_signals()
+        while self._pool.exit_status is None:
+            for child_id, action in self._pool.decide(time.monotonic()):
+                self._carry_out(child_id, action)
+            self._read(_TICK_SECONDS)
+            self._reap()
+        return self._pool.exit_status
 
-    def _handle_event(self, deadline: float | None) -> None:
-        timeout = CHECK_SECONDS if deadline is None else min(max(deadline - time.monotonic(), 0), CHECK_SECONDS)
-        with contextlib.suppress(queue.Empty):
-            self._events.get(timeout=timeout)()
+    def _catch_signals(self) -> None:
+        """Has Python write the number of each signal to a pipe."""
+        reading, writing = os.pipe()
+        os.set_blocking(writing, False)
+        signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
+        self._selector.register(reading, selectors.EVENT_READ)
+        for number in (signal.SIGCHLD, *self._stop_signals, *self._plan.forwarded_signals):
+            signal.signal(number, lambda *_: None)
 
-    def _end(self, status: int) -> None:
-        if self._status is None:
-            self._status = status
+    def _carry_out(self, child_id: int, action: Step | Order) -> None:
+        if action is Step.START:
+            self._start(child_id)
+        elif child := self._children.get(child_id):
+            if isinstance(action, Order):
+                child.channel.send(action)
+            else:
+                logger.warning("killing worker process %d, which has not ended", child.popen.pid)
+                child.programs = _resources.programs_of(child.popen.pid)
+                child.send_signal(signal.SIGKILL)
 
-    def _has_vacancy(self) -> bool:
-        """A child is replaced while its last jobs finish, which can take hours. The limit on all children bounds their memory."""
-        working = sum(not child.is_retiring for child in self._children)
-        return working < self._wanted and len(self._children) < 2 * self._wanted
-
-    def _start_missing(self) -> None:
-        while self._has_vacancy() and time.monotonic() >= self._next_start:
-            try:
-                child = _Process()
-            except OSError as error:
-                logger.error("cannot start a worker process: %s", error)
-                self._next_start = time.monotonic() + _RESTART_SECONDS
-                return
-            self._children.add(child)
-            threading.Thread(target=self._follow, args=(child,), name="hqueue-child", daemon=True).start()
-
-    def _follow(self, child: _Process) -> None:
-        reader = threading.Thread(target=self._read, args=(child,), name="hqueue-child-reader", daemon=True)
-        reader.start()
-        child.popen.wait()
-        # A process that the child has forked may keep the channel open.
-        with contextlib.suppress(OSError):
-            child.channel.shutdown(socket.SHUT_RD)
-        reader.join()
-        self._events.put(functools.partial(self._on_exit, child))
-
-    def _read(self, child: _Process) -> None:
-        with contextlib.suppress(OSError), child.channel.makefile("rb") as lines:
-            for line in lines:
-                self._events.put(functools.partial(self._on_line, child, line))
-
-    def _on_line(self, child: _Process, line: bytes) -> None:
-        if line == RETIRING:
-            child.is_retiring = True
+    def _start(self, child_id: int) -> None:
+        try:
+            child = _Process(child_id, self._plan)
+        except OSError as error:
+            logger.error("cannot start a worker process: %s", error)
+            self._pool.on_exit(child_id, _channel.CANNOT_RUN, time.monotonic())
             return
-        child.is_ready = True
-        if line not in self._announced:
-            self._announced.add(line)
-            self._announce(line.removeprefix(READY).removesuffix(b"\n").decode("unicode_escape"))
+        self._children[child_id] = child
+        self._selector.register(child.channel.descriptor, selectors.EVENT_READ, child)
 
-    def _on_exit(self, child: _Process) -> None:
-        self._children.remove(child)
-        child.channel.close()
-        status = child.popen.returncode
-        if status == CANNOT_RUN and not any(each.is_ready and not each.is_retiring for each in self._children):
-            self._end(1)
-        if self._status is None and (status != 0 or not child.is_retiring):
-            cause = f"signal {-status}" if status < 0 else f"status {status}"
+    def _read(self, timeout: float) -> bool:
+        """Returns whether there was anything to read."""
+        readable = self._selector.select(timeout)
+        for key, _ in readable:
+            if key.data is None:
+                self._on_signal(os.read(key.fd, 1)[0])
+            else:
+                self._read_channel(key.data)
+        return bool(readable)
+
+    def _on_signal(self, number: int) -> None:
+        if number in self._plan.forwarded_signals:
+            for child in self._children.values():
+                if child.is_ready:
+                    child.send_signal(number)
+        if number in self._stop_signals:
+            self._pool.on_signal(number, time.monotonic())
+
+    def _read_channel(self, child: _Process) -> None:
+        for word, text in child.channel.receive():
+            if isinstance(word, Report):
+                child.is_ready |= word is Report.READY
+                self._pool.on_report(child.id, word, time.monotonic())
+            elif word is Note.HEALTHY:
+                self._health.touch()
+            elif word is Note.LEAVES:
+                child.programs = text.split()
+            elif word is Note.PRINT:
+                self._print_once(text)
+        if child.channel.is_closed:
+            self._selector.unregister(child.channel.descriptor)
+
+    def _print_once(self, text: str) -> None:
+        if not self._plan.is_quiet and text not in self._printed:
+            self._printed.add(text)
+            with contextlib.suppress(OSError, UnicodeError):
+                print(text, flush=True)
+
+    def _reap(self) -> None:
+        """Collects every process that has ended, because a container's first process also inherits all orphans."""
+        while True:
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                return
+            if pid == 0:
+                return
+            if child := next((each for each in self._children.values() if each.popen.pid == pid), None):
+                self._on_exit(child, os.waitstatus_to_exitcode(status))
+
+    def _on_exit(self, child: _Process, status: int) -> None:
+        child.popen.returncode = status
+        del self._children[child.id]
+        # The pool must first learn of the child's last reports, and of a signal that has reached both processes.
+        while self._read(0):
+            pass
+        # A process that the child has forked may keep the channel open.
+        if not child.channel.is_closed:
+            self._selector.unregister(child.channel.descriptor)
+        os.close(child.channel.descriptor)
+        ending = self._pool.on_exit(child.id, status, time.monotonic())
+        if status != 0 or child.programs is not None:
+            _resources.kill_programs(child.mark, child.programs or ())
+        cause = f"signal {-status}" if status < 0 else f"status {status}"
+        if ending is Ending.CRASHED:
             logger.warning("worker process %d has ended with %s, and is replaced", child.popen.pid, cause)
-            self._next_start = time.monotonic() + _RESTART_SECONDS
-
-    def _drain(self) -> None:
-        # A terminal or systemd has signalled the children too, and a second signal would end them at once.
-        for child in self._children:
-            with contextlib.suppress(OSError):
-                child.channel.sendall(STOP)
-        deadline = time.monotonic() + self._drain_timeout + EXIT_SECONDS
-        while self._children and time.monotonic() < deadline:
-            self._handle_event(deadline)
+        elif ending is Ending.FAILED_TO_START:
+            logger.error("worker process %d has failed to start, and has ended with %s", child.popen.pid, cause)

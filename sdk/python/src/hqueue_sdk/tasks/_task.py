@@ -1,6 +1,5 @@
 """A function that can be enqueued."""
 
-import dataclasses
 import functools
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
@@ -9,21 +8,13 @@ from typing import Any, Generic, ParamSpec, TypeVar
 from .._message import Data, Receipt
 from .._named import IfPending
 from ._arguments import Arguments, recorded
-from ._recording import Recorder
-from ._request import Request
-from ._sender import Sender
+from ._outlet import Outlet
+from ._request import Request, with_hook_headers
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 
 Put = Callable[[Request], Receipt]
-
-
-@dataclasses.dataclass
-class Outlet:
-    """Where the jobs of one `Tasks` object go at the moment."""
-
-    target: Sender | Recorder
 
 
 class PreparedJob:
@@ -73,7 +64,8 @@ class Enqueuer(Generic[P]):
 
     def _with_arguments(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Request:
         request = self._request
-        return request.with_value(*self._arguments.encode(args, kwargs, request.headers, is_sorted=request.idempotency_key is not None))
+        headers = with_hook_headers(self._outlet.set_headers, request.headers)
+        return request.with_value(*self._arguments.encode(args, kwargs, headers, is_sorted=request.idempotency_key is not None))
 
 
 class Task(Enqueuer[P], Generic[P, R_co]):

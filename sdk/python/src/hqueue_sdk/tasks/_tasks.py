@@ -15,10 +15,11 @@ from . import _bulk, _schedules
 from ._arguments import Arguments
 from ._async_runner import AsyncRunner
 from ._listener import Hook, Listener
+from ._outlet import Outlet
 from ._recording import Recorder, Recording
-from ._request import Request
+from ._request import Request, SetHeaders, check_set_headers
 from ._sender import DEFAULT_PARTITIONS, DEFAULT_RETRY_SECONDS, DEFAULT_TTL, Sender
-from ._task import Outlet, PreparedJob, Task
+from ._task import PreparedJob, Task
 from ._worker import Subscription, Worker
 
 P = ParamSpec("P")
@@ -35,7 +36,8 @@ class Tasks:
     Without a `client`, it connects on first use, through HQUEUE_CONNECT and the other variables that `connect` reads. A missing queue is
     created with `partitions` and `ttl`. An enqueue or a cancel is retried for `retry_for` seconds, at most 60.
 
-    `around` is called with each job's message, and returns a context manager in which the task runs.
+    `around` is called with each job's message, and returns a context manager in which the task runs. `set_headers` is called at each
+    enqueue with an empty dict, and what it puts there becomes headers of the job.
 
     With `convert_strings=False`, a string stays a string even if its parameter is annotated as a UUID, a decimal, a date or a time. With
     `arguments_by_name`, a task's decorators get the arguments as keywords even if they may depend on positions.
@@ -50,11 +52,12 @@ class Tasks:
         ttl: float | timedelta = DEFAULT_TTL,
         retry_for: float = DEFAULT_RETRY_SECONDS,
         around: Hook | None = None,
+        set_headers: SetHeaders | None = None,
         convert_strings: bool = True,
         arguments_by_name: bool = False,
     ) -> None:
-        self._sender = Sender(queue, client, partitions, ttl, retry_for)
-        self._outlet = Outlet(self._sender)
+        check_set_headers(set_headers)
+        self._outlet = Outlet(Sender(queue, client, partitions, ttl, retry_for), client, set_headers)
         self._around = around
         self._convert_strings = convert_strings
         self._arguments_by_name = arguments_by_name
@@ -63,6 +66,10 @@ class Tasks:
         """Has only the tasks that the worker runs."""
         self._schedules: dict[str, Request] = {}
         self._worker = Worker()
+
+    @property
+    def _sender(self) -> Sender:
+        return self._outlet.sender
 
     @property
     def queue(self) -> Queue:
@@ -172,7 +179,7 @@ class Tasks:
         return await self._outlet.target.acancel(name, key)
 
     def run(self, *, concurrency: int | None = None, drain_timeout: float = 30.0, options: Options | None = None) -> None:
-        """Runs jobs until `stop`, or on the main thread until SIGINT or SIGTERM, and then drains. It also declares the schedules.
+        """Runs jobs until `stop`, or on the main thread until SIGINT, SIGTERM or SIGHUP, and then drains. It declares the schedules.
 
         It waits for a broker that is unreachable, and raises a permanent error at once. The arguments are those of `Queue.subscribe`.
         """
@@ -188,14 +195,15 @@ class Tasks:
 
     def _subscription(self, runner: AsyncRunner, concurrency: int | None, drain_timeout: float, options: Options | None) -> Subscription:
         worker = self._worker
-        declarations = _schedules.Declarations(worker, self._sender, self._schedules)
+        sender = self._sender
+        declarations = _schedules.Declarations(worker, sender, self._schedules)
 
         def update_schedules() -> None:
             declarations.declare()
-            _schedules.report_stale(worker, self._sender, self._tasks, self._policies.keys() - self._schedules.keys())
+            _schedules.report_stale(worker, sender, self._tasks, self._policies.keys() - self._schedules.keys())
 
         return Subscription(
-            sender=self._sender,
+            sender=sender,
             listener=Listener(self._tasks, self._policies, self._around, runner),
             tasks=self._policies,
             concurrency=concurrency,
@@ -213,10 +221,10 @@ class Tasks:
     @contextlib.contextmanager
     def recording(self) -> Iterator[Recording]:
         """Records the enqueues and cancels of all threads, for a test without a broker. No task runs."""
-        previous = self._outlet.target
+        previous = self._outlet.recorder
         recorder = Recorder()
-        self._outlet.target = recorder
+        self._outlet.recorder = recorder
         try:
             yield recorder.recording
         finally:
-            self._outlet.target = previous
+            self._outlet.recorder = previous

@@ -1,6 +1,7 @@
 """Keeps subscribers running until it is stopped. They start on threads of their own, so that a stop never waits for a broker."""
 
 import contextlib
+import contextvars
 import functools
 import itertools
 import queue
@@ -20,7 +21,9 @@ from .._runtime import backoffs, block_on, call_soon
 from .._scheduler import Scheduler
 from .._signals import CHECK_SECONDS, stopping
 from .._threads import logger
+from ._logs import logging_jobs
 from ._sender import Sender
+from ._slots import Slots
 
 T = TypeVar("T")
 
@@ -44,6 +47,8 @@ class Subscription:
     options: Options | None
     scheduler: Scheduler | None = None
     """Replaces the client's, so that subscriptions with different clients can share their slots."""
+    new_context: Callable[[], contextvars.Context] = contextvars.copy_context
+    """Called on a job's thread for the context in which it runs."""
     on_hung: Callable[[Message], None] | None = None
     """Called on the I/O thread. With it, the worker ends without waiting for hung jobs."""
     on_attaching: Callable[[], None] = lambda: None
@@ -63,6 +68,10 @@ class Subscription:
 
         return replace(self, on_attached=on_attached)
 
+    def logging_jobs(self) -> "Subscription":
+        """Returns a copy that logs a line for each job."""
+        return replace(self, listener=logging_jobs(self.sender.name, self.listener))
+
     def subscriber(self, jobs: Queue) -> Subscriber:
         subscriber = Subscriber(
             jobs,
@@ -74,6 +83,7 @@ class Subscription:
             options={"ordering": "key", **(self.options or {})},
         )
         subscriber._registration.tasks = self.tasks
+        subscriber._new_job_context = self.new_context
         if self.scheduler is not None:
             subscriber._use_scheduler(self.scheduler)
         if self.on_hung is not None:
@@ -87,19 +97,18 @@ class Worker:
     def __init__(self) -> None:
         self.is_started = False
         self.is_retiring = False
+        self.slots = Slots()
         self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
         self._stopped = threading.Event()
         self._subscribers: list[Subscriber] = []
-        self._opened: dict[int, Subscriber] = {}
-        """The latest subscriber of each subscription. It can run jobs before it is in `_subscribers`."""
-        self._subscription_count = 0
+        """A subscriber can run jobs before it is in this list, and is in `slots` by then."""
         self._drained = itertools.count(1)
 
     @property
     def state(self) -> State:
         states = [each.state for each in self._subscribers]
-        if states and len(states) == self._subscription_count:
+        if states and len(states) == self.slots.subscription_count:
             return next((state for state in states if state is not State.ACTIVE), State.ACTIVE)
         return State.CONNECTING if self.is_started else State.STOPPED
 
@@ -109,20 +118,20 @@ class Worker:
     def retire(self) -> None:
         """Takes no further jobs, and ends `run` when the running ones have finished or are hung. Call it on the I/O thread."""
         self.is_retiring = True
-        for subscriber in self._opened.copy().values():
+        for subscriber in self.slots.subscribers:
             subscriber._retire()
 
     def run(self, subscriptions: Sequence[Subscription]) -> None:
         self.is_started = True
-        self._subscription_count = len(subscriptions)
-        with stopping(self.stop):
+        self.slots.subscription_count = len(subscriptions)
+        with stopping(self.stop, at_hangup=True):
             try:
                 for each in subscriptions:
                     threading.Thread(target=self._serve, args=(each,), name=f"hqueue-worker-{each.sender.name}", daemon=True).start()
                 error = self._wait_for_end()
             finally:
                 self._stopped.set()
-                opened = self._opened.copy().values()
+                opened = self.slots.subscribers
                 for subscriber in opened:
                     subscriber.stop()
             for subscriber in opened:
@@ -166,9 +175,8 @@ class Worker:
             subscription.on_attaching()
             self.check_running()
             subscriber = subscription.subscriber(jobs)
-            self._opened[id(subscription)] = subscriber
             subscriber._prepare()
-            block_on(self._open(subscriber))
+            block_on(self._open(subscription, subscriber))
             return subscriber
 
         sender = subscription.sender
@@ -186,11 +194,12 @@ class Worker:
         except BaseException as error:  # noqa: BLE001 - `run` raises it
             self._ends.put(error)
         else:
-            if next(self._drained) == self._subscription_count or not self.is_retiring:
+            if next(self._drained) == self.slots.subscription_count or not self.is_retiring:
                 self.stop()
 
-    async def _open(self, subscriber: Subscriber) -> None:
+    async def _open(self, subscription: Subscription, subscriber: Subscriber) -> None:
         """Stopping a subscriber has no effect before it opens. On the I/O thread, no stop can come between the check and that."""
+        self.slots.add(subscription, subscriber)
         if self._stopped.is_set():
             subscriber._release()
             raise Stopped

@@ -14,18 +14,19 @@ from django.utils.module_loading import autodiscover_modules
 from hqueue_sdk import Error
 from hqueue_sdk._policy import Policy
 from hqueue_sdk.django._framework import tasks
-from hqueue_sdk.django._listener import Listener
+from hqueue_sdk.django._listener import Listener, new_context
 from hqueue_sdk.django._lookup import arguments_of, find_task, loaded_topics, task_defined
 from hqueue_sdk.django.backend import HQueueBackend
-from hqueue_sdk.tasks import _schedules
-from hqueue_sdk.tasks._child import CANNOT_RUN, Child, inherited_channel
+from hqueue_sdk.tasks import _logs, _schedules
+from hqueue_sdk.tasks._channel import CANNOT_RUN, Channel
+from hqueue_sdk.tasks._child import Child
 from hqueue_sdk.tasks._flags import add_flags
-from hqueue_sdk.tasks._supervisor import Supervisor
+from hqueue_sdk.tasks._launch import become_supervisor
 from hqueue_sdk.tasks._worker import Subscription, Worker
 
 
 class Command(BaseCommand):  # type: ignore[misc]
-    help = "Runs the tasks of an HQueue backend until SIGINT or SIGTERM."
+    help = "Runs the tasks of an HQueue backend until SIGINT, SIGTERM or SIGHUP."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", default=tasks.DEFAULT_TASK_BACKEND_ALIAS, help="The alias in TASKS. Default: %(default)s.")
@@ -35,6 +36,14 @@ class Command(BaseCommand):  # type: ignore[misc]
     def handle(self, *args: Any, **options: Any) -> None:
         backend = _backend(options["backend"])
         queues = _queues(backend, options["queues"])
+        self._is_quiet = not options["verbosity"]
+        channel = Channel.inherited()
+        # A child repeats the command line, which after `call_command` is that of some other program.
+        if channel is None and self._called_from_command_line and os.name == "posix":
+            db.connections.close_all()
+            become_supervisor(options, is_quiet=self._is_quiet)
+        if channel is None and (options["processes"] or options["max_jobs"] or options["health_file"]):
+            raise CommandError("--health-file, --processes and --max-jobs work only from the command line of a POSIX system")
         autodiscover_modules("tasks")
         for module in backend._settings.imports:
             importlib.import_module(module)
@@ -42,21 +51,15 @@ class Command(BaseCommand):  # type: ignore[misc]
         db.connections.close_all()
         policies = _policies(backend)
         _check_schedules(backend)
-        self._is_quiet = not options["verbosity"]
-        channel = inherited_channel()
-        # A child repeats the command line, which after `call_command` is that of some other program.
-        if channel is None and self._called_from_command_line and os.name == "posix":
-            if Supervisor(options["processes"] or 1, options["drain_timeout"], self._announce).run() != 0:
-                raise CommandError("the worker cannot run")
-        elif channel is None and (options["processes"] or options["max_jobs"]):
-            raise CommandError("--processes and --max-jobs work only from the command line of a POSIX system")
-        else:
-            worker = Worker()
-            subscriptions = [_subscription(worker, backend, name, policies, options) for name in queues]
-            with _following_imports(worker, policies):
-                self._work(worker, subscriptions, channel, options["max_jobs"])
+        _logs.configure(options["log_level"], options["log_jobs"])
+        worker = Worker()
+        subscriptions = [_subscription(worker, backend, name, policies, options) for name in queues]
+        if options["log_jobs"]:
+            subscriptions = [each.logging_jobs() for each in subscriptions]
+        with _following_imports(worker, policies):
+            self._work(worker, subscriptions, channel, options["max_jobs"])
 
-    def _work(self, worker: Worker, subscriptions: list[Subscription], channel: int | None, max_jobs: int | None) -> None:
+    def _work(self, worker: Worker, subscriptions: list[Subscription], channel: Channel | None, max_jobs: int | None) -> None:
         try:
             if channel is None:
                 worker.run([each.announcing(self._announce) for each in subscriptions])
@@ -101,6 +104,7 @@ def _subscription(worker: Worker, backend: HQueueBackend, queue: str, policies: 
         concurrency=options["concurrency"],
         drain_timeout=options["drain_timeout"],
         options=backend._settings.subscription,
+        new_context=new_context,
         on_attached=update_schedules,
         refresh=declarations.restore,
         refresh_seconds=declarations.restore_seconds,

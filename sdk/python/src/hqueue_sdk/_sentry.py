@@ -1,0 +1,78 @@
+"""Gives each job a Sentry scope, and each final failure one event, if the application has loaded Sentry. The SDK never imports it."""
+
+import contextlib
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from ._message import Message
+from ._threads import logger
+
+_DJANGO_LOGGERS = ("django.tasks", "django_tasks")
+"""They log an error for every failed attempt, including those that will be retried."""
+
+
+def _loaded() -> Any:
+    """Sentry 1 has other scopes, and gets its events from the log."""
+    sentry = sys.modules.get("sentry_sdk")
+    return sentry if hasattr(sentry, "isolation_scope") else None
+
+
+def job_scope(message: Message) -> contextlib.AbstractContextManager[None]:
+    sentry = _loaded()
+    return contextlib.nullcontext() if sentry is None else _isolated(sentry, message)
+
+
+@contextlib.contextmanager
+def _isolated(sentry: Any, message: Message) -> Iterator[None]:
+    last_reported: BaseException | None = None
+
+    def drop_repeat(event: dict[str, Any], exc_info: Any) -> dict[str, Any] | None:
+        """Sentry 2 notices a repeated exception only within one context, and an async task has its own."""
+        nonlocal last_reported
+        if event.get("logger") in _DJANGO_LOGGERS or exc_info[1] is last_reported:
+            return None
+        last_reported = exc_info[1]
+        return event
+
+    with sentry.isolation_scope() as scope:
+        # Another version of Sentry may lack one of these, which must not fail the job.
+        with contextlib.suppress(Exception):
+            scope.add_error_processor(drop_repeat)
+            _describe(scope, message)
+            scope.clear_breadcrumbs()
+            scope.set_new_propagation_context()
+        yield
+
+
+def _describe(scope: Any, message: Message) -> None:
+    scope.set_tag("hqueue.task", message.topic)
+    scope.set_context("hqueue", {"partition": message.partition, "id": str(message.id), "attempt": message.attempt})
+
+
+def report_final_failure(message: Message, text: str, *arguments: object, error: BaseException | None = None) -> None:
+    """Logs an error. Whether Sentry makes an event of that depends on its version and its settings, so this makes one if it did not."""
+    sentry = _loaded()
+    if sentry is None:
+        logger.error(text, *arguments, exc_info=error)
+        return
+    has_event = False
+
+    def notice(event: object, _hint: object) -> object:
+        nonlocal has_event
+        has_event = True
+        return event
+
+    with sentry.new_scope() as scope:
+        _describe(scope, message)
+        scope.add_event_processor(notice)
+        if error is None:
+            # Without a stack trace, Sentry would group the events by their text.
+            scope.fingerprint = ["hqueue-given-up", message.topic]
+        logger.error(text, *arguments, exc_info=error)
+        if has_event:
+            return
+        if error is None:
+            sentry.capture_message(text % arguments, level="error")
+        else:
+            sentry.capture_exception(error)

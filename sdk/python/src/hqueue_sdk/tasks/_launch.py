@@ -1,0 +1,75 @@
+"""Replaces the process of a worker command with the bare supervisor.
+
+Django has loaded the application before a command runs. A supervisor that kept it would waste its memory, and hold the ports and locks that
+the children need. The process keeps its id, so whoever started it can still signal it and wait for it.
+"""
+
+import contextlib
+import dataclasses
+import json
+import os
+import signal
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+from .. import _exit
+from ._supervisor import PLAN_VARIABLE, Plan
+
+_PATH_VARIABLE = "HQUEUE_WORKER_PATH"
+_PROGRAM = f"import os, sys; sys.path = os.environ.pop({_PATH_VARIABLE!r}).split(':'); from {Plan.__module__} import main; main()"
+
+
+def become_supervisor(flags: Mapping[str, Any], *, is_quiet: bool = False) -> NoReturn:
+    directory = _first_directory()
+    plan = Plan(
+        command=[sys.executable, *sys.orig_argv[1:]],
+        directory=directory,
+        processes=flags["processes"] or 1,
+        drain_timeout=flags["drain_timeout"],
+        health_file=flags["health_file"] and os.path.join(directory, flags["health_file"]),
+        log_level=flags["log_level"],
+        is_quiet=is_quiet,
+        forwarded_signals=_handled_signals(),
+    )
+    # An editable installation need not be on the path.
+    path = [*map(str, sys.path), str(Path(__file__).parents[2])]
+    environment = {**os.environ, PLAN_VARIABLE: json.dumps(dataclasses.asdict(plan)), _PATH_VARIABLE: ":".join(path)}
+    _exit.finish()
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(AttributeError, OSError, ValueError):
+            stream.flush()
+    # -S skips `sitecustomize`, which is part of the application. The original arguments are there for `ps` and `pkill -f`.
+    os.execve(sys.executable, [sys.executable, "-S", "-c", _PROGRAM, *plan.command], environment)
+
+
+def _handled_signals() -> list[int]:
+    """Returns the signals for which the application has installed a handler."""
+    usual = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
+    handlers = {number: signal.getsignal(number) for number in usual}
+    return [number for number, handler in handlers.items() if callable(handler) and handler is not signal.default_int_handler]
+
+
+def _first_directory() -> str:
+    """Returns the directory in which the command was started, although the application's settings may have changed it since.
+
+    Python does not record it, but has used it to make the script's path and the first entries of `sys.path` absolute.
+    """
+    main = sys.modules["__main__"]
+    is_module = getattr(main, "__spec__", None) is not None
+    script: str = getattr(main, "__file__", "")
+    if not is_module and script.endswith(os.sep + sys.argv[0]):
+        return script.removesuffix(sys.argv[0])
+    entries = os.environ["PYTHONPATH"].split(os.pathsep) if os.environ.get("PYTHONPATH") else []
+    for candidate in (os.getcwd(), *map(str, sys.path)):
+        resolved = dict.fromkeys(os.path.abspath(os.path.join(candidate, each)) for each in entries)
+        if os.path.isdir(candidate) and _precedes_library([candidate, *resolved] if is_module else [*resolved]):
+            return candidate
+    return os.getcwd()
+
+
+def _precedes_library(entries: list[str]) -> bool:
+    """The standard library's entries in `sys.path` begin with an archive such as python312.zip."""
+    end = next((place for place, each in enumerate(sys.path) if Path(each).match("python3*.zip")), 0)
+    return sys.path[end - len(entries) : end] == entries

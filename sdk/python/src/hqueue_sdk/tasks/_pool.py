@@ -1,0 +1,218 @@
+"""Decides when the worker command starts, pauses, retires and kills its children. It does no I/O and reads no clock.
+
+A child is *due* for replacement when one of its jobs hangs or it reaches `--max-jobs`. It pauses, which can be undone, and retires only
+when its replacement is ready:
+
+    STARTING --> WORKING --> PAUSED <--> OVERDUE
+                                |           |
+                                +-----------+--> RETIRING
+
+A retiring child finishes its healthy jobs, which can take hours. To bound the memory, there are at most twice as many children as wanted.
+
+Sometimes a child has to exit *before* its replacement can start, because that limit is reached or because it holds a port. It then retires
+only at a moment when it has no healthy job, so that it exits at once. If a short pause does not bring that moment, it is *overdue*: it takes
+jobs again, and has another pause after the jobs that were in the way have ended.
+"""
+
+import enum
+import itertools
+import math
+from dataclasses import dataclass
+
+from .._signals import REPEAT_SECONDS
+from ._channel import CANNOT_RUN, EXIT_SECONDS, Order, Report
+
+_FIRST_PAUSE_SECONDS = 2
+"""Most jobs end within this time. Each further pause of a child is twice as long."""
+LONGEST_PAUSE_SECONDS = 30
+"""A large application needs this long to start. It also bounds how long a replacement can keep jobs waiting."""
+_WORK_PER_PAUSE = 4
+"""An overdue child works this many times as long as it has paused, so that its pauses cost at most a fifth of its time."""
+_RESTART_SECONDS = 1
+"""The wait after a child has died, so that one that dies at once does not keep a core busy. It doubles with each failed start."""
+_LONGEST_RESTART_SECONDS = 30
+"""Each failed start prints a stack trace, but a repaired application should be noticed soon."""
+
+
+class Step(enum.Enum):
+    """What the supervisor does to a child, apart from sending it an order."""
+
+    START = enum.auto()
+    KILL = enum.auto()
+
+
+class Ending(enum.Enum):
+    EXPECTED = enum.auto()
+    CRASHED = enum.auto()
+    FAILED_TO_START = enum.auto()
+
+
+class _State(enum.Enum):
+    STARTING = enum.auto()
+    WORKING = enum.auto()
+    PAUSED = enum.auto()
+    OVERDUE = enum.auto()
+    RETIRING = enum.auto()
+
+
+@dataclass
+class _Child:
+    id: int
+    since: float
+    """When it entered its state."""
+    state: _State = _State.STARTING
+    pause_seconds: float = _FIRST_PAUSE_SECONDS
+    holds_port: bool = False
+    is_idle: bool = False
+    is_cleared: bool = False
+    had_rival: bool = False
+    """Another child has ended while this one was starting, and may have held something that this one needed."""
+
+
+class Pool:
+    """Pass each event in, and then carry out what `decide` returns. Also call that about once a second, for the deadlines."""
+
+    def __init__(self, processes: int, drain_timeout: float) -> None:
+        self._wanted = processes
+        self._drain_timeout = drain_timeout
+        self._children: dict[int, _Child] = {}
+        self._ids = itertools.count()
+        self._actions: list[tuple[int, Step | Order]] = []
+        self._next_start = -math.inf
+        self._start_backoff = 0
+        """This is positive from a failed start until a child is ready."""
+        self._status: int | None = None
+        self._signalled_at = math.inf
+        self._kill_at = math.inf
+
+    @property
+    def exit_status(self) -> int | None:
+        """This is None until the command should end. A negative status is the signal that has cut the drain short."""
+        return None if self._children else self._status
+
+    def on_signal(self, number: int, now: float) -> None:
+        if self._status is None:
+            self._status = 0
+            self._signalled_at = now
+            self._kill_at = now + self._drain_timeout + EXIT_SECONDS
+            self._actions += [(each, Order.STOP) for each in self._children]
+        elif now - self._signalled_at >= REPEAT_SECONDS:
+            self._status = -number
+            self._kill_at = now
+
+    def on_report(self, child_id: int, report: Report, now: float) -> None:
+        """Ignores a report that an order has overtaken."""
+        child = self._children[child_id]
+        match report, child.state:
+            case Report.READY, _State.STARTING:
+                child.state = _State.WORKING
+                self._start_backoff = 0
+            case Report.HOLDS_PORT, _:
+                child.holds_port = True
+            case Report.DUE, _State.WORKING:
+                child.state = _State.PAUSED
+                child.since = now
+            case Report.IDLE, _State.PAUSED:
+                child.is_idle = True
+            case Report.CLEARED, _State.OVERDUE:
+                child.is_cleared = True
+            case Report.BLOCKED, _State.PAUSED | _State.OVERDUE:
+                child.is_idle = True
+                self._retire(child)
+
+    def on_exit(self, child_id: int, status: int, now: float) -> Ending:
+        child = self._children.pop(child_id)
+        if self._status is not None:
+            return Ending.EXPECTED
+        if child.state is _State.STARTING or status == CANNOT_RUN:
+            self._start_backoff = min(2 * self._start_backoff or _RESTART_SECONDS, _LONGEST_RESTART_SECONDS)
+            self._next_start = now + (_RESTART_SECONDS if child.had_rival else self._start_backoff)
+            if not self._children and not child.had_rival:
+                self._status = 1
+            return Ending.FAILED_TO_START
+        for other in self._in(_State.STARTING):
+            other.had_rival = True
+        if child.state is _State.RETIRING and status == 0:
+            self._next_start = now
+            return Ending.EXPECTED
+        self._next_start = now + _RESTART_SECONDS
+        return Ending.CRASHED
+
+    def decide(self, now: float) -> list[tuple[int, Step | Order]]:
+        """Returns each action with the id of its child."""
+        if self._status is None:
+            self._retire_replaced()
+            self._start_missing(now)
+            for child in self._in(_State.PAUSED):
+                self._review_paused(child, now)
+            for child in self._in(_State.OVERDUE):
+                self._review_overdue(child, now)
+        elif now >= self._kill_at:
+            self._kill_at = math.inf
+            self._actions += [(each, Step.KILL) for each in self._children]
+        actions = self._actions
+        self._actions = []
+        return actions
+
+    def _in(self, *states: _State) -> list[_Child]:
+        return [each for each in self._children.values() if each.state in states]
+
+    def _retire(self, child: _Child) -> None:
+        child.state = _State.RETIRING
+        self._actions.append((child.id, Order.RETIRE))
+
+    def _retire_replaced(self) -> None:
+        due = self._in(_State.PAUSED, _State.OVERDUE)
+        surplus = len(self._in(_State.WORKING)) + len(due) - self._wanted
+        for child in due[: max(surplus, 0)]:
+            self._retire(child)
+
+    def _has_room(self) -> bool:
+        return len(self._children) < 2 * self._wanted
+
+    def _start_missing(self, now: float) -> None:
+        while now >= self._next_start and self._has_room() and sum(map(self._keeps_its_place, self._children.values())) < self._wanted:
+            # After a failure, children start one at a time. One of them then fails alone, which ends the command.
+            if self._start_backoff and self._in(_State.STARTING):
+                return
+            child = _Child(next(self._ids), now)
+            self._children[child.id] = child
+            self._actions.append((child.id, Step.START))
+
+    def _keeps_its_place(self, child: _Child) -> bool:
+        """Returns whether no replacement should start yet. Beside an overdue child, one is tried in case the port can be shared."""
+        match child.state:
+            case _State.STARTING | _State.WORKING:
+                return True
+            case _State.PAUSED:
+                return child.holds_port
+            case _State.OVERDUE:
+                return child.holds_port and self._start_backoff > 0
+            case _State.RETIRING:
+                return child.holds_port and child.is_idle
+
+    def _must_exit_first(self, child: _Child) -> bool:
+        return child.holds_port or not (self._has_room() or self._in(_State.STARTING))
+
+    def _review_paused(self, child: _Child, now: float) -> None:
+        if not self._must_exit_first(child):
+            longest: float = 0 if self._start_backoff else LONGEST_PAUSE_SECONDS
+        elif child.is_idle:
+            self._retire(child)
+            return
+        else:
+            longest = child.pause_seconds
+        if now - child.since >= longest:
+            child.state = _State.OVERDUE
+            child.since = now
+            child.is_idle = False
+            child.is_cleared = False
+            self._actions.append((child.id, Order.RESUME))
+
+    def _review_overdue(self, child: _Child, now: float) -> None:
+        has_worked_enough = now - child.since >= _WORK_PER_PAUSE * child.pause_seconds
+        if child.is_cleared and has_worked_enough and self._must_exit_first(child):
+            child.state = _State.PAUSED
+            child.since = now
+            child.pause_seconds = min(2 * child.pause_seconds, LONGEST_PAUSE_SECONDS)
+            self._actions.append((child.id, Order.PAUSE))

@@ -1,0 +1,74 @@
+"""Django applications that expect to be alone in their process, and to get what Django's own backends give."""
+
+import os
+import signal
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+
+import pytest
+from helpers import TIMEOUT, wait
+
+SETTINGS = """
+import os, signal, socket, sys
+
+INSTALLED_APPS = ["django_tasks", "hqueue_sdk.django"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
+TASKS = {"default": {"BACKEND": "hqueue_sdk.django.backend.HQueueBackend", "OPTIONS": {"imports": ["shop"], "uuid_ids": True}}}
+os.chdir("data")
+sys.path.insert(0, os.getcwd())
+if "hqueue_worker" in sys.argv:
+    # Like a port, this address is free again when its process ends, but no other test can take it.
+    metrics = socket.socket(socket.AF_UNIX)
+    metrics.bind("\\0" + os.environ["METRICS"])
+    metrics.listen()
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, lambda number, _: open(f"signal-{number}", "w").close())
+"""
+SHOP = """
+from pathlib import Path
+from django.db import transaction
+from django_tasks import task
+
+@task(takes_context=True)
+@transaction.atomic
+def mail(context, to):
+    Path(context.task_result.id).write_text(f"{context.task_result.args} {context.task_result.kwargs}")
+"""
+VIEW = """
+import django, pytest
+django.setup()
+from shop import mail
+with pytest.raises(TypeError):
+    mail.enqueue(too="ann")
+print(mail.enqueue("ann").id)
+"""
+
+
+@pytest.mark.parametrize(
+    ("program", "path"),
+    [(["manage.py"], ""), (["-m", "django"], ""), ([Path(sys.prefix, "bin/django-admin")], ".")],
+    ids=["manage.py", "module", "django-admin"],
+)
+def test_settings_may_open_a_port_change_the_directory_and_handle_signals(hqueue_broker, tmp_path, program, path):
+    data = tmp_path / "data"
+    data.mkdir()
+    (tmp_path / "settings.py").write_text(SETTINGS)
+    (data / "shop.py").write_text(SHOP)
+    (tmp_path / "manage.py").write_text((Path(__file__).parent / "django_project/manage.py").read_text())
+    environment = os.environ | {"DJANGO_SETTINGS_MODULE": "settings", "PYTHONPATH": path, "METRICS": str(uuid.uuid4())}
+    with subprocess.Popen([sys.executable, *program, "hqueue_worker", "--health-file", "alive"], cwd=tmp_path, env=environment) as worker:
+        try:
+            wait((tmp_path / "alive").exists)
+            worker.send_signal(signal.SIGHUP)
+            wait((data / "signal-1").exists)
+            result_id = subprocess.check_output([sys.executable, "-c", VIEW], cwd=tmp_path, env=environment, text=True).strip()
+            wait((data / uuid.UUID(result_id).hex).exists)
+            worker.terminate()
+            assert worker.wait(TIMEOUT) == 0
+        finally:
+            worker.kill()
+    assert (data / result_id).read_text() == "[] {'to': 'ann'}"
+    assert (data / "signal-15").exists()
+    assert f"hq-any-{result_id}" in hqueue_broker.run("scan", "default", "--format", "json")

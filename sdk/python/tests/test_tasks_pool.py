@@ -1,0 +1,248 @@
+"""The supervisor's decisions, with simulated children and a simulated clock. HQUEUE_TEST_SCALE multiplies the seeds."""
+
+import math
+import os
+import random
+import signal
+from collections import deque
+
+import pytest
+
+from hqueue_sdk.tasks._channel import EXIT_SECONDS, Order, Report
+from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, Pool, Step
+
+SEEDS = range(150 * int(os.environ.get("HQUEUE_TEST_SCALE", "1")))
+TICK = 0.5
+SLOTS = 4
+DRAIN = 30
+LONG = 200
+LONGEST_START = 5
+# A pause, a start that fails beside the old child, and another start.
+LONGEST_STALL = LONGEST_PAUSE_SECONDS + 2 * LONGEST_START + 5
+STORM = 600
+
+
+class Child:
+    def __init__(self, world):
+        self.world = world
+        self.ready_at = world.now + world.random.uniform(0, LONGEST_START)
+        self.is_ready = False
+        self.is_due = False
+        self.has_failed = False
+        self.takes_jobs = False
+        self.leaves_at = None
+        self.jobs = set()
+        self.hung = 0
+        self.finished = 0
+        self.awaited = None
+        self.orders = deque()
+        self.reports = deque()
+
+    def tick(self):
+        """Returns its exit status once it has ended."""
+        world = self.world
+        if not self.is_ready:
+            return self.start()
+        for job in sorted(job for job in self.jobs if job[0] <= world.now):
+            self.jobs.remove(job)
+            if job[1] == "crash":
+                world.excuse()
+                return world.random.choice([0, 1, -9])
+            self.hung += job[1] == "hang"
+            self.finished += 1
+        self.report()
+        while self.orders:
+            self.obey(self.orders.popleft())
+        while self.takes_jobs and self.has_free_slot():
+            self.jobs.add(world.next_job())
+        is_over = self.leaves_at is not None and (not self.jobs or world.now >= self.leaves_at)
+        return 0 if is_over else None
+
+    def start(self):
+        world = self.world
+        if self.has_failed:
+            return world.random.choice([0, 1, 78, -11])
+        if world.now >= self.ready_at:
+            self.has_failed = world.is_broken or (world.port == "exclusive" and any(each.is_ready for each in world.children.values()))
+            if not self.has_failed:
+                self.is_ready = True
+                self.takes_jobs = True
+                self.reports.append(Report.READY)
+        return None
+
+    def has_free_slot(self):
+        return len(self.jobs) + self.hung < SLOTS
+
+    def report(self):
+        if not self.is_due and (self.hung or self.finished >= self.world.max_jobs):
+            self.is_due = True
+            self.reports += [Report.HOLDS_PORT, Report.DUE] if self.world.port else [Report.DUE]
+            self.obey(Order.PAUSE)
+        if self.awaited and self.jobs.isdisjoint(self.awaited[0]):
+            self.reports.append(self.awaited[1])
+            self.awaited = None
+        if self.hung == SLOTS:
+            self.reports.append(Report.BLOCKED)
+
+    def obey(self, order):
+        self.takes_jobs = order is Order.RESUME and self.leaves_at is None
+        if order is Order.STOP:
+            self.leaves_at = self.world.now + DRAIN
+        elif order is Order.RETIRE:
+            self.leaves_at = self.leaves_at or math.inf
+        else:
+            self.awaited = (set(self.jobs), Report.IDLE if order is Order.PAUSE else Report.CLEARED)
+
+
+class World:
+    """There is always a job waiting. Orders and reports take time, so they can cross."""
+
+    def __init__(self, seed):
+        self.random = random.Random(seed)
+        choose = self.random.choice
+        self.processes = choose([1, 1, 2, 4])
+        self.port = choose([None, None, "exclusive", "shared"])
+        self.max_jobs = choose([1, 5, 100, math.inf])
+        self.weights = {"short": 100, "long": choose([0, 1, 10]), "hang": choose([0, 1]), "crash": choose([0, 0.1])}
+        self.has_crashes = self.weights["crash"] > 0
+        self.breakage = choose([0, 0.003])
+        self.pool = Pool(self.processes, DRAIN)
+        self.children = {}
+        self.now = 0
+        self.is_broken = False
+        self.last_broken = -math.inf
+        self.last_progress = 0
+        self.signals = []
+
+    def next_job(self):
+        self.excuse()
+        [kind] = self.random.choices(list(self.weights), list(self.weights.values()))
+        return self.now + self.random.uniform(0, LONG if kind == "long" else 3), kind
+
+    def excuse(self):
+        self.last_progress = self.now
+
+    def run(self, seconds):
+        end = self.now + seconds
+        while self.now < end and self.pool.exit_status is None:
+            self.now += TICK
+            self.is_broken ^= self.random.random() < self.breakage
+            if self.is_broken:
+                self.last_broken = self.now
+            for child_id, action in self.pool.decide(self.now):
+                self.carry_out(child_id, action)
+            for child_id, child in list(self.children.items()):
+                self.follow(child_id, child)
+            self.check()
+
+    def carry_out(self, child_id, action):
+        if action is Step.START:
+            assert not self.signals
+            self.children[child_id] = Child(self)
+        elif action is Step.KILL:
+            assert self.signals and self.signals[-1] - self.signals[0] >= 1, "a healthy job is cut off"
+            del self.children[child_id]
+            self.pool.on_exit(child_id, -9, self.now)
+        else:
+            assert action is not Order.STOP or self.signals, "a healthy job is cut off"
+            if child := self.children.get(child_id):
+                self.check_order(child, action)
+                child.orders.append(action)
+
+    def check_order(self, child, order):
+        if order is Order.RETIRE and not self.has_crashes and child.hung < SLOTS:
+            staying = [each for each in self.children.values() if each.is_ready and not each.leaves_at and Order.RETIRE not in each.orders]
+            must_go_first = self.port or len(self.children) == 2 * self.processes
+            assert len(staying) > self.processes or (must_go_first and not child.jobs), "capacity is given up"
+
+    def follow(self, child_id, child):
+        status = child.tick()
+        while child.reports and (status is not None or self.random.random() < 0.9):
+            self.pool.on_report(child_id, child.reports.popleft(), self.now)
+        if status is not None:
+            del self.children[child_id]
+            self.pool.on_exit(child_id, status, self.now)
+
+    def check(self):
+        assert len(self.children) <= 2 * self.processes, "the memory is not bounded"
+        staying = [each for each in self.children.values() if each.is_ready and not each.leaves_at]
+        is_full = any(each.takes_jobs and each.jobs and not each.has_free_slot() for each in staying)
+        if self.signals or is_full or (self.is_broken and not staying):
+            self.excuse()
+        assert self.now - self.last_progress <= LONGEST_STALL, "no job starts"
+        if self.pool.exit_status is not None:
+            assert not self.children, "a healthy job is cut off"
+            assert self.signals or self.now - self.last_broken <= TICK, "the command has ended although a child could start"
+
+    def send_signal(self):
+        self.signals.append(self.now)
+        self.pool.on_signal(signal.SIGTERM, self.now)
+
+    def check_recovery(self):
+        """Once the trouble is over, every due child is replaced."""
+        self.weights = {"short": 1}
+        self.max_jobs = math.inf
+        self.is_broken = False
+        self.breakage = 0
+        self.run(LONG + 6 * LONGEST_PAUSE_SECONDS)
+        if self.pool.exit_status is None:
+            expected = 1 if self.port == "exclusive" else self.processes
+            assert [each.is_due for each in self.children.values() if each.is_ready] == [False] * expected
+
+
+def simulate(seed):
+    world = World(seed)
+    world.run(world.random.uniform(0, STORM))
+    if seed % 2:
+        world.check_recovery()
+    if world.pool.exit_status is not None:
+        assert world.pool.exit_status == 1
+        return
+    world.send_signal()
+    gap = world.random.choice([0, 0.5, 5])
+    world.run(gap)
+    is_forced = gap > 1 and bool(world.children)
+    if world.children:
+        world.send_signal()
+    world.run(TICK if is_forced else DRAIN + EXIT_SECONDS)
+    assert world.pool.exit_status == (-signal.SIGTERM if is_forced else 0)
+
+
+def test_jobs_keep_starting_and_no_healthy_one_is_cut_off():
+    for seed in SEEDS:
+        try:
+            simulate(seed)
+        except AssertionError as error:
+            raise AssertionError(f"seed {seed}: {error}") from error
+
+
+@pytest.mark.parametrize(
+    ("name", "fault", "finding"),
+    [
+        ("Pool._review_paused", lambda pool, child, now: pool._retire(child), "capacity is given up|no job starts"),
+        ("Pool._review_paused", lambda pool, child, now: None, "no job starts"),
+        ("Pool._has_room", lambda pool: True, "not bounded"),
+        ("REPEAT_SECONDS", 0, "cut off"),
+    ],
+)
+def test_the_simulation_finds_a_planted_fault(monkeypatch, name, fault, finding):
+    monkeypatch.setattr(f"hqueue_sdk.tasks._pool.{name}", fault)
+    with pytest.raises(AssertionError, match=finding):
+        test_jobs_keep_starting_and_no_healthy_one_is_cut_off()
+
+
+def test_an_application_that_never_starts_ends_the_command():
+    for seed in SEEDS:
+        world = World(seed)
+        world.is_broken = True
+        world.breakage = 0
+        world.run(2 * LONGEST_START)
+        assert world.pool.exit_status == 1, seed
+
+
+def test_a_child_that_ignores_the_stop_is_killed():
+    pool = Pool(1, DRAIN)
+    [(child, _)] = pool.decide(0)
+    pool.on_signal(signal.SIGTERM, 0)
+    assert pool.decide(DRAIN) == [(child, Order.STOP)]
+    assert pool.decide(DRAIN + EXIT_SECONDS) == [(child, Step.KILL)]
