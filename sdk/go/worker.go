@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -22,11 +23,14 @@ type Worker struct {
 	tasks *worker.Tasks
 	// followsOperator means that the brokers set the concurrency.
 	followsOperator bool
+	// wanted ends when the worker is told to stop, which starts the drain timeout. Only a hung job starts the drain before that.
+	wanted context.Context
+	stop   context.CancelFunc
 	// running ends when the drain starts, and life when it is over. Handlers' contexts derive from life.
-	running context.Context
-	stop    context.CancelFunc
-	life    context.Context
-	endLife context.CancelFunc
+	running    context.Context
+	startDrain context.CancelFunc
+	life       context.Context
+	endLife    context.CancelFunc
 	// writers counts the goroutines that write to streams, so that the drain can wait for the last frames.
 	writers sync.WaitGroup
 	changed chan struct{}
@@ -40,10 +44,8 @@ type Worker struct {
 	cancels    map[*worker.Job]context.CancelFunc
 	isTickDue  bool
 	isDraining bool
-	// isEndedByHang means that the drain does not wait for hung jobs.
-	isEndedByHang bool
-	owners        owners
-	health        health
+	owners     owners
+	health     health
 }
 
 func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler, options SubscribeOptions) *Worker {
@@ -63,7 +65,11 @@ func newWorker(ctx context.Context, q *Queue, subscriber string, handler Handler
 		owners:          owners{ledTo: map[string]string{}, seeking: map[string]bool{}, pausedUntil: map[string]time.Time{}},
 		health:          health{refusing: map[string]bool{}, quietUntil: map[failureKind]time.Time{}},
 	}
-	w.running, w.stop = context.WithCancel(ctx)
+	if runsTasks && tasks.HungError != nil {
+		w.machine.RetireWhenHung()
+	}
+	w.wanted, w.stop = context.WithCancel(ctx)
+	w.running, w.startDrain = context.WithCancel(w.wanted)
 	w.life, w.endLife = context.WithCancel(context.WithValue(context.WithoutCancel(ctx), stoppingKey{}, w.running.Done()))
 	return w
 }
@@ -99,6 +105,10 @@ func (w *Worker) unlock() {
 			w.logGivenUp(action.Job)
 		case worker.ReportBlocked:
 			w.noteBlocked()
+		case worker.ReportRetiring:
+			go func() {
+				w.logger().Warn("hqueue: a job hangs, so the worker will end when its other jobs have finished")
+			}()
 		case worker.ReportStillHung:
 			message, _ := action.Job.Running()
 			go w.logFinal(newMessage(message, action.Job.Partition, action.Job.Attempt()), worker.ErrStillHung, "")
@@ -110,6 +120,8 @@ func (w *Worker) unlock() {
 	}
 	if w.isDraining {
 		signal(w.changed)
+	} else if w.machine.IsDrainDue() {
+		w.startDrain()
 	}
 }
 
@@ -118,10 +130,6 @@ func (w *Worker) tick() {
 	defer w.unlock()
 	w.isTickDue = false
 	w.machine.Tick(time.Now())
-	if w.tasks != nil && w.tasks.HungError != nil && w.machine.Hung() > 0 {
-		w.isEndedByHang = true
-		w.stop()
-	}
 }
 
 // runJob runs the messages of a job in order. If verdict is not nil, it continues after a message that has ended with that.
@@ -163,6 +171,9 @@ func (w *Worker) handle(ctx context.Context, job *worker.Job, message *Message) 
 		if !hasReturned {
 			verdict = verdictOfPanic(value)
 			err = errors.New(verdict.Reason)
+			if cause, isError := value.(error); isError {
+				err = fmt.Errorf("panic: %w", cause)
+			}
 		}
 		if verdict.Failure == wire.Failed && isAtLimit {
 			verdict.Failure = wire.Rejected
@@ -191,6 +202,7 @@ func (w *Worker) drainWhenStopped(timeout time.Duration) {
 	w.machine.Drain(time.Now())
 	w.unlock()
 
+	w.awaitHealthyJobs()
 	deadline := time.After(timeout)
 	for isLate := false; !w.finishDrain(isLate); {
 		select {
@@ -204,13 +216,28 @@ func (w *Worker) drainWhenStopped(timeout time.Duration) {
 	close(w.done)
 }
 
+// awaitHealthyJobs lets a drain that a hung job has started take as long as the other jobs need, unless the worker is told to stop.
+func (w *Worker) awaitHealthyJobs() {
+	defer w.stop()
+	for w.unfinished() > 0 {
+		select {
+		case <-w.changed:
+		case <-w.wanted.Done():
+			return
+		}
+	}
+}
+
+func (w *Worker) unfinished() int {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	return w.machine.Unfinished()
+}
+
 // finishDrain ends the worker if it has drained or its time is up, and reports whether it did.
 func (w *Worker) finishDrain(isLate bool) bool {
 	w.mutex.Lock()
-	active := w.machine.Active()
-	if w.isEndedByHang {
-		active -= w.machine.Hung()
-	}
+	active := w.machine.Unfinished()
 	if !isLate && active+len(w.streams) > 0 {
 		w.mutex.Unlock()
 		return false
@@ -219,7 +246,7 @@ func (w *Worker) finishDrain(isLate bool) bool {
 	if active > 0 {
 		w.result = errorf("subscriber %s of queue %s left %d jobs unfinished: %w", w.subscriber, w.queue.name, active, context.DeadlineExceeded)
 	}
-	if w.isEndedByHang {
+	if w.machine.IsRetiring() {
 		w.result = errors.Join(errorf("queue %s: %w", w.queue.name, w.tasks.HungError), w.result)
 	}
 	w.machine.GiveUp(time.Now())

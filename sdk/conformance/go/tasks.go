@@ -113,9 +113,13 @@ func (s *service) call(ctx context.Context, call string, words []string) ([]any,
 }
 
 func (s *service) work(ctx context.Context, concurrency int, options map[string]string) {
-	endsWhenHung := options["hung"] == "end"
-	delete(options, "hung")
-	err := s.registry.Run(ctx, tasks.RunOptions{Concurrency: concurrency, Options: options, EndWhenHung: endsWhenHung})
+	settings := tasks.RunOptions{Concurrency: concurrency, Options: options}
+	if options["hung"] == "end" {
+		delete(options, "hung")
+		settings.EndWhenHung = true
+		settings.DrainTimeout = time.Second
+	}
+	err := s.registry.Run(ctx, settings)
 	if errors.Is(err, tasks.ErrHung) {
 		say("fatal", "HUNG")
 		os.Exit(1)

@@ -30,14 +30,17 @@ var (
 	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
 )
 
-// encode fails where encoding/json would silently change the argument.
-func encode(argument any) ([]byte, error) {
+// encode fails where encoding/json would silently change the argument, unless isLossy allows that.
+func encode(argument any, isLossy bool) ([]byte, error) {
 	value, err := json.Marshal(argument)
 	if err != nil {
 		return nil, err
 	}
 	if !isObject(value) {
 		return nil, fmt.Errorf("it must be a JSON object, and this %T is not", argument)
+	}
+	if isLossy {
+		return value, nil
 	}
 	return value, cmp.Or(walk(argument, checkEncodable), checkUnicode(value))
 }
@@ -57,18 +60,22 @@ func canonical(value []byte) ([]byte, error) {
 	return []byte(separators.Replace(strings.TrimSpace(text.String()))), err
 }
 
-// decode fails where encoding/json would silently change the value.
-func decode[A any](value []byte) (argument A, err error) {
+// decode fails where encoding/json would silently change the value, unless isLossy allows that.
+func decode[A any](value []byte, isLossy bool) (argument A, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(value))
 	// A field that a newer producer has added must not be lost silently. The retry may reach a newer worker.
 	decoder.DisallowUnknownFields()
-	if err := cmp.Or(checkUnicode(value), decoder.Decode(&argument)); err != nil || !hasLongNumber(value) {
+	if err := decoder.Decode(&argument); err != nil || isLossy {
+		return argument, err
+	}
+	if err := checkUnicode(value); err != nil || !hasLongNumber(value) {
 		return argument, err
 	}
 	var exact A
 	decoder = json.NewDecoder(bytes.NewReader(value))
 	decoder.UseNumber()
-	if err := decoder.Decode(&exact); err != nil {
+	// The two are equal if the type decodes its untyped numbers exactly by itself.
+	if err := decoder.Decode(&exact); err != nil || reflect.DeepEqual(argument, exact) {
 		return argument, err
 	}
 	return argument, walk(exact, checkUntypedNumber)
@@ -114,7 +121,10 @@ func checkUntypedNumber(v reflect.Value) error {
 	}
 	text := v.Elem().String()
 	rounded, err := strconv.ParseFloat(text, 64)
-	if !strings.ContainsAny(text, ".eE") && strconv.FormatFloat(rounded, 'f', 0, 64) != text {
+	isExact := strconv.FormatFloat(rounded, 'f', 0, 64) == text
+	// Go and JavaScript write a float below 1e21 as its shortest digits, padded with zeros, so it looks like an integer.
+	isFloat := strings.ContainsAny(text, ".eE") || strconv.FormatFloat(rounded, 'f', -1, 64) == text
+	if !isExact && !isFloat {
 		return fmt.Errorf("an untyped field would round %s: give it an integer type, or json.Number", text)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -37,6 +38,9 @@ func TestAnArgumentArrivesUnchangedOrFails(t *testing.T) {
 	for given, expected := range map[any]any{
 		7:                     7.0,
 		1e18:                  1e18,
+		float64(1 << 62):      float64(1 << 62),
+		int64(1 << 62):        float64(1 << 62),
+		-1.2345678912345e20:   -1.2345678912345e20,
 		1.0 / 3:               1.0 / 3,
 		"\ufffd \\ud800":      "\ufffd \\ud800",
 		big.NewInt(5):         5.0,
@@ -53,6 +57,32 @@ func TestAnArgumentArrivesUnchangedOrFails(t *testing.T) {
 		if erase.Call(t.Context(), account{Extra: given}) == nil {
 			t.Error(given, "has arrived as", got.Extra)
 		}
+	}
+}
+
+func TestLossyArgumentsLetsJSONChangeAnArgument(t *testing.T) {
+	type fields struct{ Number, Text, Cause any }
+	var got fields
+	echo := tasks.Define[fields](tasks.New("q", tasks.Config{LossyArguments: true}), "echo")
+	echo.Handle(func(_ context.Context, given fields) error {
+		got = given
+		return nil
+	}, tasks.HandleOptions{})
+	err := echo.Call(t.Context(), fields{int64(1<<53 + 1), "\xff", errors.New("lost")})
+	if err != nil || !reflect.DeepEqual(got, fields{float64(1 << 53), "\ufffd", map[string]any{}}) {
+		t.Error(got, err)
+	}
+}
+
+func TestJobOptionsAreJSONUnlessTheyHaveATransaction(t *testing.T) {
+	options := tasks.JobOptions{Key: "k", Delay: time.Hour, IdempotencyKey: "i"}
+	text, err := json.Marshal(options)
+	var got tasks.JobOptions
+	if err != nil || json.Unmarshal(text, &got) != nil || !reflect.DeepEqual(got, options) {
+		t.Error(got, err)
+	}
+	if text, err := json.Marshal(tasks.JobOptions{Transaction: tasks.SQL((*sql.Tx)(nil))}); err == nil {
+		t.Errorf("the transaction is lost in %s", text)
 	}
 }
 

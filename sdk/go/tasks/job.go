@@ -27,7 +27,7 @@ type Job struct {
 // Job encodes a job without enqueueing it. If it is invalid, [Registry.EnqueueMany] reports that.
 func (t *Task[A]) Job(argument A, options JobOptions) Job {
 	options.Headers = maps.Clone(options.Headers)
-	value, err := encode(argument)
+	value, err := encode(argument, t.registry.config.LossyArguments)
 	if err == nil && options.IdempotencyKey != "" {
 		value, err = canonical(value)
 	}

@@ -34,6 +34,9 @@ type Config struct {
 	Around func(ctx context.Context, message *hqueue.Message, run func(context.Context) error) error
 	// Logger gets the worker's warnings and errors, and those of a client that the registry creates. The default is [slog.Default].
 	Logger *slog.Logger
+	// LossyArguments lets encoding/json change an argument instead of failing the enqueue or the job. It then rounds a large integer
+	// in an untyped field, replaces invalid Unicode, and writes a struct without exported fields as an empty object.
+	LossyArguments bool
 }
 
 // A Registry defines, enqueues and runs the tasks of one queue. It is safe for concurrent use.

@@ -27,7 +27,8 @@ type RunOptions struct {
 	Concurrency  int
 	Options      map[string]string
 	DrainTimeout time.Duration
-	// EndWhenHung makes Run drain the other jobs and return [ErrHung] when a job hangs, so that a supervisor can restart the process.
+	// EndWhenHung makes Run return [ErrHung] after a job hangs, so that a supervisor can restart the process. The worker takes jobs until
+	// those that were running at the hang have ended, and drains then. DrainTimeout cuts off a job only once the worker is told to stop.
 	EndWhenHung bool
 }
 

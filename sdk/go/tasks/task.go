@@ -63,7 +63,7 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		panic(fmt.Sprintf("tasks: invalid options of task %q: %v", t.name, err))
 	}
 	h := &handler{attempts: options.Attempts, run: func(ctx context.Context, value []byte) error {
-		argument, err := decode[A](value)
+		argument, err := decode[A](value, t.registry.config.LossyArguments)
 		if err != nil {
 			return fmt.Errorf("the arguments do not fit task %s: %w", t.name, err)
 		}
@@ -106,10 +106,10 @@ type JobOptions struct {
 	TimeZone    string
 	Every       time.Duration
 	// IdempotencyKey makes a repeat within the queue's deduplication window store nothing. It excludes Name.
-	IdempotencyKey string
+	IdempotencyKey string `json:",omitzero"`
 	// Transaction puts the job into the outbox, so that it is stored only if the transaction commits. The receipt is then empty.
-	// It excludes Name and IdempotencyKey.
-	Transaction Transaction
+	// It excludes Name and IdempotencyKey. Options that have one cannot be written as JSON.
+	Transaction Transaction `json:",omitzero"`
 }
 
 // Enqueue stores a job to run now, and returns when it is durable. It retries while no broker answers, and never stores the job twice.

@@ -19,6 +19,14 @@ const outboxStatement = "SELECT hqueue_outbox.put($1::text, $2::text, $3::text, 
 // A Transaction runs a statement in the caller's PostgreSQL transaction. [SQL] and [Pgx] make one.
 type Transaction func(ctx context.Context, statement string, arguments ...any) error
 
+// MarshalJSON lets [JobOptions] be written as JSON. It fails unless the transaction is nil, because JSON would lose it.
+func (t Transaction) MarshalJSON() ([]byte, error) {
+	if t != nil {
+		return nil, usagef("a transaction cannot be written as JSON")
+	}
+	return []byte("null"), nil
+}
+
 // SQL adapts a *sql.Tx, or anything else with its method ExecContext.
 func SQL[R any](tx interface {
 	ExecContext(context.Context, string, ...any) (R, error)

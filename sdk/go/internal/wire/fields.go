@@ -540,6 +540,7 @@ const (
 	SubscriptionStatusWorkload          = 37
 	SubscriptionStatusTasks             = 38
 	SubscriptionStatusWorkers           = 39
+	SubscriptionStatusLagPartial        = 40
 )
 
 // TPartitionStatus
@@ -595,6 +596,7 @@ const (
 	QueueSummaryLagSeconds        = 10
 	QueueSummaryState             = 11
 	QueueSummaryOmittedProblems   = 12
+	QueueSummaryLagPartial        = 13
 )
 
 // TOutboxBacklog

@@ -38,6 +38,8 @@ type Job struct {
 	isSlow      bool
 	isAbandoned bool
 	isHung      bool
+	// delaysDrain means that it had a slot when the worker began to retire.
+	delaysDrain bool
 }
 
 // Attempt returns the attempt of the running message. Only the first message of a push can have failed before.
@@ -97,6 +99,9 @@ func (m *Machine) obstacle(job *Job) (verdict wire.Verdict) {
 				continue
 			}
 			if other.isHung && other.current().ID == job.current().ID && job.Attempt() > other.Attempt() {
+				if m.isRetiring {
+					return leftToOthers
+				}
 				return stillHung
 			}
 			if job.conflictsWith(other) {

@@ -44,6 +44,8 @@ const (
 	ReportBlocked
 	// ReportStillHung says that the last attempt of the Job has failed with [ErrStillHung].
 	ReportStillHung
+	// ReportRetiring says that a hung job is going to end the worker.
+	ReportRetiring
 )
 
 // A Machine is the state of one worker.
@@ -54,11 +56,13 @@ type Machine struct {
 	waiting []*Job
 	active  []*Job
 	// reports holds the named jobs that have finished, oldest first.
-	reports      []report
-	lastOrphanID int64
-	consumed     memory
-	isDraining   bool
-	actions      []Action
+	reports         []report
+	lastOrphanID    int64
+	consumed        memory
+	isDraining      bool
+	retiresWhenHung bool
+	isRetiring      bool
+	actions         []Action
 }
 
 // New returns a worker that runs up to limit jobs at a time.
@@ -242,7 +246,7 @@ func (m *Machine) Tick(now time.Time) {
 			m.split(job)
 		}
 		if job.mayHang() && now.Sub(job.abandonedAt) >= hungAfter {
-			job.isHung = true
+			m.noteHung(job)
 		}
 	}
 	for len(m.waiting) > 0 && now.Sub(m.waiting[0].since) >= slowAfter {

@@ -1,0 +1,49 @@
+package worker
+
+import (
+	"slices"
+
+	"hqueue.invalid/sdk/go/internal/wire"
+)
+
+// hungRetryAfterMs keeps the retry of a hung job from spinning, and lets another process get it soon.
+const hungRetryAfterMs = 1000
+
+// leftToOthers answers the retry of a hung job in a worker that is retiring. It costs no attempt, because the next process can run the job.
+var leftToOthers = wire.Verdict{Failure: wire.Busy, Reason: ErrStillHung.Error(), RetryAfterMs: hungRetryAfterMs}
+
+// RetireWhenHung makes the first hung job retire the worker. It then keeps taking jobs until those that were running at that moment
+// have ended or hung too, because its process cannot be replaced any sooner. After that, its drain is due.
+func (m *Machine) RetireWhenHung() {
+	m.retiresWhenHung = true
+}
+
+func (m *Machine) noteHung(hung *Job) {
+	hung.isHung = true
+	if !m.retiresWhenHung || m.isRetiring {
+		return
+	}
+	m.isRetiring = true
+	for _, job := range m.active {
+		job.delaysDrain = true
+	}
+	m.actions = append(m.actions, Action{Kind: ReportRetiring})
+}
+
+// IsRetiring reports whether a job has hung in a worker that ends for that reason. It stays true if the job returns.
+func (m *Machine) IsRetiring() bool {
+	return m.isRetiring
+}
+
+// IsDrainDue reports whether a retiring worker should stop taking jobs.
+func (m *Machine) IsDrainDue() bool {
+	return m.isRetiring && !slices.ContainsFunc(m.active, func(job *Job) bool { return job.delaysDrain && !job.isHung })
+}
+
+// Unfinished returns the number of jobs that a drain waits for. A retiring worker does not wait for hung ones.
+func (m *Machine) Unfinished() int {
+	if m.isRetiring {
+		return m.Active() - m.Hung()
+	}
+	return m.Active()
+}
