@@ -120,7 +120,7 @@ final class TasksCommand {
         worker.setConcurrency(Integer.parseInt(words[1]));
         for (String[] option : options(words, 2)) {
           if (option[0].equals("hung")) {
-            worker.setExitOnHungJob(true);
+            worker.setExitOnHungJob(true).setDrainTimeout(Duration.ofSeconds(1));
           } else {
             worker.setOption(option[0], option[1]);
           }

@@ -4,6 +4,7 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Iterator;
 import java.util.Map;
 import java.util.Set;
@@ -80,7 +81,7 @@ final class Dispatcher {
       push.isBatch = handler.takesBatches;
       push.runsTasks = subscription.tasks != null;
       Push placeholder = placeholders.get(push.stream);
-      if (push.messages.isEmpty() || draining || !ledger.admit(push)) {
+      if (push.messages.isEmpty() || draining || !ledger.admit(push, subscription.onHungJob != null)) {
         ledger.answer(push);
         // A push that repeats a running job has abandoned it.
         noteGivenUp(false);
@@ -336,6 +337,15 @@ final class Dispatcher {
           finish(running.remove(thread));
         }
       }
+    }
+  }
+
+  /** The running pushes that are not hung. */
+  Set<Push> healthyJobs() {
+    synchronized (pool) {
+      Set<Push> jobs = new HashSet<>(running.values());
+      jobs.removeIf(givenUp::isHung);
+      return jobs;
     }
   }
 

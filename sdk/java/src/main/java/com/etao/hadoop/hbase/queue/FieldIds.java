@@ -448,6 +448,7 @@ final class FieldIds {
   static final int SUBSCRIPTION_STATUS_WORKLOAD = 37;
   static final int SUBSCRIPTION_STATUS_TASKS = 38;
   static final int SUBSCRIPTION_STATUS_WORKERS = 39;
+  static final int SUBSCRIPTION_STATUS_LAG_PARTIAL = 40;
 
   // TPartitionStatus
   static final int PARTITION_STATUS_PARTITION = 1;
@@ -495,6 +496,7 @@ final class FieldIds {
   static final int QUEUE_SUMMARY_LAG_SECONDS = 10;
   static final int QUEUE_SUMMARY_STATE = 11;
   static final int QUEUE_SUMMARY_OMITTED_PROBLEMS = 12;
+  static final int QUEUE_SUMMARY_LAG_PARTIAL = 13;
 
   // TOutboxBacklog
   static final int OUTBOX_BACKLOG_DATABASE = 1;

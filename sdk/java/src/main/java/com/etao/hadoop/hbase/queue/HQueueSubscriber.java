@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.io.UncheckedIOException;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
@@ -14,6 +15,8 @@ public final class HQueueSubscriber implements AutoCloseable {
   /** How long the brokers get to store the last results after a drain has timed out. */
   private static final long LAST_RESULTS_MS = 500;
   private static final long EXIT_CHECK_MS = 100;
+  /** How often a retiring subscriber looks at its jobs. This adds little to the restart of a process. */
+  private static final long RETIREMENT_CHECK_MS = 100;
 
   /** What a subscriber is doing, for health checks. More states may be added. */
   public enum State {
@@ -40,6 +43,10 @@ public final class HQueueSubscriber implements AutoCloseable {
   private final CountDownLatch stopped = new CountDownLatch(1);
   private volatile HQueueException crash;
   private volatile boolean timedOut;
+  /** Whether a hung job is going to stop it. Only the timer's thread uses this. */
+  private boolean retiring;
+  /** Whether it has been told to stop. Until then, a drain has no timeout while healthy jobs run. */
+  private volatile boolean stopRequested;
   /** Guards changes to the fields below. */
   private final Object lock = new Object();
   private boolean started;
@@ -58,9 +65,21 @@ public final class HQueueSubscriber implements AutoCloseable {
     if (dispatcher.givenUp.isBlocked()) {
       attachments.noteError(dispatcher.givenUp.blockedError());
     }
-    if (subscription.onHungJob != null && !stopping) {
+    if (subscription.onHungJob != null && !stopping && !retiring) {
+      retiring = true;
       subscription.onHungJob.accept(task);
-      beginStop("a job of task " + task + " hangs");
+      drainAfter(dispatcher.healthyJobs(), "a job of task " + task + " hangs");
+      LOG.warn("{}: a job hangs, so the worker will end when its other jobs have finished", label);
+    }
+  }
+
+  /** The process cannot be replaced while these jobs run, so it keeps taking others until they have ended or hung too. */
+  private void drainAfter(Set<Push> jobs, String reason) {
+    jobs.retainAll(dispatcher.healthyJobs());
+    if (jobs.isEmpty()) {
+      beginDrain(reason);
+    } else if (!stopping) {
+      Threads.after(RETIREMENT_CHECK_MS, () -> drainAfter(jobs, reason));
     }
   }
 
@@ -152,6 +171,11 @@ public final class HQueueSubscriber implements AutoCloseable {
   }
 
   void beginStop(String reason) {
+    stopRequested = true;
+    beginDrain(reason);
+  }
+
+  private void beginDrain(String reason) {
     synchronized (lock) {
       if (!stopping) {
         LOG.info("stopping {}: {}", label, reason);
@@ -196,8 +220,7 @@ public final class HQueueSubscriber implements AutoCloseable {
   }
 
   private void drain() {
-    long deadlineMs = Threads.nowMs() + subscription.drainTimeoutMs;
-    timedOut = !awaitDrained(deadlineMs);
+    timedOut = !awaitDrained();
     if (timedOut) {
       LOG.warn("{} did not drain in time; its unfinished messages will be delivered again", label);
       dispatcher.answerRunning();
@@ -210,8 +233,10 @@ public final class HQueueSubscriber implements AutoCloseable {
   }
 
   /** An interrupt counts as the deadline. */
-  private boolean awaitDrained(long deadlineMs) {
+  private boolean awaitDrained() {
     try {
+      awaitHealthyJobs();
+      long deadlineMs = Threads.nowMs() + subscription.drainTimeoutMs;
       while (!dispatcher.awaitIdle(Math.min(deadlineMs, Threads.nowMs() + EXIT_CHECK_MS))) {
         if (Threads.nowMs() >= deadlineMs) {
           return false;
@@ -222,6 +247,14 @@ public final class HQueueSubscriber implements AutoCloseable {
       return attachments.awaitClosed(deadlineMs);
     } catch (InterruptedException error) {
       return false;
+    }
+  }
+
+  /** Lets a drain that a hung job has started take as long as the other jobs need, unless the subscriber is told to stop. */
+  private void awaitHealthyJobs() throws InterruptedException {
+    while (!stopRequested && !dispatcher.awaitIdle(Threads.nowMs() + RETIREMENT_CHECK_MS)) {
+      dispatcher.finishStuck();
+      attachments.followJobs();
     }
   }
 

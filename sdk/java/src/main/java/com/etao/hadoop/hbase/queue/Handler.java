@@ -20,14 +20,20 @@ final class Handler {
 
   static Handler ofListeners(List<MessageListener> listeners) {
     return new Handler(false, push -> {
-      try {
-        for (boolean hasMore = true; hasMore && !push.mustStop() && push.checkLease(); hasMore = push.advance()) {
+      JobScope scope = push.runsTasks ? JobScope.ofThisThread() : null;
+      for (boolean hasMore = true; hasMore && !push.mustStop() && push.checkLease(); hasMore = push.advance()) {
+        try {
           for (MessageListener listener : listeners) {
             listener.onMessage(push.messages.get(push.consumed));
           }
+        } catch (Throwable error) {
+          push.fail(error);
+          return;
+        } finally {
+          if (scope != null) {
+            scope.restore();
+          }
         }
-      } catch (Throwable error) {
-        push.fail(error);
       }
     });
   }

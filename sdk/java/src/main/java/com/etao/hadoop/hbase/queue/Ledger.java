@@ -23,11 +23,11 @@ final class Ledger {
   }
 
   /** Returns false if the push must not run because of an unfinished one. Its result is then ready. */
-  boolean admit(Push push) {
+  boolean admit(Push push, boolean retiresWhenHung) {
     orphans.notePush(push);
     List<Push> others = unfinished.getOrDefault(push.partition, Collections.emptyList());
     if (others.stream().anyMatch(push::retriesHung)) {
-      push.failUnstarted("an earlier run of this job was given up and has not returned");
+      push.declineRetryOfHung(retiresWhenHung);
       return false;
     }
     if (others.stream().anyMatch(push::conflictsWith)) {

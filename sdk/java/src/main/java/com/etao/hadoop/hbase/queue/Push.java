@@ -16,11 +16,14 @@ import org.slf4j.LoggerFactory;
 final class Push {
   private static final Logger LOG = LoggerFactory.getLogger(Push.class);
   private static final Log FINAL_FAILURES = new Log(Push.class);
+  private static final String FAILED_FOR_GOOD = "a job of task {} has failed for good on partition {}, id {}: {}";
   /** The values of TPushFailure. */
   private static final int FAILED = 1;
   private static final int BUSY = 2;
   private static final int REJECTED = 3;
   private static final int MAX_REASON_CHARS = 1024;
+  /** Keeps the retry of a hung job from spinning, and lets another process get it soon. */
+  private static final int HUNG_RETRY_AFTER_MS = 1000;
 
   final Replies stream;
   long id;
@@ -181,11 +184,17 @@ final class Push {
     return claims;
   }
 
-  /** Costs the first message an attempt, although no listener has run. */
-  void failUnstarted(String text) {
+  /** Costs the first message an attempt although no listener has run, unless the worker is retiring, so that the next process can run it. */
+  void declineRetryOfHung(boolean isRetiring) {
+    reason = "an earlier run of this job was given up and has not returned";
+    if (isRetiring) {
+      retryAfterMs = HUNG_RETRY_AFTER_MS;
+      return;
+    }
     failure = FAILED;
-    reason = text;
-    trace = null;
+    if (isLastAttempt()) {
+      FINAL_FAILURES.error(FAILED_FOR_GOOD, currentTask(), partition, current().getId(), reason);
+    }
   }
 
   /** Records why the first unconsumed message failed. */
@@ -208,7 +217,7 @@ final class Push {
   private void logFailure(Throwable error) {
     MessageID failed = messages.get(consumed).getId();
     if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt())) {
-      FINAL_FAILURES.errorOnThisThread("a job of task {} has failed for good on partition {}, id {}: {}", currentTask(), partition, failed, reason, error);
+      FINAL_FAILURES.errorOnThisThread(FAILED_FOR_GOOD, currentTask(), partition, failed, reason, error);
     } else {
       LOG.warn("the listener failed on partition {}, id {}", partition, failed, error);
     }

@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.TaskFixtures.Mail;
 import com.etao.hadoop.hbase.queue.tasks.EnqueueManyException;
@@ -73,11 +74,19 @@ class TaskRecordingTest {
   @Test
   void anArgumentArrivesUnchangedOrIsRefused() throws Exception {
     Task<Values> task = tasks.define("values", Values.class);
-    List<Object> exact = List.of(9007199254740993L, 0.1 + 0.2, "NaN", "\ud83d\ude00", "\\ud800");
+    List<Object> exact = List.of(9007199254740993L, 0.1 + 0.2, "NaN", "\ud83d\ude00", "\\ud800", "\ud800", "a\udc00");
     task.enqueue(Values.of(exact));
     assertEquals(exact, recording.getArguments(task).get(0).untyped);
-    for (Object changed : List.of(Double.NaN, Map.of("a", Float.NEGATIVE_INFINITY), "\ud800", "a\udc00", new BigDecimal("0.12345678901234567890"))) {
+    for (Object changed : List.of(Double.NaN, Map.of("a", Float.NEGATIVE_INFINITY), new BigDecimal("0.12345678901234567890"))) {
       assertThrows(IllegalArgumentException.class, () -> task.enqueue(Values.of(changed)), changed.toString());
+    }
+  }
+
+  @Test
+  void lossyArgumentsLetsTheCodecChangeAnArgument() throws Exception {
+    try (Tasks lossy = TaskFixtures.builder("lossy").lossyArguments(true).build()) {
+      Job job = lossy.define("values", Values.class).job(Values.of(Double.NaN));
+      assertTrue(job.getMessage().getText().contains("\"untyped\":\"NaN\""));
     }
   }
 

@@ -14,22 +14,27 @@ import com.etao.hadoop.hbase.queue.tasks.Task;
 import com.etao.hadoop.hbase.queue.tasks.Tasks;
 import com.etao.hadoop.hbase.queue.tasks.Worker;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.lang.reflect.Field;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInfo;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.io.TempDir;
+import org.slf4j.MDC;
+import org.slf4j.helpers.BasicMDCAdapter;
 
 class TaskWorkerTest {
   @RegisterExtension
@@ -52,6 +57,8 @@ class TaskWorkerTest {
       tasks.worker().handle(tasks.define("mail", Mail.class), (argument, message) -> {
         System.out.println("the job has begun");
         await(message::isStopping);
+        // A launcher may forward a signal that the whole process group has already received.
+        new ProcessBuilder("sh", "-c", "kill -TERM " + ProcessHandle.current().pid()).start().waitFor();
       }).run();
     }
   }
@@ -176,6 +183,24 @@ class TaskWorkerTest {
     List<Schedule> all = new ArrayList<>(firstPage);
     all.addAll(queue.listSchedules(firstPage.get(2), 3));
     assertEquals(List.of("any", "dropped", "kept", "mail"), all.stream().map(Schedule::getName).sorted().collect(Collectors.toList()));
+  }
+
+  @Test
+  void aJobInheritsNeitherTheLoggingContextNorTheInterruptFlag() throws Exception {
+    // The MDC of slf4j-simple stores nothing.
+    Field adapter = MDC.class.getDeclaredField("mdcAdapter");
+    adapter.setAccessible(true);
+    adapter.set(null, new BasicMDCAdapter());
+    // This many quick jobs of one key arrive in batches.
+    int count = 200;
+    tasks.enqueueMany(Stream.generate(() -> mail.job(Mail.to("a"), new JobOptions().setKey("k"))).limit(count)::iterator);
+    tasks.worker().setConcurrency(1).handle(mail, argument -> {
+      ran.add(MDC.get("user") + " " + Thread.currentThread().isInterrupted());
+      MDC.put("user", argument.to);
+      Thread.currentThread().interrupt();
+    }).start();
+    await(() -> ran.size() >= count);
+    assertEquals(Set.of("null false"), Set.copyOf(ran));
   }
 
   @Test

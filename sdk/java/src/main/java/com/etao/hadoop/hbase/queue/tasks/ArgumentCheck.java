@@ -28,9 +28,6 @@ final class ArgumentCheck {
     boolean hasLongNumber = false;
     boolean hasNotFinite = false;
     for (String token : tokens) {
-      if (token.contains("\\u") && hasLoneSurrogate(token)) {
-        return "a string has half of a surrogate pair, which is not valid Unicode";
-      }
       hasLongNumber |= token.length() > EXACT_DIGITS && isNumber(token);
       hasNotFinite |= NOT_FINITE.contains(token);
     }
@@ -47,24 +44,6 @@ final class ArgumentCheck {
       // A class that is only enqueued need not be readable, and a worker that cannot read it fails clearly.
       return null;
     }
-  }
-
-  private static boolean hasLoneSurrogate(String token) {
-    boolean followsHigh = false;
-    for (int index = 0; index < token.length(); index++) {
-      char unit = token.charAt(index);
-      if (token.startsWith("\\u", index)) {
-        unit = (char) Integer.parseInt(token.substring(index + 2, index + 6), 16);
-        index += 5;
-      } else if (unit == '\\') {
-        index++;
-      }
-      if (Character.isLowSurrogate(unit) != followsHigh) {
-        return true;
-      }
-      followsHigh = Character.isHighSurrogate(unit);
-    }
-    return false;
   }
 
   private static boolean isNumber(String token) {

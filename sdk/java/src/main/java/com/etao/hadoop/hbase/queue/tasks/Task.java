@@ -66,7 +66,7 @@ public final class Task<T> {
     if (!JsonSyntax.isObject(json)) {
       throw new IllegalArgumentException("the argument of task " + name + " must be written as a JSON object, but " + argument.getClass() + " is not");
     }
-    String fault = ArgumentCheck.findFault(this, argument, json);
+    String fault = tasks.lossyArguments ? null : ArgumentCheck.findFault(this, argument, json);
     if (fault != null) {
       throw new IllegalArgumentException("cannot write the argument of task " + name + ": " + fault);
     }

@@ -11,6 +11,7 @@ import java.util.concurrent.atomic.AtomicReference;
 /** The tasks of one queue. Define them here, enqueue them with {@link Task#enqueue}, and run them with a {@link Worker}. Thread-safe. */
 public final class Tasks implements Closeable {
   final JsonCodec codec;
+  final boolean lossyArguments;
   final JobQueue queue;
   final Set<String> names = ConcurrentHashMap.newKeySet();
   /** The workers that have been started and not closed. */
@@ -19,6 +20,7 @@ public final class Tasks implements Closeable {
 
   Tasks(TasksBuilder settings) {
     codec = settings.codec;
+    lossyArguments = settings.lossyArguments;
     queue = new JobQueue(settings);
   }
 

@@ -14,6 +14,7 @@ public final class TasksBuilder {
   int partitions = 4;
   Duration ttl = Duration.ofDays(7);
   Duration retryFor = Duration.ofSeconds(30);
+  boolean lossyArguments;
 
   TasksBuilder(String queueName, JsonCodec codec) {
     this.queueName = Objects.requireNonNull(queueName, "queueName");
@@ -44,6 +45,12 @@ public final class TasksBuilder {
   public TasksBuilder retryFor(Duration time) {
     require(!time.isNegative(), "a negative duration: " + time);
     retryFor = time;
+    return this;
+  }
+
+  /** Whether to enqueue an argument even if the codec would read a number back rounded, or NaN as a string. Default: false. */
+  public TasksBuilder lossyArguments(boolean allowed) {
+    lossyArguments = allowed;
     return this;
   }
 

@@ -69,8 +69,9 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Whether the worker drains its other jobs and stops when a job hangs, which is when it still runs 1 s after it was given up. {@link #run}
-   * then throws {@link HungJobException}, so that a supervisor can restart the process. Default: false.
+   * Whether the worker stops after a job hangs, which is when it still runs 1 s after it was given up. It takes jobs until those that were
+   * running at the hang have ended, and then drains, without a timeout unless it is closed. {@link #run} then throws {@link HungJobException},
+   * so that a supervisor can restart the process. Default: false.
    */
   public Worker setExitOnHungJob(boolean exits) {
     return configure(() -> subscription.stopOnHungJob(exits ? task -> hungTask = task : null));
