@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -13,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::limit::Share;
 use super::orphans::Orphans;
 use super::overdue::Overdue;
+use super::retirement::Jobs;
 use super::sequencer::{DeliveryOrder, Sequencer};
 use super::unacknowledged::Unacknowledged;
 use crate::consume_error::{BatchError, ConsumeError};
@@ -22,6 +24,8 @@ use crate::message::Message;
 
 /// Applications' log filters name it.
 const LOG_TARGET: &str = "hqueue::subscriber::service";
+/// Keeps the retry of a hung job from spinning, and lets another process get it soon.
+const HUNG_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How a push gets its turn under the client's limit on listeners.
 #[derive(Debug)]
@@ -49,6 +53,8 @@ pub(super) struct Consumer {
     pub(super) overdue: Overdue,
     pub(super) orphans: Mutex<Orphans>,
     pub(super) calls: TaskTracker,
+    /// Present if a hung job ends the worker.
+    pub(super) supervised: Option<Jobs>,
 }
 
 impl Consumer {
@@ -66,6 +72,7 @@ impl Consumer {
             overdue: Overdue::default(),
             orphans: Mutex::default(),
             calls: TaskTracker::new(),
+            supervised: None,
         }
     }
 
@@ -108,17 +115,30 @@ impl Consumer {
             && !error.is_busy()
             && let Some(message) = messages.get(*consumed)
         {
-            self.log_failure(message, error);
+            self.log_failure(message, error, Delivery::current().as_ref());
         }
         result
     }
 
-    fn log_failure(&self, message: &Message, error: &ConsumeError) {
+    /// The answer to the retry of a hung job. It costs an attempt, unless the worker is ending, so that the next process can run the job.
+    pub(super) fn decline_retry_of_hung(&self, message: &Message, delivery: &Delivery) -> ConsumeError {
+        let reason = "an earlier run of this job was given up and has not returned";
+        if self.supervised.is_some() {
+            return ConsumeError::retry_after(reason, HUNG_RETRY_AFTER);
+        }
+        let error = ConsumeError::failed(reason);
+        if delivery.is_last_attempt == Some(true) {
+            self.log_failure(message, &error, Some(delivery));
+        }
+        error
+    }
+
+    fn log_failure(&self, message: &Message, error: &ConsumeError, delivery: Option<&Delivery>) {
         let partition = message.partition;
         let id = message.id.to_string();
         let reason = error.to_string();
         if self.listeners.tasks.is_some()
-            && let Some(delivery) = Delivery::current().filter(|delivery| !delivery.is_abandoned())
+            && let Some(delivery) = delivery.filter(|delivery| !delivery.is_abandoned())
             && (delivery.is_last_attempt == Some(true) || matches!(error, ConsumeError::Rejected(_)))
         {
             let task = &*String::from_utf8_lossy(&message.topic);
@@ -151,6 +171,8 @@ impl Consumer {
                 Some(abandoned.run_until_cancelled(share.acquire_in_turn()).await.flatten().ok_or(ConsumeError::Busy)?)
             }
         };
+        // This comes before the check, so that a retiring worker sees every job that has passed it.
+        let _tracked = self.supervised.as_ref().map(|jobs| jobs.track(abandoned));
         if is_stopping() {
             return Err(ConsumeError::Busy.into());
         }

@@ -19,6 +19,7 @@ mod owners;
 mod pushes;
 mod reachability;
 mod registration;
+mod retirement;
 mod running;
 mod sequencer;
 mod service;

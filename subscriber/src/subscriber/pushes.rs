@@ -142,7 +142,7 @@ impl Pushes {
             return self.outbox.answer(id, &Answer::declined(ConsumeError::Busy));
         } else if self.consumer.sequencer.retries_hung(first, delivery.attempt) {
             // This cannot wait for the push's task, because the hung job may be blocking the application's runtime.
-            let error = ConsumeError::failed("an earlier run of this job was given up and has not returned");
+            let error = self.consumer.decline_retry_of_hung(first, &delivery);
             return self.outbox.answer(id, &Answer::declined(error));
         } else if self.consumer.overdue.is_full() {
             let reason = "too many of its listeners are still running after their jobs were given up".to_owned();

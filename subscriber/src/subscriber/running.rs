@@ -15,12 +15,11 @@ use tokio_util::task::TaskTracker;
 use super::consumer::Consumer;
 use super::health::Monitor;
 use super::listening::STOP_GRACE;
+use super::retirement::{self, Jobs};
 use crate::error::Error;
 
 /// How long unregistering or detaching may take, including the pushes in flight.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Adds little to the restart of a process.
-const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -36,7 +35,8 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn new(consumer: Consumer, monitor: Monitor, group: &Arc<Group>) -> Arc<Self> {
+    pub(super) fn new(mut consumer: Consumer, monitor: Monitor, group: &Arc<Group>) -> Arc<Self> {
+        consumer.supervised = group.is_supervised.then(Jobs::default);
         let (consumer, monitor, (registration, leave, close, abort)) = (consumer.into(), monitor.into(), Default::default());
         let running = Arc::new(Self { consumer, monitor, registration, leave, close, abort, group: Arc::clone(group) });
         let mut members = group.members.lock();
@@ -58,12 +58,17 @@ impl Running {
         })
     }
 
-    pub(super) async fn stop(&self, reason: &str) {
-        let Monitor { queue, subscriber, .. } = &*self.monitor;
-        tracing::info!(queue, subscriber, reason, "stopping");
+    /// Starts no further message and leaves the brokers, but sets no time limit for the running listeners.
+    pub(super) fn begin_stop(&self) {
         self.monitor.stopping();
         self.consumer.drain();
         self.leave.cancel();
+    }
+
+    pub(super) async fn stop(&self, reason: &str) {
+        let Monitor { queue, subscriber, .. } = &*self.monitor;
+        tracing::info!(queue, subscriber, reason, "stopping");
+        self.begin_stop();
         self.registration.close();
         let _ = timeout(LEAVE_TIMEOUT, self.registration.wait()).await;
         self.close.cancel();
@@ -94,15 +99,29 @@ pub(crate) struct Group {
     members: Mutex<Vec<Weak<Running>>>,
     failure: Mutex<Option<Error>>,
     failed: Notify,
+    is_supervised: bool,
 }
 
 impl Group {
+    /// The group of one worker. A supervised one is [retired](Self::retire) when a job hangs.
+    pub(crate) fn of_worker(is_supervised: bool) -> Self {
+        Self { is_supervised, ..Self::default() }
+    }
+
+    /// Completes when a stop would cut off no healthy job.
+    pub(crate) async fn retire(&self) {
+        let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+        for member in members {
+            retirement::retire(&member).await;
+        }
+    }
+
     /// Completes when a stop has only hung jobs left to wait for, or has used up its time. It needs no timer of the runtime, because
     /// hung jobs may block all the threads that drive those.
     pub(crate) async fn drained_except_hung(&self) {
         let deadline = Instant::now() + LEAVE_TIMEOUT + STOP_GRACE;
         while Instant::now() < deadline && !self.has_only_hung_jobs() {
-            let _ = tokio::task::spawn_blocking(|| std::thread::sleep(DRAIN_CHECK_INTERVAL)).await;
+            retirement::pause().await;
         }
     }
 

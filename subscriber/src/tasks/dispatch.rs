@@ -44,11 +44,12 @@ impl Dispatcher {
             return Err(Error::Invalid(format!("task {} already has a handler", task.name())));
         }
         let handler = Arc::new(handler);
+        let numbers = task.numbers;
         let run = move |job: Job| -> TaskFuture {
             let handler = Arc::clone(&handler);
             // Catching a panic here lets the hook see it as a failure.
             Box::pin(catch_panic(async move {
-                let running = handler(argument::decode(job.task(), &job.message().value)?);
+                let running = handler(argument::decode(job.task(), &job.message().value, numbers)?);
                 running.await
             }))
         };

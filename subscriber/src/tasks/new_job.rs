@@ -33,7 +33,7 @@ impl<A: Serialize> Task<A> {
 
     /// Like [`job`](Self::job), with options.
     pub fn job_with(&self, argument: &A, options: &JobOptions) -> NewJob {
-        let value = self.check().and_then(|()| argument::encode(self.name(), argument));
+        let value = self.check().and_then(|()| argument::encode(self.name(), argument, self.numbers));
         NewJob { task: self.name(), options: options.clone(), value: value.map(Bytes::from) }
     }
 }

@@ -8,6 +8,7 @@ use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::argument::Numbers;
 use super::policy::{Missed, Policy};
 use super::{TaskResult, argument};
 use crate::Error;
@@ -21,6 +22,7 @@ use crate::Error;
 pub struct Task<A> {
     name: &'static str,
     pub(super) policy: Policy,
+    pub(super) numbers: Numbers,
     argument: PhantomData<fn(A) -> A>,
 }
 
@@ -28,7 +30,7 @@ impl<A> Task<A> {
     /// The name has 1 to 255 bytes, and is the topic of the task's jobs.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, policy: Policy::DEFAULT, argument: PhantomData }
+        Self { name, policy: Policy::DEFAULT, numbers: Numbers::Exact, argument: PhantomData }
     }
 
     /// A job becomes a dead letter when it has failed or timed out this often. Replaces the subscriber's `max-attempts`.
@@ -73,6 +75,14 @@ impl<A> Task<A> {
         self
     }
 
+    /// Lets JSON change the argument instead of failing the enqueue or the job. NaN and the infinities are then written as `null`, and a
+    /// float or a `Value` rounds an integer beyond 64 bits.
+    #[must_use]
+    pub const fn lossy_arguments(mut self) -> Self {
+        self.numbers = Numbers::Lossy;
+        self
+    }
+
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
@@ -83,7 +93,7 @@ impl<A> Task<A> {
     where
         A: Serialize + DeserializeOwned,
     {
-        handler(argument::decode(self.name, &self.job(argument).value?)?).await
+        handler(argument::decode(self.name, &self.job(argument).value?, self.numbers)?).await
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {
@@ -106,6 +116,6 @@ impl<A> Copy for Task<A> {}
 
 impl<A> fmt::Debug for Task<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Task").field("name", &self.name).field("policy", &self.policy).finish()
+        f.debug_struct("Task").field("name", &self.name).field("policy", &self.policy).field("numbers", &self.numbers).finish()
     }
 }

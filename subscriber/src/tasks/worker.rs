@@ -15,6 +15,7 @@ use super::dispatch::Dispatcher;
 use super::put::JobPut;
 use super::retry::Wait;
 use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
+use crate::subscriber::Group;
 use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscription};
 
 /// The workers of every SDK share this subscriber.
@@ -124,15 +125,18 @@ impl Worker {
     /// Like [`run`](Self::run), but if a job hangs, it lets the others finish and fails with [`RunError::Hung`]. A job is hung if it
     /// still blocks its thread 1 s after it was given up.
     ///
+    /// The worker takes jobs until those that were running at the hang have ended, and drains then. The 30 s apply only once `shutdown`
+    /// completes, or if hung jobs block every thread of the runtime.
+    ///
     /// Await this directly in `main`, whose thread the jobs of a multi-threaded runtime cannot block. After that error, call
     /// [`std::process::exit`], because dropping the runtime would wait for the job.
     pub async fn run_supervised(self, shutdown: impl Future) -> Result<(), RunError> {
         let hung = CancellationToken::new();
-        self.work(hung.run_until_cancelled(shutdown), Some(&hung)).await?;
+        self.work(shutdown, Some(&hung)).await?;
         if hung.is_cancelled() { Err(RunError::Hung) } else { Ok(()) }
     }
 
-    /// Cancels `hung` when a job hangs, which must complete `shutdown`.
+    /// Cancels `hung` and ends when a job hangs, if there is such a token.
     async fn work(self, shutdown: impl Future, hung: Option<&CancellationToken>) -> Result<(), Error> {
         let Self { tasks, dispatcher, schedules, enqueue_only, concurrency, options } = self;
         let limit = concurrency.map(check_concurrency).transpose()?;
@@ -143,7 +147,7 @@ impl Worker {
             _ = &mut shutdown => return Ok(()),
         };
         // In a group of its own, the worker stops no other subscriber of the client.
-        client.subscribers = Arc::default();
+        client.subscribers = Arc::new(Group::of_worker(hung.is_some()));
         if let Some(limit) = limit {
             client = client.limit_listeners(limit);
         }
@@ -169,6 +173,8 @@ impl Worker {
                 let Some(hung) = hung else { return std::future::pending().await };
                 health.hung().await;
                 hung.cancel();
+                stopping.run_until_cancelled(client.subscribers.retire()).await;
+                stopping.cancel();
                 client.subscribers.drained_except_hung().await;
             };
             tokio::select! {
@@ -177,7 +183,7 @@ impl Worker {
             }
         });
         let stop = async {
-            shutdown.await;
+            stopping.run_until_cancelled(shutdown).await;
             stopping.cancel();
         };
         let result = tokio::select! {

@@ -44,11 +44,11 @@ fn wide_integers(json: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// JavaScript and Go write large floats like integers, so one that a float prints back is not wide.
+/// JavaScript and Go write large floats like integers, so one that a float prints back is not wide. Nor is one that it holds exactly.
 fn is_wide(number: &str) -> bool {
     number.len() >= MIN_LENGTH
         && !number.contains(['.', 'e', 'E'])
         && number.parse::<i64>().is_err()
         && number.parse::<u64>().is_err()
-        && number.parse::<f64>().is_ok_and(|float| float.to_string() != number)
+        && number.parse::<f64>().is_ok_and(|float| float.to_string() != number && format!("{float:.0}") != number)
 }

@@ -55,6 +55,15 @@ async fn an_untyped_field_does_not_round_an_integer() {
     assert!(read_as::<Value>(u128::MAX).await.unwrap_err().to_string().contains("would be rounded"));
     read_as::<serde::de::IgnoredAny>(u128::MAX).await.unwrap();
     read_as::<f64>(10_u128.pow(20)).await.unwrap();
+    read_as::<f64>(1 << 70).await.unwrap();
+    let rounded = Retyped { sent: u128::MAX, _received: Value::Null };
+    Task::new("t").lossy_arguments().call(&rounded, |_| async { Ok(()) }).await.unwrap();
+}
+
+#[test]
+fn a_lossy_task_writes_nan_as_null() {
+    let job = Task::new("t").lossy_arguments().job(&Field { value: Some(f64::NAN) });
+    assert_eq!(job.argument(), Some(r#"{"value":null}"#));
 }
 
 #[tokio::test]
