@@ -90,16 +90,3 @@ def test_a_job_never_runs_with_other_arguments_than_it_was_given(broker: Broker,
     seen = set(worker.finish().values("number"))
     assert seen <= set(numbers)
     assert (len(seen) + len(refused), worker.said("begin")) == (4, [])
-
-
-def test_a_worker_can_end_when_a_job_hangs(language: str, broker: Broker, serve: Serve, tmp_path: Path) -> None:
-    if language == "python":
-        pytest.skip("the worker command replaces such a process")
-    worker = serve(broker.url, "mail", "stuck,timeout=500,retry-min=20,retry-max=50,attempts=1000")
-    worker.enqueue("mail slow/hang1", "mail watching/until2")
-    worker.work("hung=end").wait_for("begin", "slow/hang1", "watching/until2")
-    worker.enqueue("stuck forever/hang3")
-    worker.wait_for("stopping", "watching/until2")
-    (tmp_path / "1").touch()
-    worker.wait_for("fatal", "HUNG")
-    assert worker.finish(status=1).values("done") == ["slow/hang1"]

@@ -1,0 +1,84 @@
+"""A worker that ends because a job hangs cuts off no healthy job."""
+
+from pathlib import Path
+
+import pytest
+from service import QUICK, Serve, Service, dead_letters
+from support import Broker, wait
+
+# A job has to start within its timeout, even on a busy machine. This one also outlasts the adapter's drain timeout.
+TASKS = ("mail", "stuck,timeout=4000,attempts=2")
+
+
+@pytest.fixture
+def worker(language: str, broker: Broker, serve: Serve) -> Service:
+    if language == "python":
+        pytest.skip("the worker command replaces a process that has a hung job")
+    return serve(broker.url, *TASKS)
+
+
+def begin(worker: Service, task: str, script: str) -> None:
+    worker.enqueue(f"{task} {script}")
+    worker.wait_for("begin", script)
+
+
+def hang_beside_a_long_job(worker: Service) -> None:
+    """Gate 1 ends the long job."""
+    worker.work("hung=end", *QUICK, concurrency=8)
+    begin(worker, "mail", "before/until1")
+    begin(worker, "stuck", "first/hang9")
+    wait("the hang", lambda: worker.logged("a job hangs"))
+
+
+def start_drain(worker: Service, gates: Path) -> None:
+    begin(worker, "mail", "watching/until9")
+    (gates / "1").touch()
+    worker.wait_for("stopping", "watching/until9")
+
+
+def test_it_takes_jobs_until_the_earlier_ones_end_and_then_waits_for_the_later_ones(worker: Service, tmp_path: Path) -> None:
+    hang_beside_a_long_job(worker)
+    begin(worker, "mail", "after/hang2")
+    begin(worker, "stuck", "second/hang9")
+    start_drain(worker, tmp_path)
+    worker.enqueue("mail late")
+    wait("the second timeout", lambda: len(worker.logged("a job was given up")) >= 2)
+    (tmp_path / "2").touch()
+    worker.wait_for("fatal", "HUNG")
+    assert worker.finish(status=1).values("done") == ["before/until1", "after/hang2"]
+
+
+def test_a_hung_job_keeps_its_attempts_for_the_next_process(worker: Service, broker: Broker, serve: Serve, tmp_path: Path) -> None:
+    hang_beside_a_long_job(worker)
+    wait("a declined retry", lambda: "has not returned" in broker.run("attempts", "q", "tasks"))
+    (tmp_path / "1").touch()
+    worker.wait_for("fatal", "HUNG")
+    successor = serve(broker.url, *TASKS).work()
+    successor.wait_for("begin", "first/hang9")
+    assert (successor.attempts("first"), successor.attempts("before")) == ([2], [])
+
+
+def test_it_ends_when_every_slot_hangs(worker: Service) -> None:
+    worker.work("hung=end", concurrency=2)
+    begin(worker, "stuck", "first/hang9")
+    begin(worker, "stuck", "second/hang9")
+    worker.wait_for("fatal", "HUNG")
+
+
+@pytest.mark.parametrize("is_draining", [False, True])
+def test_a_stop_keeps_its_drain_timeout(worker: Service, tmp_path: Path, is_draining: bool) -> None:
+    hang_beside_a_long_job(worker)
+    begin(worker, "mail", "endless/hang9")
+    if is_draining:
+        start_drain(worker, tmp_path)
+    assert "endless/hang9" not in worker.finish(status=1).values("done")
+    assert "HUNG" in worker.values("fatal")
+
+
+def test_without_the_option_a_hung_job_uses_up_its_attempts_and_is_logged_once(worker: Service, broker: Broker, tmp_path: Path) -> None:
+    worker.work(*QUICK)
+    begin(worker, "stuck", "first/hang1")
+    assert len(dead_letters(broker)) == 1
+    wait("the error", lambda: worker.logged("ERROR", "stuck", "has not returned"))
+    (tmp_path / "1").touch()
+    assert len(worker.finish().logged("ERROR")) == 1
