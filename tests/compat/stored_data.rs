@@ -9,8 +9,8 @@ use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
 use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
 use serde_json::{Value, json};
 
-use crate::opened::{assert_contains, fixture, unpack};
-use crate::{fifth_release, fourth_release, third_release};
+use crate::opened::{Opened, assert_contains, fixture, unpack, unpack_timed};
+use crate::{fifth_release, fourth_release, sixth_release, third_release};
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -69,6 +69,11 @@ fn restore_znodes(dir: &Path, versions: &BTreeMap<String, u32>) -> Setup {
     Setup { meeting: Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }), ..Setup::default() }
 }
 
+fn restore_versioned_znodes(dir: &Path) -> Setup {
+    let versions = serde_json::from_slice(&fs::read(dir.join("versions.json")).unwrap()).unwrap();
+    restore_znodes(dir, &versions)
+}
+
 #[test]
 fn a_standalone_data_directory_opens() {
     assert_opens("v1/standalone.tar.gz", None);
@@ -117,10 +122,32 @@ fn a_backup_of_the_fifth_release_is_verified_and_restored() {
 
 #[test]
 fn a_cluster_of_the_fifth_release_opens_with_its_znodes() {
-    fifth_release::assert_opens("c9cccdb/cluster.tar.gz", |dir| {
-        let versions = serde_json::from_slice(&fs::read(dir.join("versions.json")).unwrap()).unwrap();
-        restore_znodes(dir, &versions)
-    });
+    fifth_release::assert_opens("c9cccdb/cluster.tar.gz", restore_versioned_znodes);
+}
+
+#[test]
+fn a_data_directory_of_the_sixth_release_opens() {
+    sixth_release::assert_opens("e569285/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_backup_of_the_sixth_release_is_verified_and_restored() {
+    sixth_release::assert_opens("e569285/backup.tar.gz", verify);
+}
+
+#[test]
+fn a_cluster_of_the_sixth_release_opens_with_its_znodes() {
+    sixth_release::assert_opens("e569285/cluster.tar.gz", restore_versioned_znodes);
+}
+
+/// This broker never sees the messages, so it can count them only from the checkpoint.
+#[test]
+fn a_checkpoint_of_the_sixth_release_tells_which_expired_messages_were_selected() {
+    let (dir, _, offset) = unpack_timed("e569285/standalone.tar.gz");
+    // The stored webhooks have another address, so none is called. `--hold-delivery` would also stop the expiry.
+    let setup = Setup { flags: vec!["--push-allow=127.0.0.2".to_owned()], ..Setup::default() };
+    let opened = Opened::start(dir.path(), offset + sixth_release::LATER_SECONDS, setup, &[]);
+    sixth_release::assert_only_selected_messages_count_as_expired(&opened);
 }
 
 #[test]

@@ -6,6 +6,8 @@ pub(crate) mod fifth_release;
 pub(crate) mod fourth_release;
 #[path = "../compat/opened.rs"]
 pub(crate) mod opened;
+#[path = "../compat/sixth_release.rs"]
+pub(crate) mod sixth_release;
 #[path = "../compat/third_release.rs"]
 pub(crate) mod third_release;
 
@@ -46,6 +48,17 @@ fn a_dump_of_the_fifth_release_opens() {
     let server = Postgres::start();
     fifth_release::assert_opens("c9cccdb/postgres.tar.gz", |dir| {
         restore(&server, &dir.join("hqueue.dump"));
+        setup(&server.url(), "10s")
+    });
+}
+
+#[test]
+fn a_dump_of_the_sixth_release_opens() {
+    let server = Postgres::start();
+    sixth_release::assert_opens("e569285/postgres.tar.gz", |dir| {
+        restore(&server, &dir.join("hqueue.dump"));
+        // The failed attempts then have to come from the database.
+        fs::remove_file(dir.join("data/attempts.jsonl")).unwrap();
         setup(&server.url(), "10s")
     });
 }
