@@ -11,7 +11,7 @@ import pytest
 from helpers import TIMEOUT, wait
 
 SETTINGS = """
-import os, signal, socket, sys
+import atexit, os, signal, socket, sys, tempfile
 
 INSTALLED_APPS = ["django_tasks", "hqueue_sdk.django"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
@@ -23,13 +23,21 @@ if "hqueue_worker" in sys.argv:
     metrics = socket.socket(socket.AF_UNIX)
     metrics.bind("\\0" + os.environ["METRICS"])
     metrics.listen()
-    for number in (signal.SIGHUP, signal.SIGTERM):
-        signal.signal(number, lambda number, _: open(f"signal-{number}", "w").close())
+    os.mkdir("lock")
+    atexit.register(os.rmdir, "lock")
+    scratch = tempfile.TemporaryDirectory()
+    assert os.path.isdir(os.environ.setdefault("SCRATCH", scratch.name))
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
 """
 SHOP = """
+import signal
 from pathlib import Path
 from django.db import transaction
 from django_tasks import task
+
+for number in (signal.SIGHUP, signal.SIGTERM):
+    signal.signal(number, lambda number, _: Path(f"signal-{number}").touch())
 
 @task(takes_context=True)
 @transaction.atomic

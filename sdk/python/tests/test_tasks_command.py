@@ -54,7 +54,7 @@ def slow():
         time.sleep(0.02)
     say("finished")
 
-@tasks.task(timeout=0.5, retry_max=0.1)
+@tasks.task(timeout=0.5, retry_max=0.1, attempts=2)
 def hang():
     if is_first("hang"):
         time.sleep(3600)
@@ -242,6 +242,16 @@ def test_jobs_keep_starting_while_a_process_cannot_be_replaced(start, said, queu
         queue.put("alone", "")
         said("alone", turn)
     assert len(set(said("alone")[-3:])) == 3
+
+
+def test_the_retry_of_a_hung_job_waits_for_the_next_process(start, said, broker, queue, tmp_path):
+    worker = start("shop:tasks")
+    assert worker.stdout.readline().startswith("Running")
+    (tmp_path / "broken").touch()
+    queue.put("hang", "")
+    wait(lambda: "an earlier run of this job" in broker.run("attempts", "q", "tasks", "--format", "json"))
+    (tmp_path / "broken").unlink()
+    assert len(set(said("hang", 2))) == 2
 
 
 def test_a_child_that_exits_quietly_has_failed_to_start(start, tmp_path):

@@ -129,6 +129,15 @@ def test_names_change_neither_the_stored_job_nor_its_text():
     assert arguments.round_trip([ID], {}) == ([], {"order": ID})
 
 
+def test_decorators_that_disagree_cause_one_warning(caplog):
+    task = Tasks("q").task(decorated(f"kwargs.get('tenant')\nreturn {CALL}", decorated("return args")))
+    task.call(tenant="acme")
+    assert not caplog.messages
+    assert task.call("acme") == task.call("acme") == ("acme",)
+    [warning] = caplog.messages
+    assert "looks for 'tenant' in kwargs" in warning
+
+
 def test_a_setting_gives_names_to_any_decorator():
     wrapper = decorated("return args, kwargs")
     task = Tasks("q", arguments_by_name=True).task(wrapper)

@@ -9,7 +9,7 @@ from collections import deque
 import pytest
 
 from hqueue_sdk.tasks._channel import EXIT_SECONDS, Order, Report
-from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, Pool, Step
+from hqueue_sdk.tasks._pool import LONGEST_PAUSE_SECONDS, LONGEST_START_SECONDS, Pool, Step
 
 SEEDS = range(150 * int(os.environ.get("HQUEUE_TEST_SCALE", "1")))
 TICK = 0.5
@@ -67,7 +67,7 @@ class Child:
             if not self.has_failed:
                 self.is_ready = True
                 self.takes_jobs = True
-                self.reports.append(Report.READY)
+                self.reports += [Report.HOLDS_PORT, Report.READY] if world.port else [Report.READY]
         return None
 
     def has_free_slot(self):
@@ -76,7 +76,7 @@ class Child:
     def report(self):
         if not self.is_due and (self.hung or self.finished >= self.world.max_jobs):
             self.is_due = True
-            self.reports += [Report.HOLDS_PORT, Report.DUE] if self.world.port else [Report.DUE]
+            self.reports.append(Report.DUE)
             self.obey(Order.PAUSE)
         if self.awaited and self.jobs.isdisjoint(self.awaited[0]):
             self.reports.append(self.awaited[1])
@@ -219,7 +219,7 @@ def test_jobs_keep_starting_and_no_healthy_one_is_cut_off():
 @pytest.mark.parametrize(
     ("name", "fault", "finding"),
     [
-        ("Pool._review_paused", lambda pool, child, now: pool._retire(child), "capacity is given up|no job starts"),
+        ("Pool._review_paused", lambda pool, child, now: pool._retire(child, now), "capacity is given up|no job starts"),
         ("Pool._review_paused", lambda pool, child, now: None, "no job starts"),
         ("Pool._has_room", lambda pool: True, "not bounded"),
         ("REPEAT_SECONDS", 0, "cut off"),
@@ -238,6 +238,43 @@ def test_an_application_that_never_starts_ends_the_command():
         world.breakage = 0
         world.run(2 * LONGEST_START)
         assert world.pool.exit_status == 1, seed
+
+
+def reporting(pool, child, now, *reports):
+    for report in reports:
+        pool.on_report(child, report, now)
+    return pool.decide(now)
+
+
+@pytest.fixture
+def replacing():
+    """A pool whose idle child 0 has a port, and whose child 1 is starting."""
+    pool = Pool(1, DRAIN)
+    pool.decide(0)
+    assert reporting(pool, 0, 0, Report.HOLDS_PORT, Report.READY, Report.DUE, Report.IDLE) == [(1, Step.START)]
+    return pool
+
+
+def test_a_port_that_was_shared_is_not_blamed_for_a_broken_deployment(replacing):
+    assert reporting(replacing, 1, 1, Report.HOLDS_PORT, Report.READY) == [(0, Order.RETIRE)]
+    replacing.on_exit(0, 0, 1)
+    assert reporting(replacing, 1, 2, Report.DUE, Report.IDLE) == [(2, Step.START)]
+    replacing.on_exit(2, 1, 3)
+    assert replacing.decide(3) == [(1, Order.RESUME)]
+
+
+def test_a_fixed_port_costs_one_failed_start_and_is_freed_soon(replacing):
+    replacing.on_exit(1, 1, 1)
+    assert replacing.decide(1) == [(0, Order.RETIRE)]
+    assert replacing.decide(6) == [(0, Step.KILL)]
+    replacing.on_exit(0, -9, 6)
+    assert replacing.decide(6) == [(2, Step.START)]
+    assert reporting(replacing, 2, 7, Report.HOLDS_PORT, Report.READY, Report.DUE, Report.IDLE) == [(2, Order.RETIRE)]
+
+
+def test_a_replacement_that_is_stuck_is_killed(replacing):
+    assert replacing.decide(LONGEST_PAUSE_SECONDS) == [(0, Order.RESUME)]
+    assert replacing.decide(LONGEST_START_SECONDS) == [(1, Step.KILL)]
 
 
 def test_a_child_that_ignores_the_stop_is_killed():

@@ -41,7 +41,7 @@ class Dispatcher:
             push.is_given_back = stream.is_worker
             stream.report(push.result())
             return
-        if not self._ledger.admit(push):
+        if not self._ledger.admit(push, is_replaceable=self.member.on_hung is not None):
             stream.report(push.result())
             return
         stream.unanswered[push.id], self.unfinished[push] = push, stream

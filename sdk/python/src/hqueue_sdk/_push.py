@@ -29,6 +29,8 @@ from ._threads import logger, run_logged
 
 _FAILED, _BUSY, _REJECTED = 1, 2, 3
 _MAX_REASON_BYTES = 1024
+_HUNG_RETRY_MS = 1000
+"""A new process needs about this long to start."""
 _REMEMBER_SECONDS = 600
 _MAX_REMEMBERED = 100_000
 """Per partition. A message that is not remembered is merely repeated."""
@@ -87,6 +89,10 @@ class Push:
             message = self.current()
             text = "task %s has failed for good: %r: %s"
             _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, message.topic, message, reason))
+
+    def defer(self, reason: str, milliseconds: int) -> None:
+        self.decline(reason)
+        self._retry_after_ms = milliseconds
 
     def current(self) -> Message:
         """Returns the message that its listener is running, or the first of a batch."""
@@ -262,13 +268,20 @@ class Ledger:
         self.unfinished: dict[int, set[Push]] = {}
         self._consumed: defaultdict[int, dict[MessageId, float]] = defaultdict(dict)
 
-    def admit(self, push: Push) -> bool:
-        """Returns whether the push needs the listener. Otherwise its result is ready."""
+    def admit(self, push: Push, is_replaceable: bool) -> bool:
+        """Returns whether the push needs the listener. Otherwise its result is ready.
+
+        If a hung job makes a new process take this one's place, its retry waits for that process and keeps its attempts.
+        """
         if not push.messages:
             return False
         others = self.unfinished.get(push.partition, ())
         if others and any(push.retries_hung(other) for other in others):
-            push.decline("an earlier run of this job was given up and has not returned", _FAILED)
+            reason = "an earlier run of this job was given up and has not returned"
+            if is_replaceable:
+                push.defer(reason, _HUNG_RETRY_MS)
+            else:
+                push.decline(reason, _FAILED)
             return False
         if others and any(push.conflicts_with(other) for other in others):
             push.decline("the listener is still handling an earlier push")

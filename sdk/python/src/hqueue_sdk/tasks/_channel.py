@@ -20,7 +20,7 @@ class Report(enum.Enum):
     READY = "ready"
     """It has attached to all of its queues, or is about to run its first job."""
     HOLDS_PORT = "holds-port"
-    """The application listens on a port, which a replacement may need. This precedes `DUE`."""
+    """The application listens on a port, which a replacement may need. This precedes `READY`."""
     DUE = "due"
     """It needs a replacement, and has paused."""
     IDLE = "idle"

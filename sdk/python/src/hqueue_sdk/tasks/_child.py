@@ -88,6 +88,8 @@ class Child:
 
     async def _report_ready(self) -> None:
         if not self._is_ready:
+            if _resources.holds_port():
+                self._channel.send(Report.HOLDS_PORT)
             self._channel.send(Report.READY)
             self._is_ready = True
             self._check()
@@ -103,8 +105,6 @@ class Child:
             return
         self._is_due = True
         _runtime.log(level, "worker process %d ends after its other jobs, because %s", os.getpid(), reason)
-        if _resources.holds_port():
-            self._channel.send(Report.HOLDS_PORT)
         self._channel.send(Report.DUE)
         self._set_paused(True)
 

@@ -4,17 +4,19 @@ Django has loaded the application before a command runs. A supervisor that kept 
 the children need. The process keeps its id, so whoever started it can still signal it and wait for it.
 """
 
+import atexit
 import contextlib
 import dataclasses
 import json
 import os
 import signal
 import sys
+import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
-from .. import _exit
+from ._channel import EXIT_SECONDS
 from ._supervisor import PLAN_VARIABLE, Plan
 
 _PATH_VARIABLE = "HQUEUE_WORKER_PATH"
@@ -25,23 +27,46 @@ def become_supervisor(flags: Mapping[str, Any], *, is_quiet: bool = False) -> No
     directory = _first_directory()
     plan = Plan(
         command=[sys.executable, *sys.orig_argv[1:]],
-        directory=directory,
         processes=flags["processes"] or 1,
         drain_timeout=flags["drain_timeout"],
-        health_file=flags["health_file"] and os.path.join(directory, flags["health_file"]),
+        health_file=flags["health_file"],
         log_level=flags["log_level"],
         is_quiet=is_quiet,
         forwarded_signals=_handled_signals(),
     )
+    _end_application()
+    os.chdir(directory)
     # An editable installation need not be on the path.
     path = [*map(str, sys.path), str(Path(__file__).parents[2])]
     environment = {**os.environ, PLAN_VARIABLE: json.dumps(dataclasses.asdict(plan)), _PATH_VARIABLE: ":".join(path)}
-    _exit.finish()
+    # -S skips `sitecustomize`, which is part of the application. The original arguments are there for `ps` and `pkill -f`.
+    os.execve(sys.executable, [sys.executable, "-S", "-c", _PROGRAM, *plan.command], environment)
+
+
+def _end_application() -> None:
+    """Does what an exit would do and `execve` does not, such as removing lock files, ending daemon processes and stopping timers."""
+    paths = {name: value for name, value in os.environ.items() if os.path.exists(value)}
+    # A function may wait for a thread or a process that never ends.
+    cleanup = threading.Thread(target=atexit._run_exitfuncs, daemon=True)
+    cleanup.start()
+    cleanup.join(EXIT_SECONDS)
+    # Settings that have put a temporary directory into a variable must create another one in the child.
+    for name, value in paths.items():
+        if not os.path.exists(value) and name not in _first_variables():
+            os.environ.pop(name, None)
+    for timer in (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF):
+        signal.setitimer(timer, 0)
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(AttributeError, OSError, ValueError):
             stream.flush()
-    # -S skips `sitecustomize`, which is part of the application. The original arguments are there for `ps` and `pkill -f`.
-    os.execve(sys.executable, [sys.executable, "-S", "-c", _PROGRAM, *plan.command], environment)
+
+
+def _first_variables() -> list[str]:
+    """Returns the names of the variables with which the command was started. Only Linux keeps them, so elsewhere all count."""
+    try:
+        return [os.fsdecode(each).partition("=")[0] for each in Path("/proc/self/environ").read_bytes().split(b"\0")]
+    except OSError:
+        return list(os.environ)
 
 
 def _handled_signals() -> list[int]:

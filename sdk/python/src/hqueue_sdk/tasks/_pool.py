@@ -12,6 +12,8 @@ A retiring child finishes its healthy jobs, which can take hours. To bound the m
 Sometimes a child has to exit *before* its replacement can start, because that limit is reached or because it holds a port. It then retires
 only at a moment when it has no healthy job, so that it exits at once. If a short pause does not bring that moment, it is *overdue*: it takes
 jobs again, and has another pause after the jobs that were in the way have ended.
+
+Nothing says why a start has failed. A port counts as the cause unless a replacement has already opened one beside its predecessor.
 """
 
 import enum
@@ -32,6 +34,12 @@ _RESTART_SECONDS = 1
 """The wait after a child has died, so that one that dies at once does not keep a core busy. It doubles with each failed start."""
 _LONGEST_RESTART_SECONDS = 30
 """Each failed start prints a stack trace, but a repaired application should be noticed soon."""
+LONGEST_START_SECONDS = 300
+"""A replacement that takes ten times as long as a large application is stuck, and makes room for another try."""
+_RECHECK_PORT_SECONDS = 600
+"""After a child has been due for this long, a replacement is tried despite its port, in case the earlier failure had another cause."""
+_FREE_PORT_SECONDS = 5
+"""How long an idle child may take to exit while jobs wait for its port. That is enough for `atexit`, but a thread may never end."""
 
 
 class Step(enum.Enum):
@@ -62,6 +70,8 @@ class _Child:
     """When it entered its state."""
     state: _State = _State.STARTING
     pause_seconds: float = _FIRST_PAUSE_SECONDS
+    due_at: float = math.inf
+    is_killed: bool = False
     holds_port: bool = False
     is_idle: bool = False
     is_cleared: bool = False
@@ -81,6 +91,9 @@ class Pool:
         self._next_start = -math.inf
         self._start_backoff = 0
         """This is positive from a failed start until a child is ready."""
+        self._has_port_clashed = False
+        self._most_ports = 0
+        """The most children that have worked at the same time, each with a port."""
         self._status: int | None = None
         self._signalled_at = math.inf
         self._kill_at = math.inf
@@ -107,24 +120,29 @@ class Pool:
             case Report.READY, _State.STARTING:
                 child.state = _State.WORKING
                 self._start_backoff = 0
+                self._most_ports = max(self._most_ports, self._count_ports())
+                # An application may ignore the error, and go on without its port.
+                self._has_port_clashed |= not child.holds_port and self._count_ports() > 0
             case Report.HOLDS_PORT, _:
                 child.holds_port = True
             case Report.DUE, _State.WORKING:
                 child.state = _State.PAUSED
                 child.since = now
+                child.due_at = now
             case Report.IDLE, _State.PAUSED:
                 child.is_idle = True
             case Report.CLEARED, _State.OVERDUE:
                 child.is_cleared = True
             case Report.BLOCKED, _State.PAUSED | _State.OVERDUE:
                 child.is_idle = True
-                self._retire(child)
+                self._retire(child, now)
 
     def on_exit(self, child_id: int, status: int, now: float) -> Ending:
         child = self._children.pop(child_id)
         if self._status is not None:
             return Ending.EXPECTED
         if child.state is _State.STARTING or status == CANNOT_RUN:
+            self._has_port_clashed |= self._count_ports() > 0
             self._start_backoff = min(2 * self._start_backoff or _RESTART_SECONDS, _LONGEST_RESTART_SECONDS)
             self._next_start = now + (_RESTART_SECONDS if child.had_rival else self._start_backoff)
             if not self._children and not child.had_rival:
@@ -132,7 +150,7 @@ class Pool:
             return Ending.FAILED_TO_START
         for other in self._in(_State.STARTING):
             other.had_rival = True
-        if child.state is _State.RETIRING and status == 0:
+        if child.state is _State.RETIRING and (status == 0 or child.is_killed):
             self._next_start = now
             return Ending.EXPECTED
         self._next_start = now + _RESTART_SECONDS
@@ -141,15 +159,16 @@ class Pool:
     def decide(self, now: float) -> list[tuple[int, Step | Order]]:
         """Returns each action with the id of its child."""
         if self._status is None:
-            self._retire_replaced()
+            self._retire_replaced(now)
             self._start_missing(now)
             for child in self._in(_State.PAUSED):
                 self._review_paused(child, now)
             for child in self._in(_State.OVERDUE):
                 self._review_overdue(child, now)
-        elif now >= self._kill_at:
-            self._kill_at = math.inf
-            self._actions += [(each, Step.KILL) for each in self._children]
+        for child in self._children.values():
+            if not child.is_killed and now >= self._deadline(child):
+                child.is_killed = True
+                self._actions.append((child.id, Step.KILL))
         actions = self._actions
         self._actions = []
         return actions
@@ -157,21 +176,40 @@ class Pool:
     def _in(self, *states: _State) -> list[_Child]:
         return [each for each in self._children.values() if each.state in states]
 
-    def _retire(self, child: _Child) -> None:
+    def _retire(self, child: _Child, now: float) -> None:
         child.state = _State.RETIRING
+        child.since = now
         self._actions.append((child.id, Order.RETIRE))
 
-    def _retire_replaced(self) -> None:
+    def _retire_replaced(self, now: float) -> None:
         due = self._in(_State.PAUSED, _State.OVERDUE)
         surplus = len(self._in(_State.WORKING)) + len(due) - self._wanted
         for child in due[: max(surplus, 0)]:
-            self._retire(child)
+            self._retire(child, now)
+
+    def _deadline(self, child: _Child) -> float:
+        if self._status is not None:
+            return self._kill_at
+        if child.state is _State.STARTING and self._in(_State.OVERDUE):
+            return child.since + LONGEST_START_SECONDS
+        if child.state is _State.RETIRING and child.is_idle and self._blocks_port(child):
+            return child.since + _FREE_PORT_SECONDS
+        return math.inf
+
+    def _count_ports(self) -> int:
+        return sum(each.holds_port for each in self._in(_State.WORKING, _State.PAUSED, _State.OVERDUE))
+
+    def _blocks_port(self, child: _Child) -> bool:
+        return child.holds_port and self._has_port_clashed and self._most_ports <= self._wanted
 
     def _has_room(self) -> bool:
         return len(self._children) < 2 * self._wanted
 
     def _start_missing(self, now: float) -> None:
-        while now >= self._next_start and self._has_room() and sum(map(self._keeps_its_place, self._children.values())) < self._wanted:
+        taken = sum(self._keeps_its_place(each, now) for each in self._children.values())
+        for _ in range(self._wanted - taken):
+            if now < self._next_start or not self._has_room():
+                return
             # After a failure, children start one at a time. One of them then fails alone, which ends the command.
             if self._start_backoff and self._in(_State.STARTING):
                 return
@@ -179,26 +217,26 @@ class Pool:
             self._children[child.id] = child
             self._actions.append((child.id, Step.START))
 
-    def _keeps_its_place(self, child: _Child) -> bool:
-        """Returns whether no replacement should start yet. Beside an overdue child, one is tried in case the port can be shared."""
+    def _keeps_its_place(self, child: _Child, now: float) -> bool:
+        """Returns whether no replacement should start yet."""
         match child.state:
             case _State.STARTING | _State.WORKING:
                 return True
             case _State.PAUSED:
-                return child.holds_port
+                return self._blocks_port(child)
             case _State.OVERDUE:
-                return child.holds_port and self._start_backoff > 0
+                return self._blocks_port(child) and (self._start_backoff > 0 or now - child.due_at < _RECHECK_PORT_SECONDS)
             case _State.RETIRING:
-                return child.holds_port and child.is_idle
+                return self._blocks_port(child) and child.is_idle
 
     def _must_exit_first(self, child: _Child) -> bool:
-        return child.holds_port or not (self._has_room() or self._in(_State.STARTING))
+        return self._blocks_port(child) or not (self._has_room() or self._in(_State.STARTING))
 
     def _review_paused(self, child: _Child, now: float) -> None:
         if not self._must_exit_first(child):
             longest: float = 0 if self._start_backoff else LONGEST_PAUSE_SECONDS
         elif child.is_idle:
-            self._retire(child)
+            self._retire(child, now)
             return
         else:
             longest = child.pause_seconds

@@ -30,7 +30,6 @@ _TICK_SECONDS = 0.5
 @dataclass(frozen=True, kw_only=True)
 class Plan:
     command: list[str]
-    directory: str
     processes: int
     drain_timeout: float
     health_file: str | None
@@ -98,7 +97,7 @@ class _Process:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             environment = {**os.environ, _channel.VARIABLE: str(theirs.fileno()), _resources.MARK_VARIABLE: self.mark}
-            self.popen = subprocess.Popen(plan.command, cwd=plan.directory, env=environment, pass_fds=[theirs.fileno()])
+            self.popen = subprocess.Popen(plan.command, env=environment, pass_fds=[theirs.fileno()])
             self.channel = Channel(ours.detach())
 
     def send_signal(self, number: int) -> None:
@@ -145,7 +144,7 @@ class _Supervisor:
             if isinstance(action, Order):
                 child.channel.send(action)
             else:
-                logger.warning("killing worker process %d, which has not ended", child.popen.pid)
+                logger.warning("killing worker process %d, which has not %s", child.popen.pid, "ended" if child.is_ready else "started")
                 child.programs = _resources.programs_of(child.popen.pid)
                 child.send_signal(signal.SIGKILL)
 

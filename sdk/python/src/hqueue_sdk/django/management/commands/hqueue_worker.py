@@ -36,14 +36,6 @@ class Command(BaseCommand):  # type: ignore[misc]
     def handle(self, *args: Any, **options: Any) -> None:
         backend = _backend(options["backend"])
         queues = _queues(backend, options["queues"])
-        self._is_quiet = not options["verbosity"]
-        channel = Channel.inherited()
-        # A child repeats the command line, which after `call_command` is that of some other program.
-        if channel is None and self._called_from_command_line and os.name == "posix":
-            db.connections.close_all()
-            become_supervisor(options, is_quiet=self._is_quiet)
-        if channel is None and (options["processes"] or options["max_jobs"] or options["health_file"]):
-            raise CommandError("--health-file, --processes and --max-jobs work only from the command line of a POSIX system")
         autodiscover_modules("tasks")
         for module in backend._settings.imports:
             importlib.import_module(module)
@@ -51,6 +43,13 @@ class Command(BaseCommand):  # type: ignore[misc]
         db.connections.close_all()
         policies = _policies(backend)
         _check_schedules(backend)
+        self._is_quiet = not options["verbosity"]
+        channel = Channel.inherited()
+        # A child repeats the command line, which after `call_command` is that of some other program.
+        if channel is None and self._called_from_command_line and os.name == "posix":
+            become_supervisor(options, is_quiet=self._is_quiet)
+        if channel is None and (options["processes"] or options["max_jobs"] or options["health_file"]):
+            raise CommandError("--health-file, --processes and --max-jobs work only from the command line of a POSIX system")
         _logs.configure(options["log_level"], options["log_jobs"])
         worker = Worker()
         subscriptions = [_subscription(worker, backend, name, policies, options) for name in queues]
