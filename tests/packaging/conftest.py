@@ -24,5 +24,7 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     binary = directory / "hqueue"
     # The symbols of a test build would be compressed three times.
     subprocess.run(["strip", "-o", binary, os.environ["HQUEUE_BIN"]], check=True)
-    subprocess.run([ROOT / "scripts/lib/package/wrap", binary, f"{platform.machine()}-unknown-linux-gnu", directory], check=True)
+    triple = f"{platform.machine()}-unknown-linux-gnu"
+    for form in ("wheels", "npm", "image"):
+        subprocess.run([ROOT / "scripts/lib/package/wrap", form, binary, triple, directory], check=True)
     return directory

@@ -1,4 +1,4 @@
-"""Wraps a binary as a wheel, npm packages and an image: main.py BINARY TRIPLE DIRECTORY
+"""Wraps a binary as a wheel, npm packages or an image: main.py FORM BINARY TRIPLE DIRECTORY
 
 The binary is neither run nor changed, so it can be for another platform, and it keeps its signature.
 """
@@ -117,7 +117,7 @@ def add_docker_manifest(archive: Path) -> None:
         image.addfile(entry, io.BytesIO(content))
 
 
-def main(path: str, triple: str, directory: str) -> None:
+def main(form: str, path: str, triple: str, directory: str) -> None:
     try:
         binary = inspect(Path(path))
     except UnsupportedBinary as error:
@@ -127,11 +127,15 @@ def main(path: str, triple: str, directory: str) -> None:
     output = Path(directory).resolve()
     output.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as staging:
-        write_wheel(binary, Path(staging, "wheel"), output)
-        write_npm_launcher(Path(staging, "launcher"), output)
-        write_npm_binary(binary, Path(staging, "binary"), output)
-        if architecture := binary.platform.image_architecture:
+        if form == "wheels":
+            write_wheel(binary, Path(staging, "wheel"), output)
+        elif form == "npm":
+            write_npm_launcher(Path(staging, "launcher"), output)
+            write_npm_binary(binary, Path(staging, "binary"), output)
+        elif form == "image" and (architecture := binary.platform.image_architecture):
             write_image(binary, architecture, Path(staging, "image"), output)
+        else:
+            sys.exit(f"there is no {form} for {triple}")
 
 
 if __name__ == "__main__":
