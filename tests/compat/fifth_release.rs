@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, TRegistration};
 use hqueue_tests::gateway::registration;
@@ -18,10 +17,6 @@ use super::opened::{Opened, assert_contains, unpack_timed};
 const LATER_SECONDS: i64 = 3 * 86_400;
 /// Due times are converted between two clocks, which a busy machine reads at different moments. The waits are hours long.
 const DUE_TOLERANCE_MS: u64 = 5000;
-/// These queues have backoffs that a new endpoint ends. An address that is set while delivery is held does not end them.
-const BACKING_OFF: [&str; 4] = ["waking", "suspected", "announced", "unsent"];
-/// For this long after it loads a record, a broker takes new endpoints for returning ones, which end no backoff.
-const RETURN_TIME: Duration = Duration::from_secs(10);
 
 /// The webhook of one queue. It accepts everything, and keeps its requests across the broker's restarts.
 struct Hook {
@@ -101,27 +96,8 @@ impl Hook {
         }
     }
 
-    /// Changes the address until `count` messages have arrived. It leaves their calls time to end, because a change could repeat them.
-    fn end_backoffs(&self, opened: &Opened<'_>, count: usize) {
-        let mut changes = 0;
-        let mut next_change = Instant::now();
-        wait(&format!("a new address ends the backoffs of {}", self.queue), 4 * PATIENCE, || {
-            let have_arrived = self.receiver.requests().len() >= count;
-            if !have_arrived && Instant::now() >= next_change {
-                changes += 1;
-                let address = format!("{}/{changes}", self.receiver.url());
-                opened.admin(&["set_subscriber", &self.queue, "hook", "--address", &address]);
-                next_change = Instant::now() + RETURN_TIME;
-            }
-            have_arrived
-        });
-    }
-
     fn assert_only_ready_messages_arrive(&self, opened: &Opened<'_>) {
         let ready: Vec<_> = self.unfinished.iter().filter(|value| self.is_ready(value)).cloned().collect();
-        if BACKING_OFF.contains(&self.queue.as_str()) {
-            self.end_backoffs(opened, ready.len());
-        }
         wait_for_lag(opened, &self.queue, self.unfinished.len() - ready.len());
         assert_each_once(&self.receiver.requests(), &self.queue, &ready);
     }

@@ -74,3 +74,22 @@ fn the_waits_of_truncated_messages_do_not_survive_a_kill() {
     // The watchdog would find the stale wait after 30 s, and `status` at once.
     wait("the new message is delivered", 2 * PATIENCE / 3, || receiver.bodies() == ["deferred", "new"]);
 }
+
+#[test]
+fn a_new_address_ends_a_backoff_right_after_a_crash() {
+    let mut broker = Broker::start();
+    let [down, up] = ["503", "200"].map(|code| Receiver::start(move |_, _| status(code)));
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &down.url(), &[("retry-min", "1h"), ("retry-max", "1h")]);
+    broker.put("q", 0, &["waits"]);
+    down.wait_for(1);
+    wait("the call has ended", PATIENCE, || broker.subscription("q", "s").0.in_flight == Some(0));
+    // This stores the wait.
+    broker.run(&["pause", "q", "s"]).text();
+    broker.kill();
+    broker.restart();
+    broker.run(&["unpause", "q", "s"]).text();
+    broker.run(&["set_subscriber", "q", "s", "--address", &up.url()]).text();
+    up.wait_for(1);
+    assert_eq!(down.requests().len(), 1);
+}

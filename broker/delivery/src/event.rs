@@ -12,6 +12,7 @@ use hqueue_storage::delayed::Row;
 use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::adoption::Unadopted;
 use crate::chunk::Chunk;
+use crate::endpoints::EndpointIds;
 use crate::fail::Letter;
 use crate::lanes::Parallelism;
 use crate::record::{Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
@@ -29,6 +30,7 @@ pub struct Start {
     /// False for subscribers of a dead-letter queue.
     pub can_dead_letter: bool,
     pub parallelism: Parallelism,
+    pub endpoints: EndpointIds,
     pub seed: u64,
 }
 
@@ -91,8 +93,12 @@ pub enum Event<'a> {
     },
     /// A call takes so much longer than usual that its endpoint may open another connection.
     Late(CallId),
-    /// An endpoint was added or removed.
-    EndpointsChanged,
+    /// The endpoints or their partitions have changed.
+    EndpointsChanged {
+        current: EndpointIds,
+        /// An endpoint was removed, or was replaced by another one at the same address.
+        has_removed: bool,
+    },
     /// The paused topics or the workers' tasks have changed. With `None`, every topic can be sent.
     Roster(Option<Arc<Roster>>),
     /// The partition has moved to a healthier endpoint.

@@ -73,6 +73,7 @@
 mod call;
 mod choose;
 mod chunk;
+mod endpoints;
 mod event;
 mod fail;
 mod ids;
@@ -91,6 +92,7 @@ mod topic_runs;
 pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
 pub use choose::adoption::Unadopted;
 pub use chunk::{Chunk, Position};
+pub use endpoints::EndpointIds;
 pub use event::{Action, Demand, Event, Losses, Need, Rows, Start};
 pub use fail::{Letter, MAX_OUTAGE_DELAY};
 pub use lanes::{LANE_BYTES, Parallelism};

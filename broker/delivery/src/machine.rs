@@ -12,6 +12,7 @@ use crate::call::{CallId, Capacity, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::chunk::Position;
+use crate::endpoints::KnownEndpoints;
 use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison, single};
 use crate::ids::{id_of, ordinal};
@@ -25,8 +26,6 @@ use crate::tasks::{Recipient, Wanted};
 
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
 const MAX_ALLOWANCE: usize = 16 << 20;
-/// How long consumers take to come back after their broker has restarted.
-const RETURN_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Delivery {
@@ -45,8 +44,7 @@ pub struct Delivery {
     pacer: Option<Box<Pacer>>,
     recorder: Recorder,
     redrives: Option<Box<Redrives>>,
-    /// Endpoints that appear before this time are returning after a restart, and end no wait.
-    returning_until: Option<Instant>,
+    endpoints: KnownEndpoints,
     last_resume: i64,
     /// The memory that the lanes may take.
     allowance: usize,
@@ -56,7 +54,7 @@ pub struct Delivery {
 
 impl Delivery {
     pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
-        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, parallelism, seed } = start;
+        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, parallelism, endpoints, seed } = start;
         let policy = Policy::new(options, parallelism);
         let mut random = fastrand::Rng::with_seed(seed);
         let rules = Rules {
@@ -90,7 +88,7 @@ impl Delivery {
             pacer: None,
             recorder: Recorder::new(random),
             redrives: None,
-            returning_until: None,
+            endpoints: KnownEndpoints::new(endpoints),
             last_resume,
             allowance: MAX_ALLOWANCE,
             call_bytes: options.batch_bytes as usize,
@@ -137,8 +135,11 @@ impl Delivery {
             Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
             Event::Kept { call, count } => self.replies(call).keep(call, count),
             Event::Late(call) => self.replies(call).note_late(call),
-            Event::EndpointsChanged if self.returning_until.is_some_and(|until| now < until) => {}
-            Event::EndpointsChanged => self.wake(Cause::NewEndpoint),
+            Event::EndpointsChanged { current, has_removed } => {
+                if self.endpoints.update(current, has_removed) {
+                    self.wake(Cause::NewEndpoint);
+                }
+            }
             Event::Roster(roster) => {
                 if let Some(redrives) = &mut self.redrives {
                     redrives.set_roster(roster.clone());
@@ -629,7 +630,9 @@ impl Delivery {
         self.cursor.open(&head);
         self.floor.open(head.checkpoint_offset);
         self.recorder.open(record);
-        self.returning_until = Some(rules.now + RETURN_TIME);
+        if self.endpoints.open(head.endpoints.as_deref()) {
+            self.wake(Cause::NewEndpoint);
+        }
         if head.last_resume < self.last_resume {
             self.wake(Cause::Resume);
         }
@@ -671,6 +674,7 @@ impl Delivery {
             checkpoint_offset: extent.checkpoint.offset,
             filter: self.cursor.filter().fingerprint,
             filter_offset: self.cursor.filter().since,
+            endpoints: &self.endpoints,
             last_resume: self.last_resume,
             replay: self.cursor.replay(),
         };

@@ -82,6 +82,7 @@ pub(super) fn assemble(
     Arc::new(WorkerContext {
         filter: filter.into(),
         roster: None.into(),
+        endpoint_ids: Default::default(),
         store: Arc::clone(&queue.store),
         waiters: Arc::downgrade(&queue.waiters),
         footprint: Arc::clone(&broker.footprint),

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hqueue_delivery::Event;
+use hqueue_delivery::{EndpointIds, Event};
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
@@ -299,12 +299,14 @@ impl Subscription {
     pub fn set_endpoints(&self, specs: Vec<(EndpointSpec, Takes)>) {
         // Before the first push, whose jobs would otherwise be counted with the rest.
         self.declare_tasks_of(specs.iter().map(|(spec, _)| spec));
-        if self.endpoints.set(specs) {
+        let current = EndpointIds::of(specs.iter().map(|(spec, _)| spec.address.as_str()));
+        if let Some(removed) = self.endpoints.set(specs) {
+            *self.context.endpoint_ids.lock() = current.clone();
             self.update_roster();
             let has_workers = self.has_workers();
             for worker in self.workers() {
                 worker.set_has_workers(has_workers);
-                worker.handle(Event::EndpointsChanged);
+                worker.handle(Event::EndpointsChanged { current: current.clone(), has_removed: removed > 0 });
             }
             self.digest.clear();
         }

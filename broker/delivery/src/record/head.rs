@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_metadata::Ordering;
 use serde::{Deserialize, Serialize};
 
+use crate::endpoints::EndpointId;
 use crate::ids::Ordinal;
 use crate::lanes::{Cause, Classes, NANOS_PER_MS, Naming, Rules, Sorting, Timeline};
 
@@ -48,6 +49,8 @@ pub struct Head {
     /// The time of the latest `resume` that the lanes have followed, or 0.
     #[serde(default)]
     pub last_resume: i64,
+    /// The endpoints whose return ends no wait. Releases before 0.1.5 neither write nor read this.
+    pub endpoints: Option<Vec<EndpointId>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
 }

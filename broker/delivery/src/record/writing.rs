@@ -7,6 +7,7 @@ use super::head::{Head, MAX_DRIFT_MS, Replay, name_of};
 use super::keys::head_key;
 use super::snapshot::snapshot;
 use super::state::{Record, RecordWrite, passed, unfinished};
+use crate::endpoints::KnownEndpoints;
 use crate::ids::{Mark, Ordinal};
 use crate::lanes::{LANE_BYTES, Lanes, NANOS_PER_MS, Rules, Sorting};
 
@@ -41,6 +42,7 @@ pub struct HeadContext<'a> {
     pub filter: u64,
     pub filter_offset: u64,
     pub last_resume: i64,
+    pub endpoints: &'a KnownEndpoints,
     pub replay: Option<Replay>,
 }
 
@@ -140,6 +142,7 @@ pub fn begin_write(
         sweeps: snapshot.sweeps,
         is_finding_former: snapshot.is_finding_former,
         last_resume: context.last_resume,
+        endpoints: Some(context.endpoints.to_stored()),
         replay: context.replay,
     };
     snapshot.changes.insert(0, Change::put(head_key(record.token), serde_json::to_vec(&head).unwrap_or_default()));

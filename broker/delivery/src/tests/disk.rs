@@ -19,6 +19,7 @@ pub(super) struct Disk {
     pub(super) lookups: usize,
     pub(super) scans: usize,
     pub(super) parallelism: Parallelism,
+    pub(super) endpoints: EndpointIds,
 }
 
 impl Disk {
@@ -35,6 +36,7 @@ impl Disk {
             lookups: 0,
             scans: 0,
             parallelism: Parallelism::NONE,
+            endpoints: EndpointIds::default(),
         }
     }
 
@@ -56,6 +58,7 @@ impl Disk {
                 last_resume: 0,
                 can_dead_letter: true,
                 parallelism: self.parallelism,
+                endpoints: self.endpoints.clone(),
                 seed: fastrand::u64(..),
             },
             now,

@@ -1,5 +1,6 @@
 mod checked;
 mod disk;
+mod endpoints;
 mod fairness;
 mod interrupts;
 mod leaving;
@@ -34,6 +35,10 @@ const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: fa
 
 fn id(n: i64) -> MessageId {
     MessageId::new(n, 0)
+}
+
+fn endpoints_are(addresses: &[&str]) -> Event<'static> {
+    Event::EndpointsChanged { current: EndpointIds::of(addresses.iter().copied()), has_removed: false }
 }
 
 /// A state machine and its partition, in which message `n` has the id `n:0` and the key `n % keys`.
@@ -386,7 +391,7 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
         let mut fixture = Fixture::new(ordering, 10, 2);
         let wait = Duration::from_secs(600);
         fixture.drain(|ids| if ids[0] == id(1) { Reply::Deferred(wait) } else { Reply::All });
-        for event in [Event::Recovered, Event::Rerouted, Event::EndpointsChanged] {
+        for event in [Event::Recovered, Event::Rerouted, endpoints_are(&["new"])] {
             fixture.delivery.handle(event, fixture.now);
         }
         fixture.delivery.handle_with(

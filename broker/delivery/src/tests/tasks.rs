@@ -171,7 +171,7 @@ fn any_number_of_unknown_topics_fits_in_memory() {
     model.run(3000);
     assert_eq!((model.longest_wait(TOPIC..=TOPIC), model.delivery.details().unknown_tasks().len()), (1, 20));
     model.workers = Default::default();
-    model.handle(Event::EndpointsChanged);
+    model.handle(endpoints_are(&["new"]));
     model.run(3000);
     assert_eq!(model.delivery.report().unfinished, 0);
     assert!(model.most_memory < 2 * model.memory, "{}", model.most_memory);

@@ -25,12 +25,13 @@ impl EndpointSet {
         Self { dispatcher, draining: Mutex::default() }
     }
 
-    /// Returns false if nothing changed.
-    pub fn set(&self, specs: Vec<(EndpointSpec, Takes)>) -> bool {
+    /// Returns how many endpoints were removed, or `None` if nothing changed.
+    pub fn set(&self, specs: Vec<(EndpointSpec, Takes)>) -> Option<usize> {
         let context = &self.dispatcher.context;
         let create = |spec| context.endpoint(spec);
         let mut draining = self.draining.lock();
-        let Some(removed) = context.group.update(specs, context.gate.ownership.partitions(), create) else { return false };
+        let removed = context.group.update(specs, context.gate.ownership.partitions(), create)?;
+        let count = removed.len();
         for endpoint in &removed {
             endpoint.close();
         }
@@ -38,7 +39,7 @@ impl EndpointSet {
         draining.retain(|endpoint| endpoint.is_busy());
         drop(draining);
         self.reroute();
-        true
+        Some(count)
     }
 
     /// Takes over a job that a worker has named. It gets an endpoint of its own, since the worker may not be registered yet, or any more.

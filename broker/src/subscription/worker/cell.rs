@@ -116,6 +116,7 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
         last_resume,
         can_dead_letter,
         parallelism: context.parallelism(),
+        endpoints: context.endpoint_ids.lock().clone(),
         seed: fastrand::u64(..),
     };
     let mut delivery = Delivery::new(&context.delivery_options(), start, Instant::now());

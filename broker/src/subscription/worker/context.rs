@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use hqueue_delivery::{Parallelism, Roster, TopicId};
+use hqueue_delivery::{EndpointIds, Parallelism, Roster, TopicId};
 use hqueue_metadata::{SubscriptionConfig, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::QueueStore;
@@ -35,6 +35,8 @@ pub struct WorkerContext {
     pub filter: Mutex<TopicFilter>,
     /// `None` if every topic can be sent.
     pub roster: Mutex<Option<Arc<Roster>>>,
+    /// The endpoints with which a worker starts, or wakes from its rest.
+    pub endpoint_ids: Mutex<EndpointIds>,
     pub store: Arc<dyn QueueStore>,
     pub waiters: Weak<CommitWaiters>,
     pub footprint: Arc<Footprint>,
