@@ -94,6 +94,9 @@ fn a_damaged_or_missing_table_stops_the_partition_until_a_seek() {
         }
         broker.restart();
         warning(&broker, "is stopped");
+        for event in ["record_damaged", "record_lost"] {
+            wait(event, PATIENCE, || broker.log().contains(&format!("event={event:?}")));
+        }
         broker.stop();
         broker.restart();
         let advice = warning(&broker, "up to 31 finished");
