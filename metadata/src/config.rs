@@ -41,6 +41,8 @@ pub struct SubscriptionConfig {
     pub(crate) notify: Option<String>,
     #[serde(rename = "notify-after", skip_serializing_if = "Option::is_none")]
     pub(crate) notify_after_ms: Option<u64>,
+    #[serde(rename = "notify-on", skip_serializing_if = "Option::is_none")]
+    pub(crate) notify_on: Option<NotifyOn>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
     pub(crate) max_run_time_ms: Option<u64>,
     #[serde(rename = "worker-timeout", skip_serializing_if = "Option::is_none")]
@@ -60,6 +62,14 @@ pub struct SubscriptionConfig {
     /// Older brokers need a number in `calls`. They ignore this flag, so it is void once that number is not the default.
     #[serde(rename = "unlimited-calls", default, skip_serializing_if = "Not::not")]
     pub(crate) has_unlimited_calls: bool,
+}
+
+/// Which unsuccessful calls count towards an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NotifyOn {
+    Any,
+    Errors,
 }
 
 /// The body of a webhook request.
@@ -142,6 +152,12 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn notify_after(&self) -> Duration {
         self.notify_after_ms.map_or(DEFAULT_NOTIFY_AFTER, Duration::from_millis)
+    }
+
+    /// Whether an endpoint that is busy or rejects a message counts as working: the `notify-on` option.
+    #[must_use]
+    pub fn notifies_only_on_errors(&self) -> bool {
+        self.notify_on == Some(NotifyOn::Errors)
     }
 
     /// How long a worker may hold a job: the `max-run-time` option.

@@ -10,7 +10,7 @@ use hqueue_protocol::{duration, size};
 use serde_json::Value;
 
 use crate::address::MAX_CONNECTIONS;
-use crate::config::{Concurrency, Connections, Destinations, GiveUpAfter, Keyless, SubscriptionConfig, WebhookFormat};
+use crate::config::{Concurrency, Connections, Destinations, GiveUpAfter, Keyless, NotifyOn, SubscriptionConfig, WebhookFormat};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
 use crate::rate::{self, Rate};
 
@@ -194,6 +194,9 @@ table! {
     "notify-after" D: NOTIFY_AFTER,
         "With --notify, report the subscriber as failing this long after a message was tried, if none was accepted since. A shorter \
          time also reports outages that would have ended by themselves.";
+    "notify-on" WHAT: keywords!(notify_on, "any" => Some(NotifyOn::Any); "errors" => Some(NotifyOn::Errors)),
+        "With --notify, choose which unsuccessful calls count towards an outage. With errors, an endpoint that is only busy or \
+         rejects messages is not reported, even if it answers 503 for days.";
 }
 
 /// The empty name removes the option, because every keyword could be the name of a queue.
@@ -518,6 +521,7 @@ mod tests {
             destinations: Some(Destinations::Any),
             notify: Some("ops".to_owned()),
             notify_after_ms: Some(1000),
+            notify_on: Some(NotifyOn::Any),
             max_run_time_ms: Some(1000),
             worker_timeout_ms: Some(5000),
             give_up_after: Some(GiveUpAfter::Ttl),

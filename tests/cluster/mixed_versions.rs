@@ -146,7 +146,7 @@ fn the_second_release_blocks_only_what_is_newer() {
     {
         run(&cluster.brokers[0], line).refused(1, &["upgrade broker old"]);
     }
-    for (option, value) in [("concurrency-per-key", "2"), ("keyless", "parallel")] {
+    for (option, value) in [("concurrency-per-key", "2"), ("keyless", "parallel"), ("notify-on", "errors")] {
         run(&cluster.brokers[0], &format!("set_subscriber q s --{option} {value}")).refused(1, &[option, "upgrade broker old"]);
     }
     let options = Some([("ordering".to_owned(), "key".to_owned())].into());

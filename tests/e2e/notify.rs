@@ -194,3 +194,22 @@ fn every_way_to_set_the_option_needs_the_right_to_put() {
     assert_eq!(code(one.call::<rpc::Attach>(attach())), Some(TErrorCode::FORBIDDEN));
     assert_eq!(code(security.client(&broker, "both").call::<rpc::Attach>(attach())), None);
 }
+
+#[test]
+fn with_notify_on_errors_an_endpoint_that_is_busy_or_rejects_is_not_reported() {
+    let broker = start();
+    let mut receivers = Vec::new();
+    // An event for one of the first two would be due well before that of the last.
+    for (name, answer, after) in
+        [("busy", "503", "1s"), ("rejects", "422\r\nwebhook-delivery: abort-message", "1s"), ("down", "502", "3s")]
+    {
+        let receiver = Receiver::start(move |_, _| status(answer));
+        broker.subscribe("q", name, &receiver.url(), &[("notify", "Ops"), ("notify-on", "errors"), ("notify-after", after)]);
+        receivers.push(receiver);
+    }
+    broker.put("q", 0, &["v"]);
+    for receiver in &receivers {
+        receiver.wait_for(1);
+    }
+    assert_eq!(field(&events(&broker, 1), "key"), ["q/down"]);
+}

@@ -20,6 +20,7 @@ pub(super) enum Release {
     V0_1_2,
     V0_1_3,
     V0_1_4,
+    V0_1_5,
 }
 
 impl Release {
@@ -27,10 +28,16 @@ impl Release {
     pub(super) fn of_version(version: &str) -> Option<Self> {
         let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
         let version = [numbers.next()??, numbers.next()??, numbers.next()??];
-        [([0, 1, 4], Self::V0_1_4), ([0, 1, 3], Self::V0_1_3), ([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
-            .into_iter()
-            .find(|(since, _)| version >= *since)
-            .map(|found| found.1)
+        [
+            ([0, 1, 5], Self::V0_1_5),
+            ([0, 1, 4], Self::V0_1_4),
+            ([0, 1, 3], Self::V0_1_3),
+            ([0, 1, 2], Self::V0_1_2),
+            ([0, 1, 1], Self::V0_1_1),
+        ]
+        .into_iter()
+        .find(|(since, _)| version >= *since)
+        .map(|found| found.1)
     }
 
     pub(super) fn of_record(record: &VersionRecord) -> Self {
@@ -47,6 +54,7 @@ impl fmt::Display for Release {
             Self::V0_1_2 => "0.1.2",
             Self::V0_1_3 => "0.1.3",
             Self::V0_1_4 => "0.1.4",
+            Self::V0_1_5 => "0.1.5",
         })
     }
 }
@@ -99,6 +107,7 @@ impl Feature {
     pub const RESUME_KEY: Self = Self::new("resume --key", Release::V0_1_4);
     pub const RESUME_MESSAGE: Self = Self::new("resume --id", Release::V0_1_4);
     pub const INTERRUPT: Self = Self::new("skip --interrupt", Release::V0_1_4);
+    pub const NOTIFY_ON: Self = Self::new("the notify-on option", Release::V0_1_5);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }
@@ -122,6 +131,7 @@ impl Feature {
             (Self::PUBLIC_DESTINATIONS, new.is_public_only() && !old.is_public_only()),
             (Self::GIVE_UP_AFTER, new.give_up_after() != old.give_up_after() && new.give_up_after() != GiveUpAfter::Never),
             (Self::NOTIFY, new.notify_queue().is_some() && old.notify_queue().is_none()),
+            (Self::NOTIFY_ON, new.notifies_only_on_errors() && !old.notifies_only_on_errors()),
             (Self::UNLIMITED_CALLS, new.call_limit().is_none() && old.call_limit().is_some()),
         ];
         uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
@@ -144,8 +154,9 @@ mod tests {
     #[test]
     fn later_versions_support_everything() {
         for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
-            assert_eq!(Release::of_version(version), Some(Release::V0_1_4), "{version}");
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_5), "{version}");
         }
+        assert_eq!(Release::of_version("0.1.4"), Some(Release::V0_1_4));
         assert_eq!(Release::of_version("0.1.3"), Some(Release::V0_1_3));
         assert_eq!(Release::of_version("0.1.2"), Some(Release::V0_1_2));
         assert_eq!(Release::of_version("0.1.1"), Some(Release::V0_1_1));

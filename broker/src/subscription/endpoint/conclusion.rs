@@ -36,10 +36,15 @@ pub async fn conclude(
     if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
         context.reporter.trouble.on_accepted();
     }
-    if outcome.is_failure() {
+    let is_excused = match outcome {
+        Outcome::Deferred { .. } => true,
+        Outcome::Busy { .. } | Outcome::Rejected(_) => context.options().notifies_only_on_errors(),
+        _ => false,
+    };
+    if is_excused {
+        context.reporter.trouble.on_excused();
+    } else if outcome.is_failure() {
         context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"));
-    } else if matches!(outcome, Outcome::Deferred { .. }) {
-        context.reporter.trouble.on_deferred();
     }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
     if let Outcome::Consumed(count) = outcome {

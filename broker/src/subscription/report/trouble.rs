@@ -108,8 +108,8 @@ impl Trouble {
         self.extend_streak(error, false);
     }
 
-    /// The endpoint has deferred a message. That shows only that it can be reached.
-    pub fn on_deferred(&self) {
+    /// The endpoint has deferred a message, or gave another answer that does not count. That shows only that it can be reached.
+    pub fn on_excused(&self) {
         if let Some(state) = &mut *self.0.lock() {
             state.seen.streak.take_if(|streak| streak.call_failed_at.is_none());
         }
