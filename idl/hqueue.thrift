@@ -1041,7 +1041,9 @@ struct TSubscriptionStatus {
   37: optional TWorkload workload,
   /** Empty unless its workers have declared tasks. */
   38: optional list<TTaskStatus> tasks,
-  39: optional list<TWorkerStatus> workers
+  39: optional list<TWorkerStatus> workers,
+  /** True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false. Absent before 0.1.5. */
+  40: optional bool lagPartial
 }
 
 struct TPartitionStatus {
@@ -1112,7 +1114,9 @@ struct TQueueSummary {
   /** enabled or disabled */
   11: optional string state,
   /** At least this many of its problems were left out of TClusterStatus.problems. */
-  12: optional i64 omittedProblems
+  12: optional i64 omittedProblems,
+  /** As in TSubscriptionStatus. */
+  13: optional bool lagPartial
 }
 
 /** The rows for one queue in an application's outbox. */

@@ -124,6 +124,9 @@ pub struct QueueSummary {
     offline: i32,
     subscriptions: i32,
     lag_messages: i64,
+    /// Present, as `true`, only if the lag leaves out partitions that are offline, still opening or unreadable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_partial: Option<bool>,
     /// Stored dead letters, for each subscriber that has any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     dead_letters: BTreeMap<String, i64>,
@@ -137,6 +140,7 @@ impl From<TQueueSummary> for QueueSummary {
             offline: queue.offline.unwrap_or_default(),
             subscriptions: queue.subscriptions.unwrap_or_default(),
             lag_messages: queue.lag_messages.unwrap_or_default(),
+            lag_partial: queue.lag_partial.filter(|partial| *partial),
             dead_letters: queue.dead_letters.unwrap_or_default(),
         }
     }

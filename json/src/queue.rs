@@ -121,6 +121,9 @@ pub struct QueueStatus {
 pub struct SubscriberTotals {
     subscribers: u64,
     lag_messages: i64,
+    /// Present, as `true`, only if the lag leaves out partitions that are offline, still opening or unreadable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_partial: Option<bool>,
     /// That of the subscriber which is furthest behind.
     lag_seconds: f64,
 }
@@ -130,18 +133,27 @@ impl SubscriberTotals {
         let mut totals = Self::default();
         for status in subscribers {
             totals.include(&Self::of_one(status.lag_messages.unwrap_or_default(), status.lag_seconds.map_or(0.0, f64::from)));
+            if status.lag_partial == Some(true) {
+                totals.mark_partial();
+            }
         }
         totals
     }
 
     #[must_use]
     pub const fn of_one(lag_messages: i64, lag_seconds: f64) -> Self {
-        Self { subscribers: 1, lag_messages, lag_seconds }
+        Self { subscribers: 1, lag_messages, lag_partial: None, lag_seconds }
+    }
+
+    /// Notes that the lag leaves out some partitions.
+    pub const fn mark_partial(&mut self) {
+        self.lag_partial = Some(true);
     }
 
     pub fn include(&mut self, other: &Self) {
         self.subscribers += other.subscribers;
         self.lag_messages = self.lag_messages.saturating_add(other.lag_messages);
+        self.lag_partial = self.lag_partial.or(other.lag_partial);
         self.lag_seconds = self.lag_seconds.max(other.lag_seconds);
     }
 

@@ -21,6 +21,10 @@ use crate::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan
 
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
+/// How long `lag` waits for a partition. A broker restarts or hands its partitions over in less.
+const LAG_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each attempt asks every broker of the cluster, so there are only a few per second.
+const LAG_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A handle to a queue. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -239,10 +243,29 @@ impl Queue {
     }
 
     /// The number of messages that a subscriber has yet to consume. [`Admin::list_subscribers`](crate::Admin::list_subscribers) has
-    /// the details, including whether the number is exact. It leaves out partitions that are not being served yet, so it can briefly be 0.
+    /// the details, including whether the number is exact.
+    ///
+    /// The number never leaves out a partition. If one is offline or still opening, this waits for up to 10 seconds, and then fails with
+    /// [`ErrorCode::Offline`].
     pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
-        let status = self.hqueue.admin().subscription_report(self.name(), subscriber).await?.status;
-        Ok(u64::try_from(status.lag_messages).unwrap_or_default())
+        let name = self.name();
+        let deadline = tokio::time::Instant::now() + LAG_TIMEOUT;
+        loop {
+            let status = self.hqueue.admin().existing_subscriber(name, subscriber).await?;
+            let messages = u64::try_from(status.lag_messages.unwrap_or_default()).unwrap_or_default();
+            // A broker before 0.1.5 says only that the number is inexact. An inexact zero cannot be an upper bound.
+            let is_partial = status.lag_partial.unwrap_or(messages == 0 && status.lag_exact == Some(false));
+            if !is_partial {
+                return Ok(messages);
+            }
+            if tokio::time::Instant::now() >= deadline {
+                let message = format!(
+                    "the lag of subscriber {subscriber:?} is unknown, because a partition of queue {name} is offline or unreadable"
+                );
+                return Err(Error::Refused { code: ErrorCode::Offline, message });
+            }
+            tokio::time::sleep(LAG_INTERVAL).await;
+        }
     }
 }
 

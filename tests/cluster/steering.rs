@@ -1,6 +1,8 @@
 //! Pause, resume and seek where the partitions are at several brokers, and when one of them is away.
 
+use hqueue::{ErrorCode, HQueue};
 use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
+use hqueue_tests::http::Http;
 use hqueue_tests::letters::QUICK;
 use hqueue_tests::order::by_partition;
 use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, wait};
@@ -76,7 +78,23 @@ fn a_lag_that_leaves_out_a_partition_is_not_exact() {
     let there = cluster.partition_of("q", 1);
     cluster.hand.set(&format!("/queues/q/{there}/s"), "unreadable");
     wait("the partition has no worker", PATIENCE, || cluster.brokers[0].subscription("q", "s").checkpoint(there).is_none());
-    assert_eq!(cluster.brokers[0].subscription("q", "s").0.lag_exact, Some(false));
+    let broker = &cluster.brokers[0];
+    assert_eq!(broker.subscription("q", "s").0.lag_exact, Some(false));
+    assert!(broker.run(&["status"]).text().contains("~0"));
+    let http = Http::new(broker);
+    assert_eq!(http.get("overview")["queues"][0]["lag_partial"], true);
+    assert_eq!(http.get("subscribers")["totals"]["lag_partial"], true);
+    assert_eq!(http.get("queues/q/lag")["partitions"][usize::try_from(there).unwrap()]["lag_exact"], false);
+
+    broker.run(&["pause", "q", "s"]).text();
+    put_everywhere(broker, "b");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let queue = runtime.block_on(async { HQueue::connect(&broker.url()).await?.queue("q") }).unwrap();
+    assert_eq!(runtime.block_on(queue.lag("s")).unwrap_err().code(), Some(ErrorCode::Offline));
+
+    broker.run(&["seek", "q", "s", "earliest"]).text();
+    assert_eq!(runtime.block_on(queue.lag("s")), Ok(8));
+    assert!(http.get("overview")["queues"][0].get("lag_partial").is_none());
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub use self::status::figures::INTERVAL_MS;
 use self::status::greeter::Greeter;
 pub use self::status::problems;
 use self::status::report::Status;
-pub use self::status::subscription_status::subscription_status;
+pub use self::status::subscription_status::{is_lag_pending, subscription_status};
 use self::subscribers::positions::Positions;
 use self::subscribers::subscriber_records::SubscriberRecords;
 use crate::dead_letters::DeadLetters;

@@ -252,8 +252,12 @@ impl Queue {
 
     /// Whether the subscription has a worker for each partition that it reads on this broker.
     pub fn has_all_workers(&self, subscription: &Subscription) -> bool {
-        let idle: Vec<i16> = (0..self.partitions()).filter(|p| self.owns(*p) && subscription.worker(*p).is_none()).collect();
-        !subscription.reads_any(&idle)
+        self.missing_workers(subscription).next().is_none()
+    }
+
+    /// The partitions that the subscription reads on this broker, and for which it has no worker.
+    pub fn missing_workers(&self, subscription: &Subscription) -> impl Iterator<Item = i16> {
+        (0..self.partitions()).filter(|p| self.owns(*p) && subscription.worker(*p).is_none() && subscription.reads_any(&[*p]))
     }
 
     pub fn worker(&self, subscriber: &str, partition: i16) -> Option<Arc<SubscriptionWorker>> {

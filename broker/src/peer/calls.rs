@@ -280,6 +280,9 @@ pub struct Outline {
     pub state: Option<String>,
     pub lag: u64,
     pub age_ms: u64,
+    /// The lag leaves out some partitions. A broker before 0.1.5 does not say.
+    #[serde(default)]
+    pub is_partial: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

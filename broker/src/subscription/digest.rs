@@ -14,6 +14,8 @@ pub struct Digest {
     pub state: Option<String>,
     /// The partitions that have a lag, or may have one.
     pub behind: Vec<Behind>,
+    /// Some of its partitions on this broker could not be counted.
+    pub is_partial: bool,
     pub problems: usize,
     pub worst_problem: Option<(Severity, Kind)>,
     pub is_unhealthy: bool,
@@ -46,7 +48,7 @@ impl Digest {
 
     /// Whether it is active, has caught up and has no problem.
     pub const fn is_quiet(&self) -> bool {
-        self.state.is_none() && self.behind.is_empty() && self.problems == 0
+        self.state.is_none() && self.behind.is_empty() && !self.is_partial && self.problems == 0
     }
 }
 

@@ -89,7 +89,8 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
             }
             Some(Err(_)) => ("?".to_owned(), "?".to_owned()),
         };
-        let lag = q.lag_messages.to_string();
+        let mark = if report.partial_lags.contains(&q.name) { "~" } else { "" };
+        let lag = format!("{mark}{}", q.lag_messages);
         queues.row(vec![q.name.clone(), partitions, offline, subscriptions, in_trouble, lag, dead_lettered]);
     }
     writeln!(out)?;

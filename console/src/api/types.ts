@@ -1739,6 +1739,8 @@ export interface components {
             };
             /** Format: int64 */
             lag_messages: number;
+            /** @description Present, as `true`, only if the lag leaves out partitions that are offline, still opening or unreadable. */
+            lag_partial?: boolean | null;
             name: string;
             /**
              * Format: int32
@@ -1981,6 +1983,8 @@ export interface components {
         SubscriberTotals: {
             /** Format: int64 */
             lag_messages: number;
+            /** @description Present, as `true`, only if the lag leaves out partitions that are offline, still opening or unreadable. */
+            lag_partial?: boolean | null;
             /**
              * Format: double
              * @description That of the subscriber which is furthest behind.

@@ -7907,10 +7907,12 @@ pub struct TSubscriptionStatus {
   /// Empty unless its workers have declared tasks.
   pub tasks: Option<Vec<TTaskStatus>>,
   pub workers: Option<Vec<TWorkerStatus>>,
+  /// True if the lag leaves out partitions that are offline, still opening or unreadable. lagExact is then false. Absent before 0.1.5.
+  pub lag_partial: Option<bool>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34, F35, F36, F37, F38, F39>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34, paused_topics: F35, problems: F36, workload: F37, tasks: F38, workers: F39) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>>, F35: Into<Option<Vec<Vec<u8>>>>, F36: Into<Option<Vec<TProblem>>>, F37: Into<Option<TWorkload>>, F38: Into<Option<Vec<TTaskStatus>>>, F39: Into<Option<Vec<TWorkerStatus>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31, F32, F33, F34, F35, F36, F37, F38, F39, F40>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31, partitions: F32, total_expired: F33, total_skipped: F34, paused_topics: F35, problems: F36, workload: F37, tasks: F38, workers: F39, lag_partial: F40) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>>, F32: Into<Option<Vec<i16>>>, F33: Into<Option<i64>>, F34: Into<Option<i64>>, F35: Into<Option<Vec<Vec<u8>>>>, F36: Into<Option<Vec<TProblem>>>, F37: Into<Option<TWorkload>>, F38: Into<Option<Vec<TTaskStatus>>>, F39: Into<Option<Vec<TWorkerStatus>>>, F40: Into<Option<bool>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -7946,6 +7948,7 @@ impl TSubscriptionStatus {
       workload: workload.into(),
       tasks: tasks.into(),
       workers: workers.into(),
+      lag_partial: lag_partial.into(),
     }
   }
 }
@@ -7987,6 +7990,7 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_37: Option<TWorkload> = None;
     let mut f_38: Option<Vec<TTaskStatus>> = None;
     let mut f_39: Option<Vec<TWorkerStatus>> = None;
+    let mut f_40: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -8221,6 +8225,10 @@ impl TSerializable for TSubscriptionStatus {
           i_prot.read_list_end()?;
           f_39 = Some(val);
         },
+        40 => {
+          let val = i_prot.read_bool()?;
+          f_40 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -8263,6 +8271,7 @@ impl TSerializable for TSubscriptionStatus {
       workload: f_37,
       tasks: f_38,
       workers: f_39,
+      lag_partial: f_40,
     };
     Ok(ret)
   }
@@ -8500,6 +8509,11 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.lag_partial {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lagPartial", TType::Bool, 40))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8542,6 +8556,7 @@ impl Default for TSubscriptionStatus {
       workload: None,
       tasks: Some(Vec::new()),
       workers: Some(Vec::new()),
+      lag_partial: Some(false),
     }
   }
 }
@@ -9179,10 +9194,12 @@ pub struct TQueueSummary {
   pub state: Option<String>,
   /// At least this many of its problems were left out of TClusterStatus.problems.
   pub omitted_problems: Option<i64>,
+  /// As in TSubscriptionStatus.
+  pub lag_partial: Option<bool>,
 }
 
 impl TQueueSummary {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8, dead_letters: F9, lag_seconds: F10, state: F11, omitted_problems: F12) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<OrderedFloat<f64>>>, F11: Into<Option<String>>, F12: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8, dead_letters: F9, lag_seconds: F10, state: F11, omitted_problems: F12, lag_partial: F13) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<OrderedFloat<f64>>>, F11: Into<Option<String>>, F12: Into<Option<i64>>, F13: Into<Option<bool>> {
     TQueueSummary {
       name: name.into(),
       partitions: partitions.into(),
@@ -9196,6 +9213,7 @@ impl TQueueSummary {
       lag_seconds: lag_seconds.into(),
       state: state.into(),
       omitted_problems: omitted_problems.into(),
+      lag_partial: lag_partial.into(),
     }
   }
 }
@@ -9215,6 +9233,7 @@ impl TSerializable for TQueueSummary {
     let mut f_10: Option<OrderedFloat<f64>> = None;
     let mut f_11: Option<String> = None;
     let mut f_12: Option<i64> = None;
+    let mut f_13: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -9283,6 +9302,10 @@ impl TSerializable for TQueueSummary {
           let val = i_prot.read_i64()?;
           f_12 = Some(val);
         },
+        13 => {
+          let val = i_prot.read_bool()?;
+          f_13 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -9303,6 +9326,7 @@ impl TSerializable for TQueueSummary {
       lag_seconds: f_10,
       state: f_11,
       omitted_problems: f_12,
+      lag_partial: f_13,
     };
     Ok(ret)
   }
@@ -9378,6 +9402,11 @@ impl TSerializable for TQueueSummary {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.lag_partial {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lagPartial", TType::Bool, 13))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -9398,6 +9427,7 @@ impl Default for TQueueSummary {
       lag_seconds: Some(OrderedFloat::from(0.0)),
       state: Some("".to_owned()),
       omitted_problems: Some(0),
+      lag_partial: Some(false),
     }
   }
 }

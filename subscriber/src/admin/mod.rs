@@ -246,10 +246,14 @@ impl Admin {
 
     /// The report of one subscriber. Its cost does not depend on how many others the queue has.
     pub async fn subscription_report(&self, queue: &str, subscriber: &str) -> Result<SubscriptionReport, Error> {
-        SubscriptionReport::read(self.subscriber_status(queue, subscriber).await?.ok_or_else(|| Error::Refused {
+        SubscriptionReport::read(self.existing_subscriber(queue, subscriber).await?)
+    }
+
+    pub(crate) async fn existing_subscriber(&self, queue: &str, subscriber: &str) -> Result<TSubscriptionStatus, Error> {
+        self.subscriber_status(queue, subscriber).await?.ok_or_else(|| Error::Refused {
             code: crate::error::ErrorCode::NotFound,
             message: format!("queue {queue} has no subscriber {subscriber:?}"),
-        })?)
+        })
     }
 
     /// Not part of the stable API.

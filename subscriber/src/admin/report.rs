@@ -1,6 +1,6 @@
 //! Status together with its diagnostics: warnings, offline reasons and blocked keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +29,8 @@ pub struct ClusterReport {
     pub warnings: Vec<String>,
     /// The caller lacks the grant `monitor:*`, so only some queues and their warnings are included.
     pub is_partial: bool,
+    /// The queues whose lag leaves out partitions that are offline, still opening or unreadable.
+    pub partial_lags: BTreeSet<String>,
 }
 
 /// The status of a queue, with diagnostics.
@@ -129,7 +131,16 @@ impl ClusterReport {
         let queues = status.queues.iter_mut().flatten();
         let dead_letters = queues.filter_map(|queue| Some((text(queue.name.clone()), queue.dead_letters.take()?))).collect();
         let is_partial = status.partial == Some(true);
-        Self { versions, dead_letters, is_partial, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
+        let uncounted = status.queues.iter().flatten().filter(|queue| queue.lag_partial.unwrap_or(queue.offline > Some(0)));
+        let partial_lags = uncounted.map(|queue| text(queue.name.clone())).collect();
+        Self {
+            versions,
+            dead_letters,
+            is_partial,
+            partial_lags,
+            warnings: status.warnings.take().unwrap_or_default(),
+            status: status.into(),
+        }
     }
 }
 

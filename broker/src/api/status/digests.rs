@@ -47,6 +47,7 @@ pub async fn examine(
     let digest = Arc::new(Digest {
         state: notable_state(&status),
         behind: lag.behind,
+        is_partial: !lag.is_whole,
         problems: problems.len(),
         worst_problem: problems.first().map(list::rank),
         is_unhealthy: problems.iter().any(released::is_unhealthy),

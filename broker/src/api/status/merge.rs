@@ -38,6 +38,7 @@ pub fn merge_summaries(ours: &mut TQueueSummary, theirs: &TQueueSummary) {
     ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
     ours.omitted_problems = ours.omitted_problems.max(theirs.omitted_problems);
     ours.lag_messages = sum(ours.lag_messages, theirs.lag_messages);
+    ours.lag_partial = ours.lag_partial.max(theirs.lag_partial);
     ours.lag_seconds = ours.lag_seconds.max(theirs.lag_seconds);
     ours.put_messages = sum(ours.put_messages, theirs.put_messages);
     ours.delivered_messages = sum(ours.delivered_messages, theirs.delivered_messages);
@@ -94,6 +95,7 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         filter: a.filter.or(b.filter),
         lag_messages: sum(a.lag_messages, b.lag_messages),
         lag_exact: Some(a.lag_exact.unwrap_or(true) && b.lag_exact.unwrap_or(true)),
+        lag_partial: a.lag_partial.max(b.lag_partial),
         lag_seconds: a.lag_seconds.max(b.lag_seconds),
         in_flight: sum(a.in_flight, b.in_flight),
         attempts: a.attempts.max(b.attempts),

@@ -29,7 +29,12 @@ pub async fn of_queue(queue: &Queue, probe: &StoreProbe) -> Vec<(String, Outline
     let now = Moment::now();
     for (subscription, digest) in digests::of_all(queue, probe).await {
         if !digest.is_quiet() {
-            let outline = Outline { state: digest.state.clone(), lag: digest.lag(), age_ms: digest.age_ms(now) };
+            let outline = Outline {
+                state: digest.state.clone(),
+                lag: digest.lag(),
+                age_ms: digest.age_ms(now),
+                is_partial: digest.is_partial,
+            };
             outlines.push((subscription.reporter().name.clone(), outline));
         }
     }
@@ -48,6 +53,9 @@ pub fn choose(queue: &Queue, reports: Vec<Vec<(String, Outline)>>, limit: usize,
     let mut rest = SubscriberTotals::default();
     for (_, outline) in rows.iter().skip(limit) {
         rest.include(&SubscriberTotals::of_one(to_i64(outline.lag), Duration::from_millis(outline.age_ms).as_secs_f64()));
+        if outline.is_partial {
+            rest.mark_partial();
+        }
     }
     Choice { names: rows.into_iter().take(limit).map(|(name, _)| name.clone()).collect(), rest }
 }
@@ -57,6 +65,7 @@ fn merge(reports: Vec<Vec<(String, Outline)>>) -> HashMap<String, Outline> {
     for (name, outline) in reports.into_iter().flatten() {
         let total = merged.entry(name).or_default();
         total.lag = total.lag.saturating_add(outline.lag);
+        total.is_partial |= outline.is_partial;
         total.age_ms = total.age_ms.max(outline.age_ms);
         if state_rank(Some(state(&outline))) < state_rank(Some(state(total))) {
             total.state = outline.state;

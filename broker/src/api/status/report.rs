@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TProblem, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use hqueue_storage::store::PartitionStatistics;
+use tokio::time::{Instant, sleep};
 
 use super::digests::{self, examine};
 use super::members::members;
@@ -14,7 +15,7 @@ use super::merge::{is_online, merge_statuses, merge_summaries, union};
 use super::outline::{self, Choice};
 use super::probe::StoreProbe;
 use super::problems;
-use super::subscription_status::{in_detail, omits_partitions, or_default_if_unowned};
+use super::subscription_status::{in_detail, is_lag_pending, omits_partitions, or_default_if_unowned};
 use super::summary::{self, Freshness};
 use crate::api::RequestContext;
 use crate::api::context::Context;
@@ -29,6 +30,10 @@ use crate::refusal::Refusal;
 use crate::wire::{to_i32, to_i64};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the status of one subscriber waits for partitions that are opening. It covers a handover, and is far below a call's timeout.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Other brokers do not signal that a partition has opened, so they are asked again, at most ten times.
+const OPENING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The subscribers that the status of a queue lists.
 #[derive(Clone, Copy)]
@@ -70,8 +75,26 @@ impl Status {
         Ok(status)
     }
 
-    /// The status of a queue with only one of its subscribers.
+    /// The status of a queue with only one of its subscribers. The SDKs read the lag from it, so it waits briefly for a whole one.
     pub async fn subscriber(&self, context: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
+        let deadline = Instant::now() + OPENING_TIMEOUT;
+        loop {
+            let status = self.subscriber_now(context, args.clone()).await?;
+            if !self.is_opening(&args.queue_name, &status) || Instant::now() >= deadline {
+                return Ok(status);
+            }
+            sleep(OPENING_INTERVAL).await;
+        }
+    }
+
+    /// Whether a lag is partial although every partition has an owner or is about to get one.
+    fn is_opening(&self, name: &[u8], status: &TQueueStatus) -> bool {
+        let Some(queue) = self.broker.registry.get(name) else { return false };
+        let is_down = |partition| matches!(self.broker.router.route(&queue, partition, Access::Write), Route::Offline(_));
+        status.subscriptions.iter().flatten().any(is_lag_pending) && !(0..queue.partitions()).any(is_down)
+    }
+
+    async fn subscriber_now(&self, context: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
         let remote = async {
             match self.broker.router.placement().require_of_running(Feature::SUBSCRIBER_STATUS) {
                 Ok(()) => self.ask_peers::<rpc::SubscriberStatus>(&args).await,
@@ -154,15 +177,22 @@ impl Status {
             }
         }
         let mut owners = BTreeSet::new();
+        let mut offline = BTreeSet::new();
         for partition in status.partitions.iter_mut().flatten().filter(|partition| !is_online(partition)) {
             let owner = partition.owner.clone().unwrap_or_default();
             partition.reason.get_or_insert_with(|| format!("its broker {owner} does not report it"));
             owners.insert(owner);
+            offline.extend(partition.partition);
         }
         let queue = self.broker.registry.get(name);
         for subscription in status.subscriptions.iter_mut().flatten() {
-            if !owners.is_empty() || queue.as_ref().is_some_and(|queue| omits_partitions(queue, subscription)) {
+            let reads_offline = match subscription.partitions.as_deref() {
+                None | Some([]) => !offline.is_empty(),
+                Some(bound) => bound.iter().any(|partition| offline.contains(partition)),
+            };
+            if reads_offline || queue.as_ref().is_some_and(|queue| omits_partitions(queue, subscription)) {
                 subscription.lag_exact = Some(false);
+                subscription.lag_partial = Some(true);
             }
         }
         found.extend(owners.iter().filter_map(|owner| problems::broker::of_pinned(&self.broker, owner)));
@@ -444,6 +474,9 @@ impl Status {
         let orphaned = (i32::from(queue.partitions()) - assigned - to_i32(others)).max(0);
         let failed = theirs.and_then(|theirs| theirs.offline).map_or(assigned, |n| n.saturating_sub(orphaned).clamp(0, assigned));
         ours.offline = ours.offline.map(|offline| offline + failed).min(ours.partitions);
+        if failed > 0 {
+            ours.lag_partial = Some(true);
+        }
     }
 
     async fn partition(&self, queue: &Queue, partition: i16, probe: &StoreProbe) -> TPartitionStatus {

@@ -31,6 +31,8 @@ const COUNT_PATIENCE: Duration = Duration::from_millis(250);
 pub struct Lag {
     pub messages: u64,
     exact: bool,
+    /// Every partition was counted, so `messages` is not too low.
+    pub is_whole: bool,
     /// When the oldest unfinished message arrived, leaving out the jobs that are in their first attempt.
     oldest: Option<Moment>,
     workload: Workload,
@@ -108,6 +110,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         filter: filter.conditions().to_wire(),
         lag_messages: Some(to_i64(lag.messages)),
         lag_exact: Some(lag.exact),
+        lag_partial: Some(!lag.is_whole),
         lag_seconds: Some(lag.seconds().into()),
         in_flight: Some(to_i64(status.in_flight())),
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
@@ -148,7 +151,10 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
     tokio::task::coop::consume_budget().await;
     let max_inspected = MAX_INSPECTED * FULLY_INSPECTED / FULLY_INSPECTED.max(subscribers as u64);
     subscription.catch_up();
-    let mut total = Lag { exact: queue.has_all_workers(subscription), ..Lag::default() };
+    let unknown = |partition| Behind { partition, messages: 0, is_exact: false, oldest: None };
+    let behind: Vec<_> = queue.missing_workers(subscription).map(unknown).collect();
+    let is_whole = behind.is_empty();
+    let mut total = Lag { exact: is_whole, is_whole, behind, ..Lag::default() };
     let count_until = Instant::now() + COUNT_PATIENCE;
     // With a filter the partitions share one budget, and so are read in turn.
     let is_filtered = !subscription.filter().is_all();
@@ -164,6 +170,7 @@ pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: 
             }
             total.messages += lag.messages;
             total.exact &= lag.exact;
+            total.is_whole &= lag.is_whole;
             total.oldest = total.oldest.into_iter().chain(lag.oldest).min();
             total.workload.include(lag.workload);
         }
@@ -178,8 +185,12 @@ async fn partition_lag(
     count_until: Instant,
 ) -> Result<Lag, Refusal> {
     let checkpoint = worker.checkpoint();
-    if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
-        return Ok(Lag { exact: true, ..Lag::default() });
+    let committed = match queue.store.committed(worker.partition()) {
+        Err(StoreError::NotHeld { .. }) => return Ok(Lag::default()),
+        found => found?,
+    };
+    if committed.last <= Some(checkpoint.id) {
+        return Ok(Lag { exact: true, is_whole: true, ..Lag::default() });
     }
     count_due(worker, count_until).await;
     if worker.awaits_survey() {
@@ -188,6 +199,7 @@ async fn partition_lag(
         return Ok(Lag {
             messages: known.count.messages,
             exact: false,
+            is_whole: false,
             oldest: known.oldest.map(|id| Moment(id.timestamp)),
             workload,
             behind: Vec::new(),
@@ -208,6 +220,7 @@ async fn partition_lag(
         messages,
         workload: Workload::of(worker, messages, backlog.oldest, max_inspected).await,
         exact: backlog.count.exact || backlog.count.messages == 0,
+        is_whole: true,
         oldest: lag::oldest_waiting(worker, backlog.oldest, messages).await?.map(|id| Moment(id.timestamp)),
         behind: Vec::new(),
     })
@@ -244,7 +257,13 @@ pub fn omits_partitions(queue: &Queue, status: &TSubscriptionStatus) -> bool {
     let reported: BTreeSet<i16> = status.checkpoints.iter().flatten().filter_map(|checkpoint| checkpoint.partition).collect();
     let omitted: Vec<i16> = (0..queue.partitions()).filter(|partition| !reported.contains(partition)).collect();
     let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
-    queue.subscription(&name).is_ok_and(|subscription| subscription.reads_any(&omitted))
+    // Until its record is stored, it is known only that a subscriber reads some partition.
+    reported.is_empty() || queue.subscription(&name).is_ok_and(|subscription| subscription.reads_any(&omitted))
+}
+
+/// Whether the lag is partial for a reason that passes by itself. A broken subscriber waits for an operator instead.
+pub fn is_lag_pending(status: &TSubscriptionStatus) -> bool {
+    status.lag_partial == Some(true) && status.state.as_deref() != Some("broken")
 }
 
 /// A partition that is being handed over is reported by its next owner.

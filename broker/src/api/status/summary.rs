@@ -22,7 +22,14 @@ pub const MAX_UNHEALTHY: usize = 10;
 pub fn unavailable(queue: &Unavailable) -> TQueueSummary {
     let partitions = Some(queue.record.as_ref().map_or(0, |record| record.partitions.into()));
     let state = queue.record.as_ref().map(|record| record.state.name().to_owned());
-    TQueueSummary { name: Some(queue.name.clone().into()), partitions, offline: partitions, state, ..Default::default() }
+    TQueueSummary {
+        name: Some(queue.name.clone().into()),
+        partitions,
+        offline: partitions,
+        state,
+        lag_partial: Some(true),
+        ..Default::default()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +71,9 @@ pub async fn open(
     }
     let letters = dead_letters(registry, &queue.wire_name());
     let omitted_problems = uses_digests.then(|| to_i64(digests::omitted_problems(&all, letters.len())));
+    // A queue that is still opening may not know all of its subscribers yet.
+    let is_opening = registry.get(&queue.wire_name()).is_none();
+    let is_partial = is_opening || offline > 0 || all.iter().any(|(_, digest)| digest.is_partial);
     let summary = TQueueSummary {
         name: Some(queue.wire_name()),
         state: Some(queue.record().0.state.name().to_owned()),
@@ -71,6 +81,7 @@ pub async fn open(
         offline: Some(offline),
         subscriptions: Some(to_i32(all.len())),
         lag_messages: Some(to_i64(lag_messages)),
+        lag_partial: Some(is_partial),
         lag_seconds: Some(Duration::from_millis(age_ms).as_secs_f64().into()),
         put_messages: Some(to_i64(queue.puts.messages.load(Relaxed))),
         delivered_messages: Some(to_i64(delivered)),

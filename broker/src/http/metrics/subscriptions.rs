@@ -10,7 +10,7 @@ use super::deadline::Deadline;
 use super::problems::ProblemMetrics;
 use super::series::{Count, Level, Seconds, SubscriptionLabels};
 use super::workload::WorkloadMetrics;
-use crate::api::subscription_status;
+use crate::api::{is_lag_pending, subscription_status};
 use crate::catalog::Queue;
 use crate::subscription::Subscription;
 
@@ -76,9 +76,12 @@ impl SubscriptionMetrics {
             // One unreadable queue must not fail the whole scrape.
             if let Some(Ok(status)) = deadline.run_in_turn(&counters.last_scrape, subscription_status(queue, &subscription)).await
             {
-                self.workload.record(&labels, &status);
-                self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
-                self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
+                // A series cannot be marked as partial, and an autoscaler would act on a false zero.
+                if !is_lag_pending(&status) {
+                    self.workload.record(&labels, &status);
+                    self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
+                    self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
+                }
                 self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());
                 self.problems.record(status.problems.unwrap_or_default());
             }

@@ -98,13 +98,10 @@ pub async fn eventually<F: Future<Output = bool>>(what: &str, mut is_so: impl Fn
     }
 }
 
-/// Waits until a subscriber has no lag. The lag of one that is still opening its partitions is 0 too, but not exact.
+/// Waits until a subscriber has no lag.
 pub async fn consumed(client: &HQueue, queue: &str, subscriber: &str) {
-    let has_no_lag = || async {
-        let report = client.admin().subscription_report(queue, subscriber).await;
-        report.is_ok_and(|report| report.status.lag_exact && report.status.lag_messages == 0)
-    };
-    eventually("no lag", has_no_lag).await;
+    let queue = client.queue(queue).unwrap();
+    eventually("no lag", || async { queue.lag(subscriber).await == Ok(0) }).await;
 }
 
 /// Values that a listener has got.

@@ -82,10 +82,14 @@ impl Figures {
         let mut partitions = BTreeMap::<_, PartitionLag>::new();
         let probe = StoreProbe::new(&*self.broker.store);
         for subscription in subscriptions {
+            for partition in queue.missing_workers(&subscription) {
+                partitions.entry(partition).or_default().is_estimate = true;
+            }
             let workers = subscription.workers();
             let max_inspected = MAX_INSPECTED / workers.len().max(1) as u64;
             for worker in workers {
                 let lag = partitions.entry(worker.partition()).or_default();
+                lag.is_estimate |= worker.awaits_survey();
                 let count = async {
                     let backlog = queue.backlog(&worker, max_inspected).await?;
                     let messages = lag::count(&worker, backlog.count.messages, backlog.oldest).await?;
