@@ -1,6 +1,6 @@
 import { count, sum } from "../lib/format";
 import { needsAttention, Problems } from "../problems/Problems";
-import { oldestText } from "../subscriber/lag";
+import { oldestText, totalLagText } from "../subscriber/lag";
 import { PageHeader, Stat } from "../ui/layout";
 import { Loaded, Notice } from "../ui/states";
 import { BrokerList } from "./Brokers";
@@ -41,7 +41,7 @@ const Totals = ({ brokers, queues }: ClusterState) => (
     <Stat label="Queues" value={count(queues.length)} />
     <Stat label="Partitions" value={count(sum(queues, (queue) => queue.partitions))} />
     <Stat label="Subscribers" value={count(sum(queues, (queue) => queue.subscriptions))} />
-    <Stat label="Lag" value={count(sum(queues, (queue) => queue.lag_messages))} note={oldestText(queues)} />
+    <Stat label="Lag" value={totalLagText(queues)} note={oldestText(queues)} />
     <Stat
       label="Dead letters"
       value={count(

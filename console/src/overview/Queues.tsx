@@ -4,6 +4,7 @@ import { age, count, NONE, rate } from "../lib/format";
 import { queuePath } from "../lib/paths";
 import { ProblemBadge } from "../problems/Problems";
 import { CreateQueue } from "../queue/QueueForms";
+import { totalLagText } from "../subscriber/lag";
 import { Badge } from "../ui/Badge";
 import { COLORS, Sparkline } from "../ui/Chart";
 import { Icon } from "../ui/Icon";
@@ -51,7 +52,7 @@ const COLUMNS: Column<QueueRow>[] = [
     ...numberColumn("Lag", (queue: QueueRow) => queue.lag_messages),
     cell: (queue) => (
       <>
-        {count(queue.lag_messages)}
+        {totalLagText([queue])}
         <Sparkline values={queue.traffic.map(({ lag }) => lag)} color={COLORS.amber} />
       </>
     ),

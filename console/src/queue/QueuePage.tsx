@@ -11,7 +11,7 @@ import { Publish } from "../messages/Publish";
 import { useCluster } from "../overview/cluster";
 import { TrafficCharts } from "../overview/TrafficCharts";
 import { Problems } from "../problems/Problems";
-import { oldestText } from "../subscriber/lag";
+import { oldestText, totalLagText } from "../subscriber/lag";
 import { LISTED } from "../subscriber/SubscriberList";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
@@ -111,7 +111,7 @@ const Totals = ({ queue, partitions, totals }: QueueStatus & { queue: QueueDescr
       value={bytes(sum(partitions, (partition) => partition.bytes))}
       note={queue.max_bytes ? `of ${bytes(queue.max_bytes)}` : undefined}
     />
-    <Stat label="Lag" value={count(totals?.lag_messages ?? 0)} note={oldestText(totals ? [totals] : [])} />
+    <Stat label="Lag" value={totalLagText(totals ? [totals] : [])} note={oldestText(totals ? [totals] : [])} />
     <Stat
       label="Partitions online"
       value={`${count(partitions.filter(({ state }) => state === "online").length)} of ${count(partitions.length)}`}

@@ -31,6 +31,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   destinations: { hint: "With public, no private address is called.", choices: ["any", "public"] },
   notify: { hint: "The queue for outage events; empty is none." },
   "notify-after": { hint: "How long an outage lasts before its event." },
+  "notify-on": { hint: "With errors, a busy endpoint is no outage.", choices: ["any", "errors"] },
   transport: { hint: "Thrift transport.", choices: ["auto", "buffered", "framed"] },
   protocol: { hint: "Thrift protocol.", choices: ["auto", "binary", "compact"] },
 };
@@ -44,6 +45,7 @@ export const optionsOf = ({ addresses, options }: SubscriberDetails): Props["opt
   "rate-per-key": "0",
   notify: "",
   "notify-after": "15m",
+  "notify-on": "any",
   ...(addresses.length > 0 && { destinations: "any" }),
   ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
   ...options,
