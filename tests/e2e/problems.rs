@@ -38,9 +38,10 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("paused", "add_subscriber Q s; pause Q s; put Q --topic t v"),
     ("task_paused", "add_subscriber Q s; pause Q s --topic t"),
     ("keys_waiting", "add_subscriber Q s --address GOOD --ordering key --rate-per-key 1/h; put Q --topic t --key k a b c"),
-    ("lagging", "add_subscriber Q s --address GOOD --rate-messages 1/h; put Q --topic t a b c"),
 ];
-const OF_TASKS: [&str; 3] = ["task_failing", "task_unknown", "workers_full"];
+const OF_TASKS: [&str; 2] = ["task_failing", "task_unknown"];
+/// These begin only after a minute, so `broker/src/simulation/problems.rs` provokes them.
+const SIMULATED: [&str; 2] = ["lagging", "workers_full"];
 /// A kind and its queue.
 const OF_STORE: [(&str, &str); 6] = [
     ("puts_rejected", "full"),
@@ -63,7 +64,7 @@ fn every_kind_is_documented_and_provoked() {
     let defined: BTreeSet<_> = source.split_once('}').unwrap().0.split('"').skip(1).step_by(2).collect();
     assert_eq!(defined, kinds().into_iter().map(|(kind, _)| kind).collect());
     let provoked = SCRIPTS.iter().chain(&OF_STORE).chain(&OF_CLUSTER).map(|(kind, _)| *kind);
-    assert_eq!(defined, provoked.chain(OF_TASKS).chain(["held"]).chain(ELSEWHERE).collect());
+    assert_eq!(defined, provoked.chain(OF_TASKS).chain(["held"]).chain(SIMULATED).chain(ELSEWHERE).collect());
 }
 
 /// The scenes run together, because each mostly waits for its log lines.
@@ -102,14 +103,13 @@ fn of_tasks() {
     let runtime = Runtime::new().unwrap();
     runtime.block_on(async {
         let client = HQueue::connect(&broker.url()).await.unwrap();
-        let [failing, unknown, full] = OF_TASKS.map(|queue| Tasks::with_client(queue, &client));
-        for tasks in [&failing, &unknown, &full, &full] {
+        let [failing, unknown] = OF_TASKS.map(|queue| Tasks::with_client(queue, &client));
+        for tasks in [&failing, &unknown] {
             tasks.enqueue(&MAIL, &()).await.unwrap();
         }
         let workers = [
             failing.worker().handle(&MAIL, |()| async { Err("no route".into()) }),
             unknown.worker().handle(&EXPORT, |()| async { Ok(()) }),
-            full.worker().concurrency(1).handle(&MAIL, |()| pending()),
         ];
         for worker in workers {
             tokio::spawn(worker.unwrap().run(pending::<()>()));

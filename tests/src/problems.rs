@@ -6,8 +6,8 @@ use crate::http::{Http, text};
 use crate::{Broker, wait};
 
 const PAGE: &str = include_str!("../../docs/status.md");
-/// Some problems begin after a minute, and are logged 20 s later.
-const LIMIT: Duration = Duration::from_secs(180);
+/// A problem is logged after up to 20 s, and many brokers share the machine meanwhile.
+const LIMIT: Duration = Duration::from_secs(120);
 /// Each look starts a process.
 const STEP: Duration = Duration::from_millis(500);
 

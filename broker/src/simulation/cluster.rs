@@ -18,8 +18,9 @@ use super::world::database::{Database, Store, User};
 use super::world::ensemble::Server;
 use super::world::host::Host;
 use super::world::network::Switch;
-use crate::api::{AccessControl, BrokerIdentity};
+use crate::api::{AccessControl, BrokerIdentity, problems};
 use crate::cluster::{BrokerMarks, SessionBook, retry_startup};
+use crate::http::MetricsSource;
 use crate::memory::{Budget, DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryBudgets, Use};
 use crate::startup::join::{Applicant, announce};
 use crate::startup::listeners::Listeners;
@@ -195,6 +196,26 @@ impl Broker {
         [&scope.stop, &scope.abort, &self.listeners.close].into_iter().for_each(|token| token.cancel());
         sleep(downtime).await;
         Self::start(cluster, self.number, self.book).await
+    }
+
+    /// Starts the surveys that log lasting problems, which most scenarios do without.
+    pub fn log_problems(&self) {
+        let context = &self.services.context;
+        context.scope.spawn_until_stop(problems::log_problems(Arc::clone(context)));
+    }
+
+    /// The text of a scrape. Its figures for memory and connections are not this broker's.
+    pub async fn metrics(&self) -> String {
+        let source = MetricsSource {
+            broker: Arc::clone(&self.services.context),
+            server: Arc::default(),
+            http_responses: Default::default(),
+            memory: MemoryBudgets::new(Some(MIN_MEMORY_LIMIT), DEFAULT_TAIL_CACHE, MAX_MESSAGE_BYTES),
+            dropped_log_lines: None,
+            start_time: Moment::now(),
+            started: true.into(),
+        };
+        source.encode().await.unwrap()
     }
 
     pub fn budget(&self, of: Use) -> Budget {
