@@ -11,7 +11,7 @@ import pytest
 from helpers import TIMEOUT, wait
 
 SETTINGS = """
-import atexit, os, signal, socket, sys, tempfile
+import os, signal, socket, sys
 
 INSTALLED_APPS = ["django_tasks", "hqueue_sdk.django"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
@@ -23,10 +23,6 @@ if "hqueue_worker" in sys.argv:
     metrics = socket.socket(socket.AF_UNIX)
     metrics.bind("\\0" + os.environ["METRICS"])
     metrics.listen()
-    os.mkdir("lock")
-    atexit.register(os.rmdir, "lock")
-    scratch = tempfile.TemporaryDirectory()
-    assert os.path.isdir(os.environ.setdefault("SCRATCH", scratch.name))
     signal.signal(signal.SIGALRM, lambda *_: None)
     signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
 """
@@ -80,3 +76,16 @@ def test_settings_may_open_a_port_change_the_directory_and_handle_signals(hqueue
     assert (data / result_id).read_text() == "[] {'to': 'ann'}"
     assert (data / "signal-15").exists()
     assert f"hq-any-{result_id}" in hqueue_broker.run("scan", "default", "--format", "json")
+
+
+def test_in_process_loads_the_application_once(hqueue_broker, tmp_path):
+    (tmp_path / "settings.py").write_text(SETTINGS.partition("os.chdir")[0] + "os.mkdir('lock')")
+    (tmp_path / "shop.py").write_text(SHOP)
+    hqueue_broker.create_queue("default")
+    hqueue_broker.run("put", "default", "--topic", "shop.mail", "--header", "django-task-id=sent", '{"to": "ann"}')
+    with subprocess.Popen([sys.executable, "-m", "django", "hqueue_worker", "--settings", "settings", "--in-process"], cwd=tmp_path) as worker:
+        try:
+            wait((tmp_path / "sent").exists)
+        finally:
+            worker.terminate()
+    assert worker.returncode == 0

@@ -11,7 +11,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from helpers import TIMEOUT, wait, wait_until_consumed
+from helpers import TIMEOUT, run_python, wait, wait_until_consumed
 
 from hqueue_sdk._signals import REPEAT_SECONDS
 from hqueue_sdk.tasks import _resources
@@ -286,6 +286,21 @@ def test_programs_are_also_found_without_proc(monkeypatch):
         shell.stdout.readline()
         _resources.kill_programs("unused", _resources.programs_of(shell.pid))
         assert shell.wait(TIMEOUT) == 128 + signal.SIGKILL
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "held = socket.create_server(('127.0.0.1', 0))",
+        "held = socket.socket(type=socket.SOCK_DGRAM); held.bind(('127.0.0.1', 0))",
+        "held = tempfile.TemporaryFile(); fcntl.flock(held, fcntl.LOCK_EX)",
+    ],
+    ids=["tcp", "udp", "lock"],
+)
+def test_what_a_replacement_may_need_is_noticed(code):
+    imports = "import fcntl, socket, tempfile; from hqueue_sdk.tasks._resources import holds_port"
+    done = run_python(f"{imports}; others = socket.socketpair(), socket.socket(); print(holds_port()); {code}; print(holds_port())")
+    assert done.stdout.split() == ["False", "True"]
 
 
 def test_orphans_are_reaped(start, said, queue):

@@ -272,9 +272,16 @@ def test_a_fixed_port_costs_one_failed_start_and_is_freed_soon(replacing):
     assert reporting(replacing, 2, 7, Report.HOLDS_PORT, Report.READY, Report.DUE, Report.IDLE) == [(2, Order.RETIRE)]
 
 
-def test_a_replacement_that_is_stuck_is_killed(replacing):
-    assert replacing.decide(LONGEST_PAUSE_SECONDS) == [(0, Order.RESUME)]
-    assert replacing.decide(LONGEST_START_SECONDS) == [(1, Step.KILL)]
+def test_a_replacement_that_is_stuck_gets_the_lock_and_is_tried_again_later(replacing):
+    assert replacing.decide(LONGEST_PAUSE_SECONDS) == [(0, Order.RETIRE)]
+    replacing.on_exit(0, 0, LONGEST_PAUSE_SECONDS)
+    now = 0
+    for child in (1, 2):
+        now += LONGEST_START_SECONDS
+        assert replacing.decide(now) == [(child, Step.KILL)]
+        replacing.on_exit(child, -9, now)
+        now += 2
+        assert replacing.decide(now) == [(child + 1, Step.START)]
 
 
 def test_a_child_that_ignores_the_stop_is_killed():

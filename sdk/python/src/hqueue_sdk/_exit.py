@@ -41,7 +41,7 @@ work = _Work()
 
 
 @atexit.register
-def _finish() -> None:
+def finish() -> None:
     work.exiting_thread = threading.get_ident()
     if _runtime.is_running():
         _runtime.block_on(work.finish())
@@ -52,11 +52,11 @@ def _register_with_multiprocessing(_pid: int) -> None:
     """A child of `multiprocessing` skips `atexit`, and inherits no finalizers."""
     util = sys.modules.get("multiprocessing.util")
     if hasattr(util, "Finalize") and sys.modules["multiprocessing.process"].parent_process() is not None:
-        sys.modules["multiprocessing.util"].Finalize(None, _finish, exitpriority=-100)
+        sys.modules["multiprocessing.util"].Finalize(None, finish, exitpriority=-100)
 
 
 def cover_sent_messages(pid: int) -> None:
     """Called by a thread that has sent a message. An `atexit` function that runs after the SDK's has to store its messages at once."""
     _register_with_multiprocessing(pid)
     if work.exiting_thread == threading.get_ident():
-        _finish()
+        finish()

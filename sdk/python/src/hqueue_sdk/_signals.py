@@ -68,6 +68,13 @@ def _is_handled_in_c(number: int) -> bool:
     return known is None
 
 
+def handled_by_application() -> list[int]:
+    """Returns the signals from other processes for which the application has installed a handler. This needs a POSIX system."""
+    usual = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
+    handled = [number for number in usual if callable(signal.getsignal(number)) or _is_handled_in_c(number)]
+    return [int(number) for number in handled if signal.getsignal(number) is not signal.default_int_handler]
+
+
 def _restore() -> None:
     """Leaves a handler in place that the application has installed in the meantime."""
     for number in _SIGNALS:

@@ -20,7 +20,7 @@ class Report(enum.Enum):
     READY = "ready"
     """It has attached to all of its queues, or is about to run its first job."""
     HOLDS_PORT = "holds-port"
-    """The application listens on a port, which a replacement may need. This precedes `READY`."""
+    """The application has a port or a file lock, which a replacement may need. This precedes `READY`."""
     DUE = "due"
     """It needs a replacement, and has paused."""
     IDLE = "idle"
@@ -38,6 +38,8 @@ class Note(enum.Enum):
     """The text is for the standard output."""
     HEALTHY = "healthy"
     """It is attached and takes jobs."""
+    HANDLES = "handles"
+    """The text lists the signals that the supervisor should pass on."""
     LEAVES = "leaves"
     """It is exiting with unfinished jobs. The text lists the processes that it has started."""
 

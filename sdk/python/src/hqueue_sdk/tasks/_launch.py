@@ -4,19 +4,18 @@ Django has loaded the application before a command runs. A supervisor that kept 
 the children need. The process keeps its id, so whoever started it can still signal it and wait for it.
 """
 
-import atexit
 import contextlib
 import dataclasses
 import json
+import multiprocessing
 import os
 import signal
 import sys
-import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
-from ._channel import EXIT_SECONDS
+from .. import _exit
 from ._supervisor import PLAN_VARIABLE, Plan
 
 _PATH_VARIABLE = "HQUEUE_WORKER_PATH"
@@ -32,7 +31,6 @@ def become_supervisor(flags: Mapping[str, Any], *, is_quiet: bool = False) -> No
         health_file=flags["health_file"],
         log_level=flags["log_level"],
         is_quiet=is_quiet,
-        forwarded_signals=_handled_signals(),
     )
     _end_application()
     os.chdir(directory)
@@ -44,36 +42,15 @@ def become_supervisor(flags: Mapping[str, Any], *, is_quiet: bool = False) -> No
 
 
 def _end_application() -> None:
-    """Does what an exit would do and `execve` does not, such as removing lock files, ending daemon processes and stopping timers."""
-    paths = {name: value for name, value in os.environ.items() if os.path.exists(value)}
-    # A function may wait for a thread or a process that never ends.
-    cleanup = threading.Thread(target=atexit._run_exitfuncs, daemon=True)
-    cleanup.start()
-    cleanup.join(EXIT_SECONDS)
-    # Settings that have put a temporary directory into a variable must create another one in the child.
-    for name, value in paths.items():
-        if not os.path.exists(value) and name not in _first_variables():
-            os.environ.pop(name, None)
+    """Ends what would survive `execve`. The application's `atexit` functions are left to the children, which may need what they remove."""
+    _exit.finish()
+    for process in multiprocessing.active_children():
+        process.kill()
     for timer in (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF):
         signal.setitimer(timer, 0)
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(AttributeError, OSError, ValueError):
             stream.flush()
-
-
-def _first_variables() -> list[str]:
-    """Returns the names of the variables with which the command was started. Only Linux keeps them, so elsewhere all count."""
-    try:
-        return [os.fsdecode(each).partition("=")[0] for each in Path("/proc/self/environ").read_bytes().split(b"\0")]
-    except OSError:
-        return list(os.environ)
-
-
-def _handled_signals() -> list[int]:
-    """Returns the signals for which the application has installed a handler."""
-    usual = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
-    handlers = {number: signal.getsignal(number) for number in usual}
-    return [number for number, handler in handlers.items() if callable(handler) and handler is not signal.default_int_handler]
 
 
 def _first_directory() -> str:

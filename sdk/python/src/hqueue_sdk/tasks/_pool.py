@@ -13,6 +13,7 @@ Sometimes a child has to exit *before* its replacement can start, because that l
 only at a moment when it has no healthy job, so that it exits at once. If a short pause does not bring that moment, it is *overdue*: it takes
 jobs again, and has another pause after the jobs that were in the way have ended.
 
+A file lock counts as a port.
 Nothing says why a start has failed. A port counts as the cause unless a replacement has already opened one beside its predecessor.
 """
 
@@ -91,6 +92,8 @@ class Pool:
         self._next_start = -math.inf
         self._start_backoff = 0
         """This is positive from a failed start until a child is ready."""
+        self._start_seconds: float = LONGEST_START_SECONDS
+        """The limit for a replacement's start. It grows if the application has needed more than half of it."""
         self._has_port_clashed = False
         self._most_ports = 0
         """The most children that have worked at the same time, each with a port."""
@@ -120,6 +123,7 @@ class Pool:
             case Report.READY, _State.STARTING:
                 child.state = _State.WORKING
                 self._start_backoff = 0
+                self._start_seconds = max(self._start_seconds, 2 * (now - child.since))
                 self._most_ports = max(self._most_ports, self._count_ports())
                 # An application may ignore the error, and go on without its port.
                 self._has_port_clashed |= not child.holds_port and self._count_ports() > 0
@@ -145,7 +149,8 @@ class Pool:
             self._has_port_clashed |= self._count_ports() > 0
             self._start_backoff = min(2 * self._start_backoff or _RESTART_SECONDS, _LONGEST_RESTART_SECONDS)
             self._next_start = now + (_RESTART_SECONDS if child.had_rival else self._start_backoff)
-            if not self._children and not child.had_rival:
+            # A child that was killed may only have been waiting for the broker.
+            if not (self._children or child.had_rival or child.is_killed):
                 self._status = 1
             return Ending.FAILED_TO_START
         for other in self._in(_State.STARTING):
@@ -190,8 +195,9 @@ class Pool:
     def _deadline(self, child: _Child) -> float:
         if self._status is not None:
             return self._kill_at
-        if child.state is _State.STARTING and self._in(_State.OVERDUE):
-            return child.since + LONGEST_START_SECONDS
+        # The first children replace nobody, and may take any time.
+        if child.state is _State.STARTING and child.id >= self._wanted:
+            return child.since + self._start_seconds
         if child.state is _State.RETIRING and child.is_idle and self._blocks_port(child):
             return child.since + _FREE_PORT_SECONDS
         return math.inf
@@ -233,6 +239,8 @@ class Pool:
         return self._blocks_port(child) or not (self._has_room() or self._in(_State.STARTING))
 
     def _review_paused(self, child: _Child, now: float) -> None:
+        # A replacement may wait for a lock instead of failing.
+        self._has_port_clashed |= child.holds_port and now - child.since >= LONGEST_PAUSE_SECONDS
         if not self._must_exit_first(child):
             longest: float = 0 if self._start_backoff else LONGEST_PAUSE_SECONDS
         elif child.is_idle:

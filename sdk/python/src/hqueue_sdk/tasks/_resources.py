@@ -5,7 +5,6 @@ their descendants, and on Linux also by an inherited variable, which still ident
 """
 
 import contextlib
-import errno
 import os
 import signal
 import socket
@@ -90,10 +89,18 @@ def _has_mark(pid: int, mark: str) -> bool:
 
 
 def holds_port() -> bool:
-    """Returns whether this process listens on a socket."""
+    """Returns whether this process listens on a socket or holds a file lock. To a replacement, both are the same obstacle."""
     with contextlib.suppress(OSError):
-        return any(_is_server(int(each)) for each in os.listdir("/dev/fd"))
+        return any(_is_server(int(each)) or _is_locked(int(each)) for each in os.listdir("/dev/fd"))
     return False
+
+
+def _is_locked(descriptor: int) -> bool:
+    """Only Linux tells."""
+    try:
+        return b" WRITE " in Path(f"/proc/self/fdinfo/{descriptor}").read_bytes()
+    except OSError:
+        return False
 
 
 def _is_server(descriptor: int) -> bool:
@@ -107,9 +114,18 @@ def _is_server(descriptor: int) -> bool:
         # Python has changed the mode if the application has set a default timeout.
         if socket.getdefaulttimeout() is not None:
             os.set_blocking(descriptor, was_blocking)
-        return bool(borrowed.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
-    except OSError as error:
-        # macOS lacks the option, so any socket may be a server's.
-        return error.errno == errno.ENOPROTOOPT
+        address = borrowed.getsockname()
+        is_bound = bool(address[1] if isinstance(address, tuple) else address)
+        return is_bound and not _has_peer(borrowed)
+    except (IndexError, OSError):
+        return False
     finally:
         borrowed.detach()
+
+
+def _has_peer(borrowed: socket.SocketType) -> bool:
+    try:
+        borrowed.getpeername()
+    except OSError:
+        return False
+    return True

@@ -35,8 +35,6 @@ class Plan:
     health_file: str | None
     log_level: str | None
     is_quiet: bool
-    forwarded_signals: list[int]
-    """The application has handlers for these, which now exist only in the children."""
 
 
 def main() -> NoReturn:
@@ -91,6 +89,7 @@ class _Process:
     def __init__(self, child_id: int, plan: Plan) -> None:
         self.id = child_id
         self.is_ready = False
+        self.handled_signals: set[int] = set()
         self.mark = os.urandom(16).hex()
         self.programs: list[str] | None = None
         """The processes that it has started. This is set only if it ends with unfinished jobs."""
@@ -116,7 +115,7 @@ class _Supervisor:
         self._selector = selectors.DefaultSelector()
         self._stop_signals = {signal.SIGINT, signal.SIGTERM}
         # Under `nohup`, SIGHUP is ignored.
-        if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL and signal.SIGHUP not in plan.forwarded_signals:
+        if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
             self._stop_signals.add(signal.SIGHUP)
 
     def run(self) -> int:
@@ -134,7 +133,7 @@ class _Supervisor:
         os.set_blocking(writing, False)
         signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
         self._selector.register(reading, selectors.EVENT_READ)
-        for number in (signal.SIGCHLD, *self._stop_signals, *self._plan.forwarded_signals):
+        for number in (signal.SIGCHLD, *self._stop_signals):
             signal.signal(number, lambda *_: None)
 
     def _carry_out(self, child_id: int, action: Step | Order) -> None:
@@ -169,10 +168,9 @@ class _Supervisor:
         return bool(readable)
 
     def _on_signal(self, number: int) -> None:
-        if number in self._plan.forwarded_signals:
-            for child in self._children.values():
-                if child.is_ready:
-                    child.send_signal(number)
+        for child in self._children.values():
+            if number in child.handled_signals:
+                child.send_signal(number)
         if number in self._stop_signals:
             self._pool.on_signal(number, time.monotonic())
 
@@ -183,12 +181,21 @@ class _Supervisor:
                 self._pool.on_report(child.id, word, time.monotonic())
             elif word is Note.HEALTHY:
                 self._health.touch()
+            elif word is Note.HANDLES:
+                self._forward_signals(child, set(map(int, text.split())))
             elif word is Note.LEAVES:
                 child.programs = text.split()
             elif word is Note.PRINT:
                 self._print_once(text)
         if child.channel.is_closed:
             self._selector.unregister(child.channel.descriptor)
+
+    def _forward_signals(self, child: _Process, numbers: set[int]) -> None:
+        child.handled_signals = numbers
+        for number in numbers:
+            signal.signal(number, lambda *_: None)
+        if signal.SIGHUP in numbers:
+            self._stop_signals.discard(signal.SIGHUP)
 
     def _print_once(self, text: str) -> None:
         if not self._plan.is_quiet and text not in self._printed:

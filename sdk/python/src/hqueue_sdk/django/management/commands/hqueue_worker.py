@@ -13,12 +13,13 @@ from django.utils.module_loading import autodiscover_modules
 
 from hqueue_sdk import Error
 from hqueue_sdk._policy import Policy
+from hqueue_sdk._signals import handled_by_application
 from hqueue_sdk.django._framework import tasks
 from hqueue_sdk.django._listener import Listener, new_context
 from hqueue_sdk.django._lookup import arguments_of, find_task, loaded_topics, task_defined
 from hqueue_sdk.django.backend import HQueueBackend
 from hqueue_sdk.tasks import _logs, _schedules
-from hqueue_sdk.tasks._channel import CANNOT_RUN, Channel
+from hqueue_sdk.tasks._channel import CANNOT_RUN, Channel, Note
 from hqueue_sdk.tasks._child import Child
 from hqueue_sdk.tasks._flags import add_flags
 from hqueue_sdk.tasks._launch import become_supervisor
@@ -31,11 +32,22 @@ class Command(BaseCommand):  # type: ignore[misc]
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", default=tasks.DEFAULT_TASK_BACKEND_ALIAS, help="The alias in TASKS. Default: %(default)s.")
         parser.add_argument("--queue", action="append", dest="queues", metavar="NAME", help="Can be repeated. Default: all of QUEUES.")
+        parser.add_argument("--in-process", action="store_true", help="Run the jobs in this process, without a supervisor.")
         add_flags(parser, "Run this many jobs of each queue at a time in each process. Default: 16.")
 
     def handle(self, *args: Any, **options: Any) -> None:
         backend = _backend(options["backend"])
         queues = _queues(backend, options["queues"])
+        self._is_quiet = not options["verbosity"]
+        channel = Channel.inherited()
+        if channel is None:
+            # A child repeats the command line, which after `call_command` is that of some other program.
+            if self._called_from_command_line and os.name == "posix" and not options["in_process"]:
+                db.connections.close_all()
+                become_supervisor(options, is_quiet=self._is_quiet)
+            if options["processes"] or options["max_jobs"] or options["health_file"]:
+                flags = "--health-file, --processes and --max-jobs"
+                raise CommandError(f"{flags} work only from the command line of a POSIX system, and without --in-process")
         autodiscover_modules("tasks")
         for module in backend._settings.imports:
             importlib.import_module(module)
@@ -43,13 +55,6 @@ class Command(BaseCommand):  # type: ignore[misc]
         db.connections.close_all()
         policies = _policies(backend)
         _check_schedules(backend)
-        self._is_quiet = not options["verbosity"]
-        channel = Channel.inherited()
-        # A child repeats the command line, which after `call_command` is that of some other program.
-        if channel is None and self._called_from_command_line and os.name == "posix":
-            become_supervisor(options, is_quiet=self._is_quiet)
-        if channel is None and (options["processes"] or options["max_jobs"] or options["health_file"]):
-            raise CommandError("--health-file, --processes and --max-jobs work only from the command line of a POSIX system")
         _logs.configure(options["log_level"], options["log_jobs"])
         worker = Worker()
         subscriptions = [_subscription(worker, backend, name, policies, options) for name in queues]
@@ -63,6 +68,7 @@ class Command(BaseCommand):  # type: ignore[misc]
             if channel is None:
                 worker.run([each.announcing(self._announce) for each in subscriptions])
             else:
+                channel.send(Note.HANDLES, " ".join(map(str, handled_by_application())))
                 Child(channel, worker, max_jobs).run(subscriptions)
         except (Error, TypeError, ValueError) as error:
             raise CommandError(str(error), returncode=1 if channel is None else CANNOT_RUN) from error
