@@ -31,7 +31,7 @@ var (
 )
 
 // encode fails where encoding/json would silently change the argument, unless isLossy allows that.
-func encode(argument any, isLossy bool) ([]byte, error) {
+func encode[A any](argument A, isLossy bool) ([]byte, error) {
 	value, err := json.Marshal(argument)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func encode(argument any, isLossy bool) ([]byte, error) {
 	if isLossy {
 		return value, nil
 	}
-	return value, cmp.Or(walk(argument, checkEncodable), checkUnicode(value))
+	return markFloats(argument, value), cmp.Or(walk(argument, checkEncodable), checkUnicode(value))
 }
 
 // canonical rewrites JSON as every SDK does for an idempotency key: with sorted fields, and only the escapes that are required.
@@ -121,10 +121,7 @@ func checkUntypedNumber(v reflect.Value) error {
 	}
 	text := v.Elem().String()
 	rounded, err := strconv.ParseFloat(text, 64)
-	isExact := strconv.FormatFloat(rounded, 'f', 0, 64) == text
-	// Go and JavaScript write a float below 1e21 as its shortest digits, padded with zeros, so it looks like an integer.
-	isFloat := strings.ContainsAny(text, ".eE") || strconv.FormatFloat(rounded, 'f', -1, 64) == text
-	if !isExact && !isFloat {
+	if !strings.ContainsAny(text, ".eE") && strconv.FormatFloat(rounded, 'f', 0, 64) != text {
 		return fmt.Errorf("an untyped field would round %s: give it an integer type, or json.Number", text)
 	}
 	return err

@@ -60,6 +60,24 @@ func TestAnArgumentArrivesUnchangedOrFails(t *testing.T) {
 	}
 }
 
+func TestALargeFloatIsToldFromAnIntegerWithItsDigits(t *testing.T) {
+	const nanoseconds = 1798773434123000000
+	var got map[string]any
+	echo := tasks.Define[map[string]any](tasks.New("q", tasks.Config{}), "echo")
+	echo.Handle(func(_ context.Context, given map[string]any) error {
+		got = given
+		return nil
+	}, tasks.HandleOptions{})
+	given := map[string]any{"floats": []any{float64(nanoseconds)}, "text": `"1798773434123000000`}
+	if err := echo.Call(t.Context(), given); err != nil || !reflect.DeepEqual(got, given) {
+		t.Error(got, err)
+	}
+	given["integer"] = int64(nanoseconds)
+	if echo.Call(t.Context(), given) == nil {
+		t.Error("the integer was rounded:", got)
+	}
+}
+
 func TestLossyArgumentsLetsJSONChangeAnArgument(t *testing.T) {
 	type fields struct{ Number, Text, Cause any }
 	var got fields

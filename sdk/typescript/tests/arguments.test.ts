@@ -9,7 +9,8 @@ test("values that JSON would change are refused", async () => {
   const echo = new Tasks("jobs").task("echo", ({ value }: { value: unknown }) => value);
   const objects = [new Date(NaN), new Set(), new Error("x"), /x/, Uint8Array.of(1), [undefined], [() => 1]];
   const tagged = [new URLSearchParams("a=1"), new Blob(["x"]), [1].values(), Object.assign(new Error("x"), { code: 1 }), Object(NaN)];
-  for (const value of [NaN, -Infinity, 1n, Symbol(), ...objects, ...tagged]) {
+  const named = Object.assign(new Blob(["x"]), { name: "a" });
+  for (const value of [NaN, -Infinity, 1n, Symbol(), ...objects, ...tagged, named]) {
     assert.throws(() => echo.job({ value }), /arguments of task echo/);
     await assert.rejects(echo.call({ value }), TypeError);
   }

@@ -47,11 +47,13 @@ function problemOf(holder: Record<string, unknown>, name: string, value: unknown
 
 /**
  * Whether an object with a `Symbol.toStringTag` has its content in its properties, as the records of many libraries do. Classes such as
- * `Headers` and `Blob` have a tag too, but they hide their content, so JSON finds no property in them.
+ * `Headers` and `Blob` have a tag too, but they hide their content, even if an application has added a property.
  */
 function isTaggedData(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) return true;
+  const builtIn: unknown = Reflect.get(globalThis, Reflect.get(value, Symbol.toStringTag) as string);
+  if (typeof builtIn === "function" && builtIn.prototype && value instanceof builtIn) return false;
   return Object.keys(value).length > 0 && !OPAQUE_TYPES.some((isOfType) => isOfType(value));
 }
 
