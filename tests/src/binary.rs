@@ -23,6 +23,12 @@ fn build() -> PathBuf {
     let mut command = Command::new(cargo);
     command.args(["build", "--quiet", "-p", "hqueue-cli", "--bin", "hqueue", "--target-dir"]).arg(target);
     command.current_dir(env!("CARGO_MANIFEST_DIR"));
+    // Cargo has set these for the test. Some build scripts watch them, so passing them on would rebuild those crates each time.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     if folder.ends_with("release") {
         command.arg("--release");
     }
