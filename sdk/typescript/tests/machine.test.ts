@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Lane } from "../src/worker/lane";
-import { Machine } from "../src/worker/machine";
+import { type Handlers, Machine } from "../src/worker/machine";
 import { type BrokerFrame, BUSY, type Push } from "../src/worker/push";
 import { Starts } from "../src/worker/starts";
 
@@ -12,10 +12,10 @@ function push(id: number, sequences: number[], partition = 0): Push {
   return { id, partition, attempt: 1, ordering: "partition", ids, keys: [], encoded: new Uint8Array() };
 }
 
-function setUp(concurrency: number) {
+function setUp(concurrency: number, stopsOnHang = false) {
   const starts = new Starts();
   const actions: string[] = [];
-  const machine = new Machine(concurrency, {
+  const handlers: Handlers = {
     offer(slot, { id }, from) {
       starts.open(slot, from);
       actions.push(`offer ${id} from ${from}`);
@@ -23,7 +23,8 @@ function setUp(concurrency: number) {
     seal: (slot) => starts.seal(slot),
     abandon: (_slot, _push, id) => actions.push(`abandon ${id}`),
     refused: () => undefined,
-  });
+  };
+  const machine = new Machine(concurrency, handlers, stopsOnHang);
   const open = (time = 0) => {
     const lane = new Lane(1000, time);
     machine.opened(lane, [], time);
@@ -102,6 +103,17 @@ test("an abandoned job holds up its partition, and its success is acknowledged o
   machine.finished(0, 2, undefined, 40);
   receive(lane, 50, { pushes: [push(4, [0, 1])] });
   assert.deepEqual(actions, ["offer 1 from 0", "abandon 1:0", "offer 3 from 1", "offer 4 from 0"]);
+});
+
+test("the retry of a hung job keeps its attempt even before the worker has begun to retire", () => {
+  const { starts, open, receive } = setUp(2, true);
+  const lane = open();
+  receive(lane, 0, { pushes: [push(1, [0])] });
+  starts.claim(0, 0);
+  receive(lane, 10, { cancelled: [1] });
+  receive(lane, 1010, { pushes: [{ ...push(2, [0]), attempt: 2 }] });
+  const failure = lane.take(1010)?.results[0].failure;
+  assert.deepEqual([failure?.kind, failure?.retryAfterMs], [BUSY, 1000]);
 });
 
 test("after a freeze, nothing starts until a frame arrives one interval later", () => {

@@ -8,7 +8,7 @@ import { afterTimeout, now } from "../time";
 import { Attacher, type Attachment } from "./attacher";
 import { lastAttemptOf } from "./frames";
 import { Health } from "./health";
-import { Machine } from "./machine";
+import { type Handlers, Machine } from "./machine";
 import { type Hiring, type Offer, type ToApplication, toPlain, type ToStreams } from "./mail";
 import { Owners } from "./owners";
 import type { Failure, Push } from "./push";
@@ -58,7 +58,7 @@ export class Driver {
     this.#subscription = subscription;
     this.#starts = new Starts(starts);
     this.#health = new Health(subscription.label, (mail) => port.postMessage(mail));
-    this.#machine = new Machine(subscription.concurrency, {
+    const handlers: Handlers = {
       offer: (slot, push, from, startBy) => this.#offer(slot, push, from, startBy),
       seal: (slot) => this.#starts.seal(slot),
       abandon: (slot, push, id, runningMs) => this.#abandon(slot, push, id, runningMs),
@@ -66,7 +66,8 @@ export class Driver {
         const job = lastAttemptOf(push, 0);
         if (job) this.#post({ kind: "failedForGood", job, why });
       },
-    });
+    };
+    this.#machine = new Machine(subscription.concurrency, handlers, subscription.stopOnHang);
     this.#owners = new Owners(brokers, new Attacher(brokers, subscription, jobsToName), {
       wantsStreams: () => this.#wantsStreams(),
       hasJobsToName: () => jobsToName().length > 0,

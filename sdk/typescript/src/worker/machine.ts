@@ -36,6 +36,7 @@ const LEFT_TO_OTHERS: Failure = { kind: BUSY, reason: STILL_HUNG.reason, retryAf
 
 export class Machine {
   readonly #handlers: Handlers;
+  readonly #stopsOnHang: boolean;
   readonly #lanes = new Set<Lane>();
   readonly #orphans = new Orphans(this.#lanes);
   readonly #memory = new Memory();
@@ -50,7 +51,8 @@ export class Machine {
   /** Set once the worker is retiring: the runs that had a slot at that moment. */
   #delayingDrain: Set<Run> | undefined;
 
-  constructor(concurrency: number, handlers: Handlers) {
+  constructor(concurrency: number, handlers: Handlers, stopsOnHang = false) {
+    this.#stopsOnHang = stopsOnHang;
     this.#concurrency = concurrency;
     this.#handlers = handlers;
   }
@@ -177,7 +179,8 @@ export class Machine {
     if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
     const others = this.#runs().filter((run) => run.push.partition === push.partition && !run.isRevoked);
     if (others.some((run) => run.isRetriedBy(push, time))) {
-      if (this.#delayingDrain) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
+      // The retry can arrive before the tick that begins the retirement.
+      if (this.#stopsOnHang) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
       this.#handlers.refused(push, STILL_HUNG.reason);
       return lane.report({ id, consumed: 0, failure: STILL_HUNG });
     }
