@@ -251,6 +251,21 @@ struct TRunningJob {
   5: i32 attempt
 }
 
+/** Results that a worker sent on a stream that has ended, and that the broker may not have received or stored. */
+struct TFinishedJobs {
+  1: i16 partitionID,
+  /** As in the TPush of these messages. */
+  2: i64 epoch,
+  /** Runs of ids in any order, each of 12 bytes, big-endian: a timestamp (8), the first sequence number (2) and an unsigned count (2). */
+  3: binary runs,
+  /** A TPushFailure: FAILED or REJECTED, for a single message. Absent or 0: the messages were consumed. */
+  4: optional i32 failure,
+  /** With `failure`: which attempt of the message it was, from 1. */
+  5: optional i32 attempt,
+  /** With `failure`: as in TPushResult. */
+  6: optional string reason
+}
+
 /** A task that a worker can run, with its policy. Policies are not stored: that of the worker that gets a job applies. */
 struct TTask {
   /** The topic of its jobs. */
@@ -321,7 +336,9 @@ struct TRegistration {
    * The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
    * the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
    */
-  18: optional list<TTask> tasks
+  18: optional list<TTask> tasks,
+  /** The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4. */
+  19: optional list<TFinishedJobs> finished
 }
 
 struct TRegistered {
@@ -389,7 +406,14 @@ struct TPush {
   /** Empty: a health check. Answer it at once, with consumed = 0. */
   6: list<TMessage> messages,
   /** Whether this is the last attempt of these messages. Present only if the broker applies the policies of TRegistration.tasks. */
-  7: optional bool lastAttempt
+  7: optional bool lastAttempt,
+  /** An opaque value, never 0, that asks a worker to remember the results of this push for TFinishedJobs. */
+  8: optional i64 epoch,
+  /**
+   * One of the messages may have run before: it has failed, its result was lost with a worker or a broker, or a command repeats it.
+   * It can be true for a first run. Only workers get this field, and not from brokers up to 0.1.4.
+   */
+  9: optional bool mayHaveRun
 }
 
 /** Values of TPushResult.failure. */
@@ -446,7 +470,9 @@ struct TConsumerFrame {
   /** As in TRegistration, for a broker to which the worker is already attached. It is read before `results`. */
   3: optional list<TRunningJob> running,
   /** The most pushes that a worker takes on this stream from now on, because its other threads are busy. It may be 0. */
-  4: optional i32 slots
+  4: optional i32 slots,
+  /** As in TRegistration, for a broker to which the worker is already attached. It adds to the earlier lists. */
+  5: optional list<TFinishedJobs> finished
 }
 
 /**

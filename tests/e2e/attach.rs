@@ -30,12 +30,21 @@ fn one_stream_carries_all_partitions_and_results_in_any_order() {
     }
     pushes.sort_by_key(|push| push.partition_i_d);
     for (push, partition) in pushes.iter().zip(0..) {
-        let expected =
-            TPush::new(push.push_i_d, b"q".to_vec(), partition, 1, "partition".to_owned(), push.messages.clone(), None);
+        let expected = TPush::new(
+            push.push_i_d,
+            b"q".to_vec(),
+            partition,
+            1,
+            "partition".to_owned(),
+            push.messages.clone(),
+            None,
+            None,
+            None,
+        );
         assert_eq!((push, push.messages.as_ref().unwrap().len()), (&expected, 2));
     }
     assert_eq!(broker.subscription("q", "s").endpoints(), ["attached://laptop"]);
-    stream.write(&TConsumerFrame::new(None, true, None, None));
+    stream.write(&TConsumerFrame::new(None, true, None, None, None));
     pushes.iter().rev().for_each(|push| stream.answer(push));
     assert_eq!(stream.last_error(), None);
     let status = broker.subscription("q", "s");

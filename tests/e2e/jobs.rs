@@ -39,7 +39,7 @@ fn run(broker: &Broker, worker: &mut Stream, topic: &str, key: &str) -> TPush {
 
 fn fail(worker: &mut Stream, push_id: Option<i64>, failure: TPushFailure, retry_after_ms: Option<i64>) {
     let result = TPushResult::new(push_id, 0, failure.0, "no route".to_owned(), retry_after_ms, None, TRACE.to_owned());
-    worker.write(&TConsumerFrame::new(vec![result], None, None, None));
+    worker.write(&TConsumerFrame::new(vec![result], None, None, None, None));
 }
 
 fn jobs(broker: &Broker, list: &str, fields: &[&str]) -> Value {

@@ -30,6 +30,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         running: None,
         filter: None,
         runs_tasks: None,
+        finished: None,
         tasks: None,
     }
 }

@@ -66,7 +66,13 @@ fn a_crash_is_charged_to_the_job_that_the_worker_kept() {
         work(&mut worker, 1);
         finished += 1;
     };
-    worker.write(&TConsumerFrame::new(vec![TPushResult::new(push.push_i_d, 1, None, None, None, 1, None)], None, None, None));
+    worker.write(&TConsumerFrame::new(
+        vec![TPushResult::new(push.push_i_d, 1, None, None, None, 1, None)],
+        None,
+        None,
+        None,
+        None,
+    ));
     expect(&broker, "tasks", &["finished"], json!([[finished + 1], [finished]]));
     drop(worker);
     expect(&broker, "tasks", &COUNTS, json!([["slow", finished, 1, 0, 0], ["a", finished + 1, 0, 0, 0]]));
@@ -113,7 +119,7 @@ fn a_worker_stays_full_while_a_cancelled_job_hangs() {
     wait("the time grows", PATIENCE, || full_seconds(&broker) > Some(2.0));
     assert_eq!(list(&broker, "tasks", &COUNTS), json!([["a", 0, 1, 0, 0]]));
     assert!(list(&broker, "tasks", &["run_seconds"])[0][0].as_f64() >= Some(0.9));
-    worker.write(&TConsumerFrame::new(None, None, None, 256));
+    worker.write(&TConsumerFrame::new(None, None, None, 256, None));
     work(&mut worker, 1);
     expect(&broker, "workers", &["slots", "running", "tasks", "full_seconds"], json!([[1, 0, ["a"], null]]));
 }

@@ -167,6 +167,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         running: None,
         filter: None,
         runs_tasks: None,
+        finished: None,
         tasks: None,
     }
 }

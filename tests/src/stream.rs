@@ -60,7 +60,7 @@ impl Stream {
 
     pub fn answer(&mut self, push: &TPush) {
         let result = TPushResult::new(push.push_i_d, push.messages.as_ref().unwrap().len() as i32, None, None, None, None, None);
-        self.write(&TConsumerFrame::new(vec![result], None, None, None));
+        self.write(&TConsumerFrame::new(vec![result], None, None, None, None));
     }
 
     /// The pushes of the next frame that has any with messages. Answers health checks and heartbeats meanwhile.
@@ -72,7 +72,7 @@ impl Stream {
             let (checks, pushes): (Vec<_>, Vec<_>) = all.into_iter().partition(|push| push.messages == Some(vec![]));
             checks.iter().for_each(|check| self.answer(check));
             // The default of the generated code would announce 0 slots.
-            self.write(&TConsumerFrame::new(None, None, None, None));
+            self.write(&TConsumerFrame::new(None, None, None, None, None));
             if !pushes.is_empty() {
                 return pushes;
             }

@@ -1913,6 +1913,147 @@ impl Default for TRunningJob {
 }
 
 //
+// TFinishedJobs
+//
+
+/// Results that a worker sent on a stream that has ended, and that the broker may not have received or stored.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TFinishedJobs {
+  pub partition_i_d: Option<i16>,
+  /// As in the TPush of these messages.
+  pub epoch: Option<i64>,
+  /// Runs of ids in any order, each of 12 bytes, big-endian: a timestamp (8), the first sequence number (2) and an unsigned count (2).
+  pub runs: Option<Vec<u8>>,
+  /// A TPushFailure: FAILED or REJECTED, for a single message. Absent or 0: the messages were consumed.
+  pub failure: Option<i32>,
+  /// With `failure`: which attempt of the message it was, from 1.
+  pub attempt: Option<i32>,
+  /// With `failure`: as in TPushResult.
+  pub reason: Option<String>,
+}
+
+impl TFinishedJobs {
+  pub fn new<F1, F2, F3, F4, F5, F6>(partition_i_d: F1, epoch: F2, runs: F3, failure: F4, attempt: F5, reason: F6) -> TFinishedJobs where F1: Into<Option<i16>>, F2: Into<Option<i64>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<i32>>, F5: Into<Option<i32>>, F6: Into<Option<String>> {
+    TFinishedJobs {
+      partition_i_d: partition_i_d.into(),
+      epoch: epoch.into(),
+      runs: runs.into(),
+      failure: failure.into(),
+      attempt: attempt.into(),
+      reason: reason.into(),
+    }
+  }
+}
+
+impl TSerializable for TFinishedJobs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TFinishedJobs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i16> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<Vec<u8>> = Some(Vec::new());
+    let mut f_4: Option<i32> = None;
+    let mut f_5: Option<i32> = None;
+    let mut f_6: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i16()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i32()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TFinishedJobs {
+      partition_i_d: f_1,
+      epoch: f_2,
+      runs: f_3,
+      failure: f_4,
+      attempt: f_5,
+      reason: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TFinishedJobs");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 1))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.epoch {
+      o_prot.write_field_begin(&TFieldIdentifier::new("epoch", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.runs {
+      o_prot.write_field_begin(&TFieldIdentifier::new("runs", TType::String, 3))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.failure {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failure", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempt", TType::I32, 5))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TFinishedJobs {
+  fn default() -> Self {
+    TFinishedJobs{
+      partition_i_d: Some(0),
+      epoch: Some(0),
+      runs: Some(Vec::new()),
+      failure: Some(0),
+      attempt: Some(0),
+      reason: Some("".to_owned()),
+    }
+  }
+}
+
+//
 // TTask
 //
 
@@ -2115,10 +2256,12 @@ pub struct TRegistration {
   /// The worker gets only the jobs of these tasks, of which there may be up to 10,000. It runs a push's messages one by one, and stops at
   /// the first failure. Absent, or empty without runsTasks: it gets every message. Requires workerID. Ignored by brokers up to 0.1.3.
   pub tasks: Option<Vec<TTask>>,
+  /// The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4.
+  pub finished: Option<Vec<TFinishedJobs>>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -2138,6 +2281,7 @@ impl TRegistration {
       filter: filter.into(),
       runs_tasks: runs_tasks.into(),
       tasks: tasks.into(),
+      finished: finished.into(),
     }
   }
 }
@@ -2163,6 +2307,7 @@ impl TSerializable for TRegistration {
     let mut f_16: Option<TFilter> = None;
     let mut f_17: Option<bool> = None;
     let mut f_18: Option<Vec<TTask>> = None;
+    let mut f_19: Option<Vec<TFinishedJobs>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2280,6 +2425,16 @@ impl TSerializable for TRegistration {
           i_prot.read_list_end()?;
           f_18 = Some(val);
         },
+        19 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TFinishedJobs> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_18 = TFinishedJobs::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_18);
+          }
+          i_prot.read_list_end()?;
+          f_19 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2306,6 +2461,7 @@ impl TSerializable for TRegistration {
       filter: f_16,
       runs_tasks: f_17,
       tasks: f_18,
+      finished: f_19,
     };
     Ok(ret)
   }
@@ -2428,6 +2584,15 @@ impl TSerializable for TRegistration {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.finished {
+      o_prot.write_field_begin(&TFieldIdentifier::new("finished", TType::List, 19))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2454,6 +2619,7 @@ impl Default for TRegistration {
       filter: None,
       runs_tasks: Some(false),
       tasks: Some(Vec::new()),
+      finished: Some(Vec::new()),
     }
   }
 }
@@ -2515,8 +2681,8 @@ impl TSerializable for TRegistered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_18 = i_prot.read_string()?;
-            val.push(list_elem_18);
+            let list_elem_19 = i_prot.read_string()?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2624,8 +2790,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_bytes()?;
-            val.push(list_elem_19);
+            let list_elem_20 = i_prot.read_bytes()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2634,8 +2800,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = i_prot.read_i16()?;
-            val.push(list_elem_20);
+            let list_elem_21 = i_prot.read_i16()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2648,8 +2814,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = i_prot.read_string()?;
-            val.push(list_elem_21);
+            let list_elem_22 = i_prot.read_string()?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2883,8 +3049,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = i_prot.read_string()?;
-            val.push(list_elem_22);
+            let list_elem_23 = i_prot.read_string()?;
+            val.push(list_elem_23);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2901,8 +3067,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_23 = i_prot.read_string()?;
-            val.push(list_elem_23);
+            let list_elem_24 = i_prot.read_string()?;
+            val.push(list_elem_24);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3028,10 +3194,15 @@ pub struct TPush {
   pub messages: Option<Vec<TMessage>>,
   /// Whether this is the last attempt of these messages. Present only if the broker applies the policies of TRegistration.tasks.
   pub last_attempt: Option<bool>,
+  /// An opaque value, never 0, that asks a worker to remember the results of this push for TFinishedJobs.
+  pub epoch: Option<i64>,
+  /// One of the messages may have run before: it has failed, its result was lost with a worker or a broker, or a command repeats it.
+  /// It can be true for a first run. Only workers get this field, and not from brokers up to 0.1.4.
+  pub may_have_run: Option<bool>,
 }
 
 impl TPush {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(push_i_d: F1, queue_name: F2, partition_i_d: F3, attempt: F4, ordering: F5, messages: F6, last_attempt: F7) -> TPush where F1: Into<Option<i64>>, F2: Into<Option<Text>>, F3: Into<Option<i16>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<Vec<TMessage>>>, F7: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(push_i_d: F1, queue_name: F2, partition_i_d: F3, attempt: F4, ordering: F5, messages: F6, last_attempt: F7, epoch: F8, may_have_run: F9) -> TPush where F1: Into<Option<i64>>, F2: Into<Option<Text>>, F3: Into<Option<i16>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<Vec<TMessage>>>, F7: Into<Option<bool>>, F8: Into<Option<i64>>, F9: Into<Option<bool>> {
     TPush {
       push_i_d: push_i_d.into(),
       queue_name: queue_name.into(),
@@ -3040,6 +3211,8 @@ impl TPush {
       ordering: ordering.into(),
       messages: messages.into(),
       last_attempt: last_attempt.into(),
+      epoch: epoch.into(),
+      may_have_run: may_have_run.into(),
     }
   }
 }
@@ -3054,6 +3227,8 @@ impl TSerializable for TPush {
     let mut f_5: Option<String> = Some("".to_owned());
     let mut f_6: Option<Vec<TMessage>> = Some(Vec::new());
     let mut f_7: Option<bool> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3085,8 +3260,8 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_24);
+            let list_elem_25 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -3094,6 +3269,14 @@ impl TSerializable for TPush {
         7 => {
           let val = i_prot.read_bool()?;
           f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_bool()?;
+          f_9 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3110,6 +3293,8 @@ impl TSerializable for TPush {
       ordering: f_5,
       messages: f_6,
       last_attempt: f_7,
+      epoch: f_8,
+      may_have_run: f_9,
     };
     Ok(ret)
   }
@@ -3155,6 +3340,16 @@ impl TSerializable for TPush {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.epoch {
+      o_prot.write_field_begin(&TFieldIdentifier::new("epoch", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.may_have_run {
+      o_prot.write_field_begin(&TFieldIdentifier::new("mayHaveRun", TType::Bool, 9))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3170,6 +3365,8 @@ impl Default for TPush {
       ordering: Some("".to_owned()),
       messages: Some(Vec::new()),
       last_attempt: Some(false),
+      epoch: Some(0),
+      may_have_run: Some(false),
     }
   }
 }
@@ -3384,8 +3581,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_25);
+            let list_elem_26 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3394,8 +3591,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = i_prot.read_i64()?;
-            val.push(list_elem_26);
+            let list_elem_27 = i_prot.read_i64()?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3404,8 +3601,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_string()?;
-            val.push(list_elem_27);
+            let list_elem_28 = i_prot.read_string()?;
+            val.push(list_elem_28);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3422,8 +3619,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = i_prot.read_i64()?;
-            val.push(list_elem_28);
+            let list_elem_29 = i_prot.read_i64()?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -3527,15 +3724,18 @@ pub struct TConsumerFrame {
   pub running: Option<Vec<TRunningJob>>,
   /// The most pushes that a worker takes on this stream from now on, because its other threads are busy. It may be 0.
   pub slots: Option<i32>,
+  /// As in TRegistration, for a broker to which the worker is already attached. It adds to the earlier lists.
+  pub finished: Option<Vec<TFinishedJobs>>,
 }
 
 impl TConsumerFrame {
-  pub fn new<F1, F2, F3, F4>(results: F1, detach: F2, running: F3, slots: F4) -> TConsumerFrame where F1: Into<Option<Vec<TPushResult>>>, F2: Into<Option<bool>>, F3: Into<Option<Vec<TRunningJob>>>, F4: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5>(results: F1, detach: F2, running: F3, slots: F4, finished: F5) -> TConsumerFrame where F1: Into<Option<Vec<TPushResult>>>, F2: Into<Option<bool>>, F3: Into<Option<Vec<TRunningJob>>>, F4: Into<Option<i32>>, F5: Into<Option<Vec<TFinishedJobs>>> {
     TConsumerFrame {
       results: results.into(),
       detach: detach.into(),
       running: running.into(),
       slots: slots.into(),
+      finished: finished.into(),
     }
   }
 }
@@ -3547,6 +3747,7 @@ impl TSerializable for TConsumerFrame {
     let mut f_2: Option<bool> = None;
     let mut f_3: Option<Vec<TRunningJob>> = None;
     let mut f_4: Option<i32> = None;
+    let mut f_5: Option<Vec<TFinishedJobs>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3558,8 +3759,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_29);
+            let list_elem_30 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3572,8 +3773,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_30);
+            let list_elem_31 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3581,6 +3782,16 @@ impl TSerializable for TConsumerFrame {
         4 => {
           let val = i_prot.read_i32()?;
           f_4 = Some(val);
+        },
+        5 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TFinishedJobs> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_32 = TFinishedJobs::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
+          }
+          i_prot.read_list_end()?;
+          f_5 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3594,6 +3805,7 @@ impl TSerializable for TConsumerFrame {
       detach: f_2,
       running: f_3,
       slots: f_4,
+      finished: f_5,
     };
     Ok(ret)
   }
@@ -3628,6 +3840,15 @@ impl TSerializable for TConsumerFrame {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.finished {
+      o_prot.write_field_begin(&TFieldIdentifier::new("finished", TType::List, 5))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3640,6 +3861,7 @@ impl Default for TConsumerFrame {
       detach: Some(false),
       running: Some(Vec::new()),
       slots: Some(0),
+      finished: Some(Vec::new()),
     }
   }
 }
@@ -3730,8 +3952,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = i_prot.read_bytes()?;
-            val.push(list_elem_31);
+            let list_elem_33 = i_prot.read_bytes()?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3906,8 +4128,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_34 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4193,9 +4415,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_33 = i_prot.read_string()?;
-            let map_val_34 = i_prot.read_string()?;
-            val.insert(map_key_33, map_val_34);
+            let map_key_35 = i_prot.read_string()?;
+            let map_val_36 = i_prot.read_string()?;
+            val.insert(map_key_35, map_val_36);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -4426,9 +4648,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_35 = i_prot.read_string()?;
-            let map_val_36 = i_prot.read_string()?;
-            val.insert(map_key_35, map_val_36);
+            let map_key_37 = i_prot.read_string()?;
+            let map_val_38 = i_prot.read_string()?;
+            val.insert(map_key_37, map_val_38);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -4441,8 +4663,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = i_prot.read_string()?;
-            val.push(list_elem_37);
+            let list_elem_39 = i_prot.read_string()?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4463,9 +4685,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_38 = i_prot.read_string()?;
-            let map_val_39 = i_prot.read_string()?;
-            val.insert(map_key_38, map_val_39);
+            let map_key_40 = i_prot.read_string()?;
+            let map_val_41 = i_prot.read_string()?;
+            val.insert(map_key_40, map_val_41);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -4676,8 +4898,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_string()?;
-            val.push(list_elem_40);
+            let list_elem_42 = i_prot.read_string()?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4686,8 +4908,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_bytes()?;
-            val.push(list_elem_41);
+            let list_elem_43 = i_prot.read_bytes()?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4696,8 +4918,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = i_prot.read_i16()?;
-            val.push(list_elem_42);
+            let list_elem_44 = i_prot.read_i16()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4710,9 +4932,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_43 = i_prot.read_string()?;
-            let map_val_44 = i_prot.read_string()?;
-            val.insert(map_key_43, map_val_44);
+            let map_key_45 = i_prot.read_string()?;
+            let map_val_46 = i_prot.read_string()?;
+            val.insert(map_key_45, map_val_46);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -4721,8 +4943,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = i_prot.read_string()?;
-            val.push(list_elem_45);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5315,8 +5537,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_46);
+            let list_elem_48 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -5537,8 +5759,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_47);
+            let list_elem_49 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -5681,8 +5903,8 @@ impl TSerializable for TAttemptQuery {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = i_prot.read_string()?;
-            val.push(list_elem_48);
+            let list_elem_50 = i_prot.read_string()?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6080,8 +6302,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TAttempt::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_51 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6094,8 +6316,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = i_prot.read_string()?;
-            val.push(list_elem_50);
+            let list_elem_52 = i_prot.read_string()?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6432,8 +6654,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_53 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6442,8 +6664,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_54 = TJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6460,8 +6682,8 @@ impl TSerializable for TJobs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_string()?;
-            val.push(list_elem_53);
+            let list_elem_55 = i_prot.read_string()?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -7190,8 +7412,8 @@ impl TSerializable for TProblem {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_bytes()?;
-            val.push(list_elem_54);
+            let list_elem_56 = i_prot.read_bytes()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -7772,8 +7994,8 @@ impl TSerializable for TWorkerStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = i_prot.read_bytes()?;
-            val.push(list_elem_55);
+            let list_elem_57 = i_prot.read_bytes()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8010,8 +8232,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_string()?;
-            val.push(list_elem_56);
+            let list_elem_58 = i_prot.read_string()?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8020,8 +8242,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_bytes()?;
-            val.push(list_elem_57);
+            let list_elem_59 = i_prot.read_bytes()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8074,8 +8296,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_60 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -8084,8 +8306,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_61 = i_prot.read_string()?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -8094,8 +8316,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_bytes()?;
-            val.push(list_elem_60);
+            let list_elem_62 = i_prot.read_bytes()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -8108,9 +8330,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_61 = i_prot.read_string()?;
-            let map_val_62 = i_prot.read_string()?;
-            val.insert(map_key_61, map_val_62);
+            let map_key_63 = i_prot.read_string()?;
+            let map_val_64 = i_prot.read_string()?;
+            val.insert(map_key_63, map_val_64);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -8123,8 +8345,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_string()?;
-            val.push(list_elem_63);
+            let list_elem_65 = i_prot.read_string()?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -8133,8 +8355,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_64);
+            let list_elem_66 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -8143,8 +8365,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_67 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -8157,8 +8379,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_bytes()?;
-            val.push(list_elem_66);
+            let list_elem_68 = i_prot.read_bytes()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_31 = Some(val);
@@ -8167,8 +8389,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = i_prot.read_i16()?;
-            val.push(list_elem_67);
+            let list_elem_69 = i_prot.read_i16()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_32 = Some(val);
@@ -8185,8 +8407,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_bytes()?;
-            val.push(list_elem_68);
+            let list_elem_70 = i_prot.read_bytes()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_35 = Some(val);
@@ -8195,8 +8417,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_69);
+            let list_elem_71 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_36 = Some(val);
@@ -8209,8 +8431,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TTaskStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = TTaskStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_70);
+            let list_elem_72 = TTaskStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_38 = Some(val);
@@ -8219,8 +8441,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TWorkerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TWorkerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_73 = TWorkerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_39 = Some(val);
@@ -8806,8 +9028,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_74 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8816,8 +9038,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_75 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8826,8 +9048,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = i_prot.read_string()?;
-            val.push(list_elem_74);
+            let list_elem_76 = i_prot.read_string()?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -8844,9 +9066,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_75 = i_prot.read_string()?;
-            let map_val_76 = i_prot.read_i64()?;
-            val.insert(map_key_75, map_val_76);
+            let map_key_77 = i_prot.read_string()?;
+            let map_val_78 = i_prot.read_i64()?;
+            val.insert(map_key_77, map_val_78);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -8855,9 +9077,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_77 = i_prot.read_string()?;
-            let map_val_78 = i_prot.read_i64()?;
-            val.insert(map_key_77, map_val_78);
+            let map_key_79 = i_prot.read_string()?;
+            let map_val_80 = i_prot.read_i64()?;
+            val.insert(map_key_79, map_val_80);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -8870,8 +9092,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_81 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_11 = Some(val);
@@ -9273,8 +9495,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_82 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -9283,9 +9505,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_81 = i_prot.read_string()?;
-            let map_val_82 = i_prot.read_i64()?;
-            val.insert(map_key_81, map_val_82);
+            let map_key_83 = i_prot.read_string()?;
+            let map_val_84 = i_prot.read_i64()?;
+            val.insert(map_key_83, map_val_84);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -9647,8 +9869,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_85 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -9657,8 +9879,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_86 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -9671,8 +9893,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = i_prot.read_string()?;
-            val.push(list_elem_85);
+            let list_elem_87 = i_prot.read_string()?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -9685,15 +9907,15 @@ impl TSerializable for TClusterStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_86 = i_prot.read_string()?;
+            let map_key_88 = i_prot.read_string()?;
             let list_ident = i_prot.read_list_begin()?;
-            let mut map_val_87: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            let mut map_val_89: Vec<String> = Vec::with_capacity(list_ident.size as usize);
             for _ in 0..list_ident.size {
-              let list_elem_88 = i_prot.read_string()?;
-              map_val_87.push(list_elem_88);
+              let list_elem_90 = i_prot.read_string()?;
+              map_val_89.push(list_elem_90);
             }
             i_prot.read_list_end()?;
-            val.insert(map_key_86, map_val_87);
+            val.insert(map_key_88, map_val_89);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -9702,8 +9924,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_91 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -9712,8 +9934,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TProblem> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TProblem::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_92 = TProblem::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -9965,9 +10187,9 @@ impl TSerializable for TPartialBackup {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_91 = i_prot.read_string()?;
-            let map_val_92 = i_prot.read_string()?;
-            val.insert(map_key_91, map_val_92);
+            let map_key_93 = i_prot.read_string()?;
+            let map_val_94 = i_prot.read_string()?;
+            val.insert(map_key_93, map_val_94);
           }
           i_prot.read_map_end()?;
           f_2 = Some(val);
@@ -10166,8 +10388,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = i_prot.read_i16()?;
-            val.push(list_elem_93);
+            let list_elem_95 = i_prot.read_i16()?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10415,8 +10637,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = i_prot.read_string()?;
-            val.push(list_elem_94);
+            let list_elem_96 = i_prot.read_string()?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -10425,8 +10647,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = i_prot.read_bytes()?;
-            val.push(list_elem_95);
+            let list_elem_97 = i_prot.read_bytes()?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10435,9 +10657,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_96 = i_prot.read_string()?;
-            let map_val_97 = i_prot.read_string()?;
-            val.insert(map_key_96, map_val_97);
+            let map_key_98 = i_prot.read_string()?;
+            let map_val_99 = i_prot.read_string()?;
+            val.insert(map_key_98, map_val_99);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -10446,8 +10668,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_string()?;
-            val.push(list_elem_98);
+            let list_elem_100 = i_prot.read_string()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11062,8 +11284,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_101 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11072,8 +11294,8 @@ impl TSerializable for TOffered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11343,8 +11565,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_103 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -15341,8 +15563,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15635,8 +15857,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_105 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -15892,8 +16114,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -16082,8 +16304,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = i_prot.read_bytes()?;
-            val.push(list_elem_105);
+            let list_elem_107 = i_prot.read_bytes()?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16217,8 +16439,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = i_prot.read_bytes()?;
-            val.push(list_elem_106);
+            let list_elem_108 = i_prot.read_bytes()?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16298,8 +16520,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -17616,8 +17838,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_110 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17975,8 +18197,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_111 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -18056,8 +18278,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_112 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19152,8 +19374,8 @@ impl HQueueServiceFindNamedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_111);
+            let list_elem_113 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19309,8 +19531,8 @@ impl HQueueServiceListSchedulesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_112);
+            let list_elem_114 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24665,8 +24887,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_113 = i_prot.read_string()?;
-            val.push(list_elem_113);
+            let list_elem_115 = i_prot.read_string()?;
+            val.push(list_elem_115);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -24788,8 +25010,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_114 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_114);
+            let list_elem_116 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_116);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -25640,9 +25862,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_115 = i_prot.read_string()?;
-            let map_val_116 = i_prot.read_string()?;
-            val.insert(map_key_115, map_val_116);
+            let map_key_117 = i_prot.read_string()?;
+            let map_val_118 = i_prot.read_string()?;
+            val.insert(map_key_117, map_val_118);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -26014,8 +26236,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_117 = i_prot.read_i16()?;
-            val.push(list_elem_117);
+            let list_elem_119 = i_prot.read_i16()?;
+            val.push(list_elem_119);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -26155,8 +26377,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_118 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_118);
+            let list_elem_120 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_120);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -26312,8 +26534,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_119 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_119);
+            let list_elem_121 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_121);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -26681,8 +26903,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_120 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_120);
+            let list_elem_122 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_122);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27544,8 +27766,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_121 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_121);
+            let list_elem_123 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_123);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -27905,8 +28127,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_122 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_122);
+            let list_elem_124 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_124);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28166,8 +28388,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_123 = i_prot.read_string()?;
-            val.push(list_elem_123);
+            let list_elem_125 = i_prot.read_string()?;
+            val.push(list_elem_125);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -28787,8 +29009,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_124 = i_prot.read_i16()?;
-            val.push(list_elem_124);
+            let list_elem_126 = i_prot.read_i16()?;
+            val.push(list_elem_126);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -29256,8 +29478,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_125 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_125);
+            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_127);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -29591,8 +29813,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_126 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_126);
+            let list_elem_128 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_128);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -29677,8 +29899,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_127 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_127);
+            let list_elem_129 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_129);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -30616,8 +30838,8 @@ impl HQueueAdminServiceMoveSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_128 = i_prot.read_i16()?;
-            val.push(list_elem_128);
+            let list_elem_130 = i_prot.read_i16()?;
+            val.push(list_elem_130);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -30945,8 +31167,8 @@ impl HQueueAdminServicePauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_129 = i_prot.read_bytes()?;
-            val.push(list_elem_129);
+            let list_elem_131 = i_prot.read_bytes()?;
+            val.push(list_elem_131);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -31081,8 +31303,8 @@ impl HQueueAdminServiceUnpauseTopicsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_130 = i_prot.read_bytes()?;
-            val.push(list_elem_130);
+            let list_elem_132 = i_prot.read_bytes()?;
+            val.push(list_elem_132);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -34245,8 +34467,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_131 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_131);
+            let list_elem_133 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_133);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -34483,8 +34705,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_132 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_132);
+            let list_elem_134 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_134);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -34570,8 +34792,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_133 = i_prot.read_i16()?;
-            val.push(list_elem_133);
+            let list_elem_135 = i_prot.read_i16()?;
+            val.push(list_elem_135);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -34661,8 +34883,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_134 = i_prot.read_i16()?;
-            val.push(list_elem_134);
+            let list_elem_136 = i_prot.read_i16()?;
+            val.push(list_elem_136);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -34746,8 +34968,8 @@ impl HQueueBrokerServiceOfferLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_135 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_135);
+            let list_elem_137 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_137);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);

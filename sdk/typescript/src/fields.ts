@@ -89,6 +89,14 @@ export const RUNNING_JOB_IDS = 3;
 export const RUNNING_JOB_RUNNING_MS = 4;
 export const RUNNING_JOB_ATTEMPT = 5;
 
+// TFinishedJobs
+export const FINISHED_JOBS_PARTITION_ID = 1;
+export const FINISHED_JOBS_EPOCH = 2;
+export const FINISHED_JOBS_RUNS = 3;
+export const FINISHED_JOBS_FAILURE = 4;
+export const FINISHED_JOBS_ATTEMPT = 5;
+export const FINISHED_JOBS_REASON = 6;
+
 // TTask
 export const TASK_TOPIC = 1;
 export const TASK_ATTEMPTS = 2;
@@ -117,6 +125,7 @@ export const REGISTRATION_RUNNING = 15;
 export const REGISTRATION_FILTER = 16;
 export const REGISTRATION_RUNS_TASKS = 17;
 export const REGISTRATION_TASKS = 18;
+export const REGISTRATION_FINISHED = 19;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -153,6 +162,8 @@ export const PUSH_ATTEMPT = 4;
 export const PUSH_ORDERING = 5;
 export const PUSH_MESSAGES = 6;
 export const PUSH_LAST_ATTEMPT = 7;
+export const PUSH_EPOCH = 8;
+export const PUSH_MAY_HAVE_RUN = 9;
 
 // TPushResult
 export const PUSH_RESULT_PUSH_ID = 1;
@@ -176,6 +187,7 @@ export const CONSUMER_FRAME_RESULTS = 1;
 export const CONSUMER_FRAME_DETACH = 2;
 export const CONSUMER_FRAME_RUNNING = 3;
 export const CONSUMER_FRAME_SLOTS = 4;
+export const CONSUMER_FRAME_FINISHED = 5;
 
 // TFetch
 export const FETCH_POSITION = 1;

@@ -68,7 +68,7 @@ impl Consumer {
                 Some(result) = running.next() => Some(vec![result]),
                 _ = heartbeats.tick() => None,
             };
-            writer.write(vec![encode(&TConsumerFrame::new(results, None, None, None)).into()], |_| true).await.ok()?;
+            writer.write(vec![encode(&TConsumerFrame::new(results, None, None, None, None)).into()], |_| true).await.ok()?;
         }
         None
     }

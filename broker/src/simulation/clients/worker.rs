@@ -43,7 +43,7 @@ impl Job {
     }
 
     fn frame(&self) -> TConsumerFrame {
-        TConsumerFrame::new(Vec::from_iter(self.result.clone()), None, vec![self.name()], None)
+        TConsumerFrame::new(Vec::from_iter(self.result.clone()), None, vec![self.name()], None, None)
     }
 }
 
@@ -71,7 +71,7 @@ impl State {
 
     /// Ends a job that is forgotten. A broker that knows its name would otherwise adopt it later, and wait for its result.
     fn give_back(&self, id: i64) {
-        self.broadcast(&TConsumerFrame::new(vec![result_of(id, 0, None, Some(0))], None, None, None));
+        self.broadcast(&TConsumerFrame::new(vec![result_of(id, 0, None, Some(0))], None, None, None, None));
     }
 
     fn name_jobs(&mut self, matches: impl Fn(i64, &Job) -> bool) {
@@ -117,7 +117,7 @@ impl Worker {
     pub fn detach(&self) {
         let mut state = self.state.lock();
         state.is_leaving = true;
-        state.broadcast(&TConsumerFrame::new(None, true, None, None));
+        state.broadcast(&TConsumerFrame::new(None, true, None, None, None));
     }
 
     async fn stay_attached(self: &Arc<Self>, broker: u8, dial: &DialOptions, id: &str) {
@@ -171,7 +171,7 @@ impl Worker {
                     continue;
                 }
                 frame = frames.recv() => frame?,
-                _ = heartbeats.tick() => TConsumerFrame::new(None, None, None, None),
+                _ = heartbeats.tick() => TConsumerFrame::new(None, None, None, None, None),
             };
             writer.write(vec![encode(&frame).into()], |_| true).await.ok()?;
         }
@@ -192,7 +192,7 @@ impl Worker {
         let push_id = push.push_i_d.unwrap();
         let answer = |consumed: i32, failure: Option<i32>, kept: Option<i32>| {
             let result = result_of(push_id, consumed, failure, kept);
-            drop(to_broker.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0))));
+            drop(to_broker.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0), None)));
         };
         let messages = push.messages.as_deref().unwrap_or_default();
         if messages.is_empty() {
@@ -232,7 +232,7 @@ impl Worker {
         state.jobs.entry(id).and_modify(|job| job.result = Some(result_of(id, consumed, failure, None)));
         state.name_jobs(|other, job| other == id && job.origin.is_none());
         state.busy_threads -= 1;
-        state.broadcast(&TConsumerFrame::new(None, None, None, i32::from(self.threads)));
+        state.broadcast(&TConsumerFrame::new(None, None, None, i32::from(self.threads), None));
     }
 }
 

@@ -320,6 +320,7 @@ mod tests {
             true,
             vec![job.clone()],
             9,
+            None,
         );
         let mut bytes = Vec::new();
         frame.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)).unwrap();

@@ -114,6 +114,16 @@ const (
 	RunningJobAttempt     = 5
 )
 
+// TFinishedJobs
+const (
+	FinishedJobsPartitionID = 1
+	FinishedJobsEpoch       = 2
+	FinishedJobsRuns        = 3
+	FinishedJobsFailure     = 4
+	FinishedJobsAttempt     = 5
+	FinishedJobsReason      = 6
+)
+
 // TTask
 const (
 	TaskTopic       = 1
@@ -145,6 +155,7 @@ const (
 	RegistrationFilter                  = 16
 	RegistrationRunsTasks               = 17
 	RegistrationTasks                   = 18
+	RegistrationFinished                = 19
 )
 
 // TRegistered
@@ -191,6 +202,8 @@ const (
 	PushOrdering    = 5
 	PushMessages    = 6
 	PushLastAttempt = 7
+	PushEpoch       = 8
+	PushMayHaveRun  = 9
 )
 
 // TPushResult
@@ -216,10 +229,11 @@ const (
 
 // TConsumerFrame
 const (
-	ConsumerFrameResults = 1
-	ConsumerFrameDetach  = 2
-	ConsumerFrameRunning = 3
-	ConsumerFrameSlots   = 4
+	ConsumerFrameResults  = 1
+	ConsumerFrameDetach   = 2
+	ConsumerFrameRunning  = 3
+	ConsumerFrameSlots    = 4
+	ConsumerFrameFinished = 5
 )
 
 // TFetch

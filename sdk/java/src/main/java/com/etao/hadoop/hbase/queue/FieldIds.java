@@ -93,6 +93,14 @@ final class FieldIds {
   static final int RUNNING_JOB_RUNNING_MS = 4;
   static final int RUNNING_JOB_ATTEMPT = 5;
 
+  // TFinishedJobs
+  static final int FINISHED_JOBS_PARTITION_ID = 1;
+  static final int FINISHED_JOBS_EPOCH = 2;
+  static final int FINISHED_JOBS_RUNS = 3;
+  static final int FINISHED_JOBS_FAILURE = 4;
+  static final int FINISHED_JOBS_ATTEMPT = 5;
+  static final int FINISHED_JOBS_REASON = 6;
+
   // TTask
   static final int TASK_TOPIC = 1;
   static final int TASK_ATTEMPTS = 2;
@@ -121,6 +129,7 @@ final class FieldIds {
   static final int REGISTRATION_FILTER = 16;
   static final int REGISTRATION_RUNS_TASKS = 17;
   static final int REGISTRATION_TASKS = 18;
+  static final int REGISTRATION_FINISHED = 19;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -157,6 +166,8 @@ final class FieldIds {
   static final int PUSH_ORDERING = 5;
   static final int PUSH_MESSAGES = 6;
   static final int PUSH_LAST_ATTEMPT = 7;
+  static final int PUSH_EPOCH = 8;
+  static final int PUSH_MAY_HAVE_RUN = 9;
 
   // TPushResult
   static final int PUSH_RESULT_PUSH_ID = 1;
@@ -180,6 +191,7 @@ final class FieldIds {
   static final int CONSUMER_FRAME_DETACH = 2;
   static final int CONSUMER_FRAME_RUNNING = 3;
   static final int CONSUMER_FRAME_SLOTS = 4;
+  static final int CONSUMER_FRAME_FINISHED = 5;
 
   // TFetch
   static final int FETCH_POSITION = 1;
