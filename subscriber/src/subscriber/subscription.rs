@@ -77,6 +77,7 @@ impl Subscription {
             filter: None,
             runs_tasks: None,
             tasks: None,
+            finished: None,
         }
     }
 }
