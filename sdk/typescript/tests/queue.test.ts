@@ -131,17 +131,19 @@ test("the broker gets the reason and the stack trace of whatever a handler throw
   const broker = await Broker.start(t);
   const queue = await broker.client().ensureQueue("q", { partitions: 1 });
   const long = new Error("é".repeat(5000), { cause: new RangeError("the cause") });
-  const thrown = [{ status: 500 }, long, new Reject("no"), Object.create(null), undefined];
+  const thrown = [{ status: 500 }, long, new Reject("invalid order"), Object.create(null), undefined];
   await queue.subscribe("s", (message) => Promise.reject(thrown[Number(message.text())]), {
     options: { "max-attempts": 1, ordering: "none" },
   });
-  const receipts = [];
-  for (const index of thrown.keys()) receipts.push(await queue.put("t", String(index)));
-  for (const receipt of receipts) {
-    await until("the failure", async () => (await queue.explain(receipt)).subscribers[0].lastError);
-  }
-  assert.match((await queue.explain(receipts[0])).subscribers[0].lastError ?? "", /\{ status: 500 \}/);
-  const attempts = await broker.run("attempts", "q", "s", "--format", "json");
+  for (const index of thrown.keys()) await queue.put("t", String(index));
+  // This does not use `explain`, which shows the subscriber's last error for every message that is waiting to become a dead letter.
+  const reasons = [/\{ status: 500 \}/, /Error: éé/, /invalid order/, /null prototype/, /undefined/];
+  let attempts = "";
+  await until("every reason", async () => {
+    attempts = await broker.run("attempts", "q", "s", "--format", "json");
+    const errors = attempts.match(/"error": ?"[^"]*"/g)?.join() ?? "";
+    return reasons.every((reason) => reason.test(errors));
+  });
   assert.match(attempts, /Error: éé.*\\n\.\.\.\\n.*Caused by: RangeError: the cause\\n +at /);
   assert.doesNotMatch(attempts, /\ufffd/);
 });
