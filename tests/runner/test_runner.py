@@ -32,6 +32,9 @@ case $2 in
   later) test -e left-ended ;;
   hangs) sleep 600 & echo $! >pid; mv pid child; wait ;;
   fails) echo '<testsuite><testcase classname="c" name="bad" time="1"><failure/></testcase></testsuite>' >"$HQUEUE_TEST_REPORTS/r.xml"; exit 1 ;;
+  node) printf '✖ bad\n✔ good\n✖ failing tests:\n✖ bad\n\n  the reason\n'; seq 100; exit 1 ;;
+  go) printf -- '--- FAIL: TestBad\n'; seq 100; exit 1 ;;
+  unknown) seq 100; echo 'no such tool'; exit 1 ;;
   build) test ! -e broken ;;
   tier) echo "tier is $HQUEUE_TEST_TIER" ;;
   priority) echo "nice $(nice)" ;;
@@ -128,6 +131,14 @@ class Steps(Case):
         texts = ("hangs TIMED OUT", "last passed", "FAILED: [fails] c bad", "repeat with: scripts/test --core hangs fails\n")
         self.check(self.steps(table), 1, *texts)
         self.assert_child_ends()
+
+    def test_the_summary_repeats_why_each_step_failed(self):
+        output = self.check(self.steps("node core a 60\ngo core a 60\nunknown core a 60\ntier core a 60"), 1)
+        summary = output.partition("== done")[2]
+        for text in ("of node\n  ✖ bad\n  the reason\n", "of go\n  --- FAIL: TestBad\n", "  100\n  no such tool\n"):
+            self.assertIn(text, summary)
+        for text in ("good", "\n  50\n", "tier is"):
+            self.assertNotIn(text, summary)
 
     def test_a_failed_build_stops_only_what_needs_it(self):
         (self.path / "broken").touch()

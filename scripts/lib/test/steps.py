@@ -10,10 +10,11 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
+from excerpt import Excerpt
 from processes import POLL_SECONDS, Process, say, scale
 
 SLOWEST_TESTS = 20
@@ -33,6 +34,11 @@ class Step:
     seconds: float = 0
     # It is empty until the step has ended.
     outcome: str = ""
+    excerpt: Excerpt = field(default_factory=Excerpt)
+
+    def on_line(self, line: str) -> None:
+        self.excerpt.read(line)
+        say(f"[{self.name}] {line}")
 
 
 def parse(table: str) -> list[Step]:
@@ -85,7 +91,7 @@ class Run:
         priority = ["nice", "-n", "19"] if step.lane == "idle" else []
         command = [*priority, self.script, "--step", step.name]
         environment = {"HQUEUE_TEST_REPORTS": str(reports), "HQUEUE_TEST_TIER": self.tier}
-        step.process = Process(command, environment, lambda line: say(f"[{step.name}] {line}"))
+        step.process = Process(command, environment, step.on_line)
 
     def end(self, step: Step, process: Process, outcome_if_running: str) -> None:
         step.seconds = self.now() - step.began
@@ -141,6 +147,9 @@ class Run:
         for step in self.steps:
             times = f"{step.began:6.0f} s{step.seconds:6.0f} s" if step.process else ""
             say(f"{step.name:14}{times:16}  {step.outcome or 'not run'}")
+        for step in self.steps:
+            if step.process and step.outcome != "passed":
+                say("\n  ".join([f"== from the output of {step.name}", *step.excerpt.lines()]))
         for _, name, has_failed in tests:
             if has_failed:
                 say(f"FAILED: {name}")
