@@ -14,7 +14,7 @@ import (
 // The times are from docs/protocol.md.
 const (
 	attachWithin = 5 * time.Second
-	// maxPauseWithJob keeps the attempts well within the 3 s for which an owner waits to hear of running jobs.
+	// maxPauseWithJob keeps the attempts well within the 3 s for which an owner waits to hear of running and finished jobs.
 	maxPauseWithJob = 250 * time.Millisecond
 	// pauseUnverified is the pause before an address that led elsewhere is tried again.
 	pauseUnverified = 5 * time.Second
@@ -71,7 +71,7 @@ func (w *Worker) attach(ctx context.Context, address string, limit time.Duration
 	tasks := w.taskList()
 	w.mutex.Lock()
 	registered := w.machine.Register(time.Now())
-	arguments := w.registration.arguments(w.queue.name, w.owners.queueID, registered.Running, tasks)
+	arguments := w.registration.arguments(w.queue.name, w.owners.queueID, registered, tasks)
 	w.mutex.Unlock()
 	attached, err := invoke(ctx, s, w.registration.method, arguments, wire.DecodeAttached)
 	if err == nil && !attached.IsWorker {
@@ -170,7 +170,8 @@ func (w *Worker) missingOwners() map[string]bool {
 
 // ownersToSeek needs the mutex.
 func (w *Worker) ownersToSeek() map[string]bool {
-	if w.life.Err() != nil || (w.isDraining && !w.machine.HasRunningOrphan()) {
+	needsStreams := !w.isDraining || w.machine.HasRunningOrphan() || w.machine.OwesResults(time.Now())
+	if w.life.Err() != nil || !needsStreams {
 		return nil
 	}
 	owners := w.missingOwners()
@@ -209,7 +210,7 @@ func (w *Worker) seek(owner string) {
 		// A success is followed by a pause too, so that a broker which closes every stream at once causes no busy loop.
 		pause := pauses.Next()
 		w.mutex.Lock()
-		if w.machine.HasJobToName(time.Now()) || !w.ownersToSeek()[owner] {
+		if w.machine.HasJobToReport(time.Now()) || !w.ownersToSeek()[owner] {
 			pause = min(pause, maxPauseWithJob)
 		}
 		w.mutex.Unlock()

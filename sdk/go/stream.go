@@ -3,6 +3,7 @@ package hqueue
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
@@ -77,7 +78,7 @@ func (w *Worker) read(s *stream) {
 
 	w.mutex.Lock()
 	delete(w.streams, s.state)
-	w.machine.Lost(s.state, time.Now())
+	w.machine.Lost(s.state, errors.Is(err, io.EOF), time.Now())
 	w.owners.last = s.owners
 	w.owners.lastFailed = s.socket.address
 	w.followOwners()

@@ -100,8 +100,10 @@ func newConsumerID() string {
 	return fmt.Sprintf("%.64s-%d-%.8s", notInConsumerID.ReplaceAllString(cmp.Or(host, "go"), "_"), os.Getpid(), rand.Text())
 }
 
-func (r registration) arguments(queue, queueID string, running []wire.RunningJob, tasks []wire.Task) wire.Fields {
-	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).RunningJobs(wire.RegistrationRunning, running)
+func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task) wire.Fields {
+	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).
+		RunningJobs(wire.RegistrationRunning, jobs.Running).
+		FinishedJobs(wire.RegistrationFinished, jobs.Finished)
 	if r.runsTasks {
 		fields = fields.Tasks(wire.RegistrationTasks, tasks)
 	}

@@ -99,6 +99,7 @@ func (w *Worker) unlock() {
 		case worker.Start:
 			ctx, cancel := context.WithCancel(w.life)
 			w.cancels[action.Job] = cancel
+			ctx = context.WithValue(ctx, mayHaveRunKey{}, action.Job.MayHaveRun())
 			go w.runJob(ctx, action.Job, nil)
 		case worker.Cancel:
 			w.cancels[action.Job]()
@@ -238,7 +239,8 @@ func (w *Worker) unfinished() int {
 func (w *Worker) finishDrain(isLate bool) bool {
 	w.mutex.Lock()
 	active := w.machine.Unfinished()
-	if !isLate && active+len(w.streams) > 0 {
+	isBusy := active+len(w.streams) > 0 || w.machine.OwesResults(time.Now())
+	if isBusy && !isLate {
 		w.mutex.Unlock()
 		return false
 	}

@@ -87,6 +87,8 @@ func handle(ctx context.Context, message *hqueue.Message) error {
 		return hqueue.Busy(time.Duration(number(argument)) * time.Millisecond)
 	case "reject":
 		return hqueue.Reject(fmt.Errorf("rejected %s", name))
+	case "show":
+		say("may-have-run", value, hqueue.MayHaveRun(ctx))
 	case "sleep":
 		time.Sleep(time.Duration(number(argument)) * time.Millisecond)
 	case "hang":

@@ -49,9 +49,13 @@ type Push struct {
 	// HasPolicy means that the field lastAttempt is present.
 	HasPolicy     bool
 	IsLastAttempt bool
+	// Epoch is zero unless the broker wants the results to be remembered.
+	Epoch      int64
+	MayHaveRun bool
 }
 
 func (d *decoder) push() (value Push) {
+	value.MayHaveRun = true
 	d.fields(func(id int) {
 		switch id {
 		case PushPushID:
@@ -67,6 +71,10 @@ func (d *decoder) push() (value Push) {
 		case PushLastAttempt:
 			value.HasPolicy = true
 			value.IsLastAttempt = d.bool()
+		case PushEpoch:
+			value.Epoch = d.i64()
+		case PushMayHaveRun:
+			value.MayHaveRun = d.bool()
 		}
 	})
 	return value

@@ -81,6 +81,8 @@ func each[T any](items []T, encode func(T) Fields) []Fields {
 
 // A ConsumerFrame is a TConsumerFrame of any size. The zero value is a heartbeat.
 type ConsumerFrame struct {
+	// Finished holds lists that each need a frame of their own.
+	Finished  [][]FinishedJobs
 	Running   []RunningJob
 	Results   []Result
 	SetsSlots bool
@@ -91,8 +93,12 @@ type ConsumerFrame struct {
 // A result has at most 1 KiB of reason and 4 KiB of trace, so this many stay within a frame's limit of 1 MiB.
 const resultsPerFrame = 128
 
-// Append appends as many frames as the content needs. Jobs are named before any result, and slots are lowered with the first one.
+// Append appends as many frames as the content needs. Finished jobs come first, then named jobs, and then results.
+// Slots are lowered with the first result.
 func (frame ConsumerFrame) Append(buffer []byte) []byte {
+	for _, list := range frame.Finished {
+		buffer = appendFrame(buffer, func(f Fields) Fields { return f.FinishedJobs(ConsumerFrameFinished, list) })
+	}
 	for i := range frame.Running {
 		buffer = appendFrame(buffer, func(f Fields) Fields { return f.RunningJobs(ConsumerFrameRunning, frame.Running[i:i+1]) })
 	}

@@ -33,6 +33,8 @@ type Job struct {
 	// since is when it arrived, and later when it got a slot.
 	since       time.Time
 	abandonedAt time.Time
+	// reportedAt is when its first message began, and later when it last sent a partial result.
+	reportedAt time.Time
 	// hasBegun means that a handler is running, since Finish starts the next message or ends the job in one step.
 	hasBegun    bool
 	isSlow      bool
@@ -42,12 +44,22 @@ type Job struct {
 	delaysDrain bool
 }
 
-// Attempt returns the attempt of the running message. Only the first message of a push can have failed before.
+// Attempt returns the attempt of the running message.
 func (job *Job) Attempt() int {
-	if job.consumed > 0 {
+	return job.attemptAt(job.consumed)
+}
+
+// attemptAt returns the attempt of a message. Only the first message of a push can have failed before.
+func (job *Job) attemptAt(index int) int {
+	if index > 0 {
 		return 1
 	}
 	return job.push.Attempt
+}
+
+// MayHaveRun reports whether one of the job's messages may have run before.
+func (job *Job) MayHaveRun() bool {
+	return job.push.MayHaveRun
 }
 
 // HasPolicy reports whether the broker applies the policy of the job's task.
@@ -75,7 +87,7 @@ func (job *Job) held() []wire.Message {
 }
 
 func (job *Job) name(now time.Time) wire.RunningJob {
-	name := wire.RunningJob{PushID: job.push.ID, Partition: job.Partition, RunningMs: now.Sub(job.since).Milliseconds(), Attempt: job.push.Attempt}
+	name := wire.RunningJob{PushID: job.push.ID, Partition: job.Partition, RunningMs: now.Sub(job.since).Milliseconds(), Attempt: job.attemptAt(job.reported)}
 	for _, message := range job.held() {
 		name.IDs = append(name.IDs, message.ID)
 	}

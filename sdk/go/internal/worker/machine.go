@@ -21,6 +21,8 @@ const (
 	TickInterval = slowAfter / 4
 	// rememberFor is how long the result of a job is kept for a broker that may have missed it.
 	rememberFor = 10 * time.Minute
+	// reportEvery is the least time between the partial results of a push, so that very quick messages share one.
+	reportEvery = time.Millisecond
 )
 
 // An Action is something that the caller must do.
@@ -63,11 +65,16 @@ type Machine struct {
 	retiresWhenHung bool
 	isRetiring      bool
 	actions         []Action
+
+	unconfirmed  unconfirmed
+	lastJobEnded time.Time
+	// mayOweResults means that a stream has broken or an orphan has finished since a broker last completed a detach.
+	mayOweResults bool
 }
 
 // New returns a worker that runs up to limit jobs at a time.
 func New(limit int) *Machine {
-	return &Machine{limit: limit, consumed: memory{}}
+	return &Machine{limit: limit, consumed: memory{}, unconfirmed: unconfirmed{partitions: map[int]bool{}}}
 }
 
 // Actions returns what the events since the last call ask for. The slice is valid until the next event.
@@ -122,6 +129,7 @@ func (m *Machine) pushed(s *Stream, push wire.Push, now time.Time) {
 	if push.ID < 0 || s.jobs[push.ID] != nil {
 		return
 	}
+	m.unconfirmed.confirm(s, job.Partition, now)
 	m.notePushToOrphans(job, now)
 	if verdict := m.obstacle(job); verdict.Failure != 0 {
 		if verdict == stillHung && job.IsLastAttempt() {
@@ -130,7 +138,7 @@ func (m *Machine) pushed(s *Stream, push wire.Push, now time.Time) {
 		m.answer(job, verdict, now)
 		return
 	}
-	job.consumed = m.consumed.take(job.Partition, push.Messages, now)
+	job.consumed = m.consumed.take(job.Partition, push.Epoch, push.Messages, now)
 	switch {
 	case job.consumed == job.end:
 		m.answer(job, wire.Verdict{}, now)
@@ -163,9 +171,15 @@ func (m *Machine) Begin(job *Job, now time.Time) *wire.Message {
 	case m.isDraining:
 		m.answer(job, stopping, now)
 	case !job.stream.mayStart(now):
-		m.giveBack(job)
-	default:
+		m.giveBack(job, now)
+	case !job.hasBegun:
 		job.hasBegun = true
+		job.reportedAt = now
+		return job.current()
+	default:
+		if job.push.Epoch != 0 && now.Sub(job.reportedAt) >= reportEvery {
+			m.keep(job, job.end-job.consumed, now)
+		}
 		return job.current()
 	}
 	m.release(job, now)
@@ -187,7 +201,9 @@ func (m *Machine) Finish(job *Job, verdict wire.Verdict, now time.Time) *wire.Me
 
 func (m *Machine) release(job *Job, now time.Time) {
 	if job.isAbandoned {
-		m.consumed.add(job.Partition, job.push.Messages[job.reported:job.consumed], now)
+		m.consumed.add(job.Partition, job.push.Epoch, job.push.Messages[job.reported:job.consumed], now)
+	} else if job.hasBegun {
+		m.lastJobEnded = now
 	}
 	m.active = without(m.active, job)
 	m.restoreSlots()
@@ -197,23 +213,38 @@ func (m *Machine) release(job *Job, now time.Time) {
 // answer sends the last result of a job.
 func (m *Machine) answer(job *Job, verdict wire.Verdict, now time.Time) {
 	result := wire.Result{PushID: job.push.ID, Consumed: job.consumed - job.reported, Verdict: verdict}
+	records := job.records(verdict)
 	s := job.stream
 	if s == nil {
-		m.publish(report{job.name(now), result, now})
+		m.publish(report{job.name(now), result, records, now}, now)
 		return
 	}
 	delete(s.jobs, job.push.ID)
 	m.send(s, result)
+	s.remember(records, now)
 	if job.isSlow && verdict.Failure == 0 {
-		s.unconfirmed = append(s.unconfirmed, report{job.name(now), result, now})
+		s.slowSuccesses = append(s.slowSuccesses, report{job.name(now), result, records, now})
 	}
 }
 
 // giveBack returns a job without a running message to its broker.
-func (m *Machine) giveBack(job *Job) {
+func (m *Machine) giveBack(job *Job, now time.Time) {
 	delete(job.stream.jobs, job.push.ID)
 	m.waiting = without(m.waiting, job)
-	m.send(job.stream, wire.Result{PushID: job.push.ID, Consumed: job.consumed - job.reported, GivesBack: true})
+	m.sendProgress(job, 0, now)
+}
+
+// keep reports the consumed messages of a running job, which then consists of the next count messages.
+func (m *Machine) keep(job *Job, count int, now time.Time) {
+	m.sendProgress(job, count, now)
+	job.reported = job.consumed
+	job.reportedAt = now
+	job.end = job.consumed + count
+}
+
+func (m *Machine) sendProgress(job *Job, kept int, now time.Time) {
+	m.send(job.stream, wire.Result{PushID: job.push.ID, Consumed: job.consumed - job.reported, GivesBack: true, Kept: kept})
+	job.stream.remember(job.records(wire.Verdict{}), now)
 }
 
 // abandon ends a job without an answer. If it has a slot, it keeps that until its goroutine returns.
@@ -235,15 +266,21 @@ func (m *Machine) abandon(job *Job, now time.Time) {
 
 // NeedsTick reports whether Tick must be called within TickInterval.
 func (m *Machine) NeedsTick() bool {
+	if m.isDraining && m.mayOweResults {
+		return true
+	}
 	return len(m.waiting) > 0 || slices.ContainsFunc(m.active, func(job *Job) bool { return job.maySlowDown() || job.mayHang() })
 }
 
-// Tick gives back the messages that have waited too long, and notices hung jobs.
+// Tick gives back the messages that have waited too long, notices hung jobs, and ends a drain's wait for a broker.
 func (m *Machine) Tick(now time.Time) {
+	if m.isDraining {
+		m.mayOweResults = m.OwesResults(now)
+	}
 	wasBlocked := m.IsBlocked()
 	for _, job := range m.active {
 		if job.maySlowDown() && job.hasBegun && now.Sub(job.since) >= slowAfter {
-			m.split(job)
+			m.split(job, now)
 		}
 		if job.mayHang() && now.Sub(job.abandonedAt) >= hungAfter {
 			m.noteHung(job)
@@ -251,7 +288,7 @@ func (m *Machine) Tick(now time.Time) {
 	}
 	for len(m.waiting) > 0 && now.Sub(m.waiting[0].since) >= slowAfter {
 		job := m.waiting[0]
-		m.giveBack(job)
+		m.giveBack(job, now)
 		job.stream.slots = m.countActive(func(other *Job) bool { return other.stream == job.stream && !other.isAbandoned })
 	}
 	if m.IsBlocked() && !wasBlocked {
@@ -260,12 +297,10 @@ func (m *Machine) Tick(now time.Time) {
 }
 
 // split keeps only the running message of a slow job.
-func (m *Machine) split(job *Job) {
+func (m *Machine) split(job *Job, now time.Time) {
 	job.isSlow = true
-	if job.stream != nil && job.end > 1 {
-		m.send(job.stream, wire.Result{PushID: job.push.ID, Consumed: job.consumed, GivesBack: true, Kept: 1})
-		job.reported = job.consumed
-		job.end = job.consumed + 1
+	if job.stream != nil && len(job.held()) > 1 {
+		m.keep(job, 1, now)
 	}
 }
 

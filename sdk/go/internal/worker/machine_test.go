@@ -80,7 +80,7 @@ func TestASlowJobIsNamedOnEveryStreamAfterItMoves(t *testing.T) {
 	}
 	r.expect(r.attach(), wire.Result{PushID: -1, Consumed: 1})
 	r.push(other, pushOf(2, 12))
-	if r.HasJobToName(r.now) {
+	if r.HasJobToReport(r.now) {
 		t.Error("a push shows that the owner has the result")
 	}
 }
@@ -89,7 +89,7 @@ func TestACancelledOrphanIsWithdrawnAndItsSuccessCountsOnce(t *testing.T) {
 	r := newRig(t, 2)
 	lost := r.attach()
 	job := r.push(lost, pushOf(1, 10))
-	r.Lost(lost, r.now)
+	r.Lost(lost, false, r.now)
 	owner := r.attach()
 	other := r.attach()
 	r.Received(owner, wire.BrokerFrame{Cancelled: []int64{-1}}, r.now)
@@ -132,8 +132,8 @@ func TestASuccessIsConfirmedOnlyByAFrameAfterItWasSent(t *testing.T) {
 			r.TakeFrame(s, r.now)
 		}
 		r.Received(s, wire.BrokerFrame{}, r.now)
-		r.Lost(s, r.now)
-		if r.HasJobToName(r.now) == wasSent {
+		r.Lost(s, false, r.now)
+		if r.HasJobToReport(r.now) == wasSent {
 			t.Error("wrong for wasSent =", wasSent)
 		}
 	}
@@ -180,12 +180,13 @@ func TestRandomEvents(t *testing.T) {
 			case choice < 3:
 				push := pushOf(id, []int64{turn % 7, turn%7 + 1, turn%7 + 2}[:random.IntN(4)]...)
 				push.Ordering = []string{"none", "key", "partition"}[seed%3]
+				push.Epoch = random.Int64N(3)
 				push.Attempt = random.IntN(3)
 				r.Received(streams[i], wire.BrokerFrame{Pushes: []wire.Push{push}}, r.now)
 			case choice == 3:
 				r.Received(streams[i], wire.BrokerFrame{Cancelled: []int64{id}, Moved: []int64{random.Int64N(12) - 4}}, r.now)
 			case choice == 4 && id < 0:
-				r.Lost(streams[i], r.now)
+				r.Lost(streams[i], false, r.now)
 				streams[i] = r.attach()
 			case choice < 6:
 				r.pass(time.Duration(random.IntN(700)) * time.Millisecond)

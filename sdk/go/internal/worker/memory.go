@@ -11,34 +11,41 @@ import (
 const maxRemembered = 100_000
 
 // A memory holds the messages that abandoned jobs have consumed: for each partition, the ids and when they are forgotten.
-type memory map[int]map[wire.ID]time.Time
+type memory map[int]map[memoryKey]time.Time
 
-func (m memory) add(partition int, messages []wire.Message, now time.Time) {
-	m.forget(partition, func(_ wire.ID, until time.Time) bool { return !now.Before(until) })
+// A memoryKey includes the epoch, because in another one an older job of the key may have run again on another worker.
+type memoryKey struct {
+	epoch int64
+	id    wire.ID
+}
+
+func (m memory) add(partition int, epoch int64, messages []wire.Message, now time.Time) {
+	m.forget(partition, func(_ memoryKey, until time.Time) bool { return !now.Before(until) })
 	for _, message := range messages {
 		if m[partition] == nil {
-			m[partition] = map[wire.ID]time.Time{}
+			m[partition] = map[memoryKey]time.Time{}
 		}
 		if len(m[partition]) < maxRemembered {
-			m[partition][message.ID] = now.Add(rememberFor)
+			m[partition][memoryKey{epoch, message.ID}] = now.Add(rememberFor)
 		}
 	}
 }
 
 // take returns how many messages at the start of a push have been consumed already. Each counts only once.
-func (m memory) take(partition int, messages []wire.Message, now time.Time) int {
+func (m memory) take(partition int, epoch int64, messages []wire.Message, now time.Time) int {
 	for i, message := range messages {
-		if !now.Before(m[partition][message.ID]) {
+		key := memoryKey{epoch, message.ID}
+		if !now.Before(m[partition][key]) {
 			// A seek may be replaying the later messages.
-			m.forget(partition, func(id wire.ID, until time.Time) bool { return message.ID.Before(id) || !now.Before(until) })
+			m.forget(partition, func(other memoryKey, until time.Time) bool { return !other.id.Before(message.ID) || !now.Before(until) })
 			return i
 		}
-		delete(m[partition], message.ID)
+		delete(m[partition], key)
 	}
 	return len(messages)
 }
 
-func (m memory) forget(partition int, matches func(wire.ID, time.Time) bool) {
+func (m memory) forget(partition int, matches func(memoryKey, time.Time) bool) {
 	maps.DeleteFunc(m[partition], matches)
 	if len(m[partition]) == 0 {
 		delete(m, partition)

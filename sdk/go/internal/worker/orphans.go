@@ -14,6 +14,7 @@ const maxReports = 2 * MaxConcurrency
 type report struct {
 	name       wire.RunningJob
 	result     wire.Result
+	records    []*record
 	finishedAt time.Time
 }
 
@@ -21,15 +22,9 @@ func (job *Job) isOrphan() bool {
 	return job.stream == nil && !job.isAbandoned
 }
 
-// HasRunningOrphan reports whether a job is running that has lost its stream or its owner. A worker that drains attaches only for those.
+// HasRunningOrphan reports whether a job is running that has lost its stream or its owner. A worker that drains still attaches for those.
 func (m *Machine) HasRunningOrphan() bool {
 	return slices.ContainsFunc(m.active, (*Job).isOrphan)
-}
-
-// HasJobToName reports whether an owner may be waiting to hear of a job.
-func (m *Machine) HasJobToName(now time.Time) bool {
-	m.expireReports(now)
-	return len(m.reports) > 0 || m.HasRunningOrphan()
 }
 
 func (m *Machine) expireReports(now time.Time) {
@@ -58,9 +53,9 @@ func (m *Machine) moved(s *Stream, id int64, now time.Time) {
 		// The broker has forgotten the job, although its partition may come back.
 		m.retell(s, func(other int64) bool { return other == id }, now)
 	case job == nil:
-		if i := slices.IndexFunc(s.unconfirmed, func(r report) bool { return r.name.PushID == id }); i >= 0 {
-			m.adoptReport(s.unconfirmed[i])
-			s.unconfirmed = slices.Delete(s.unconfirmed, i, i+1)
+		if i := slices.IndexFunc(s.slowSuccesses, func(r report) bool { return r.name.PushID == id }); i >= 0 {
+			m.adoptReport(s.slowSuccesses[i], now)
+			s.slowSuccesses = slices.Delete(s.slowSuccesses, i, i+1)
 			if i < s.sent {
 				s.sent--
 			}
@@ -68,7 +63,7 @@ func (m *Machine) moved(s *Stream, id int64, now time.Time) {
 	case job.hasBegun:
 		m.adopt(job, now)
 	default:
-		m.giveBack(job)
+		m.giveBack(job, now)
 		m.abandon(job, now)
 	}
 }
@@ -86,22 +81,28 @@ func (m *Machine) adopt(job *Job, now time.Time) {
 }
 
 // adoptReport names and answers a job that has already finished.
-func (m *Machine) adoptReport(finished report) {
+func (m *Machine) adoptReport(finished report, now time.Time) {
 	m.lastOrphanID--
 	finished.name.PushID = m.lastOrphanID
 	finished.result.PushID = m.lastOrphanID
 	for _, s := range m.streams {
 		m.sendName(s, finished.name)
 	}
-	m.publish(finished)
+	m.publish(finished, now)
 }
 
 // publish sends the result of an orphan on every stream, and keeps it for later ones.
-func (m *Machine) publish(finished report) {
+func (m *Machine) publish(finished report, now time.Time) {
 	for _, s := range m.streams {
-		m.send(s, finished.result)
+		m.sendReport(s, finished, now)
 	}
 	m.reports = append(m.reports[max(0, len(m.reports)+1-maxReports):], finished)
+	m.mayOweResults = true
+}
+
+func (m *Machine) sendReport(s *Stream, finished report, now time.Time) {
+	m.send(s, finished.result)
+	s.remember(finished.records, now)
 }
 
 // retell names the chosen orphans on a stream, and answers those that have finished.
@@ -113,7 +114,7 @@ func (m *Machine) retell(s *Stream, isChosen func(id int64) bool, now time.Time)
 	}
 	for _, finished := range m.reports {
 		if isChosen(finished.name.PushID) {
-			m.send(s, finished.result)
+			m.sendReport(s, finished, now)
 		}
 	}
 }
@@ -127,7 +128,7 @@ func (m *Machine) introduceOrphans(s *Stream, registered []wire.RunningJob, now 
 		}
 	}
 	for _, finished := range m.reports {
-		m.send(s, finished.result)
+		m.sendReport(s, finished, now)
 	}
 	for _, name := range registered {
 		if !hasName(current, name.PushID) {

@@ -14,10 +14,12 @@ type Stream struct {
 	heartbeat time.Duration
 	// jobs holds the pushes that the broker is waiting for.
 	jobs map[int64]*Job
-	// unconfirmed holds the slow jobs that have succeeded since the broker's last frame, because the connection may have been dead already.
+	// slowSuccesses holds the slow jobs that have succeeded since the broker's last frame, because the connection may have been dead already.
 	// The results of the first few, as many as sent says, have left in a frame.
-	unconfirmed []report
-	sent        int
+	slowSuccesses []report
+	sent          int
+	// recent holds the results that the broker may not have stored yet, whether or not they have left.
+	recent history
 
 	frame          wire.ConsumerFrame
 	isSendDue      bool
@@ -30,19 +32,25 @@ type Stream struct {
 
 // A Registration is what a worker has told a broker in an attach that has not returned yet.
 type Registration struct {
-	Running []wire.RunningJob
+	Running  []wire.RunningJob
+	Finished []wire.FinishedJobs
+	// version is that of the unconfirmed results in Finished.
+	version int
 	sentAt  time.Time
 }
 
-// Register returns the jobs to name in an attach.
+// Register returns the jobs to report in an attach.
 func (m *Machine) Register(now time.Time) Registration {
-	return Registration{m.names(now), now}
+	return Registration{Running: m.names(now), Finished: m.unconfirmed.list(now), version: m.unconfirmed.version, sentAt: now}
 }
 
 // Attached handles a successful attach.
 func (m *Machine) Attached(registration Registration, heartbeat time.Duration, now time.Time) *Stream {
 	s := &Stream{heartbeat: heartbeat, jobs: map[int64]*Job{}, slots: MaxConcurrency, announcedSlots: MaxConcurrency, lastSent: registration.sentAt}
 	m.streams = append(m.streams, s)
+	if registration.version != m.unconfirmed.version {
+		m.sendFinished(s, m.unconfirmed.list(now))
+	}
 	m.introduceOrphans(s, registration.Running, now)
 	if m.isDraining {
 		m.detach(s)
@@ -50,11 +58,17 @@ func (m *Machine) Attached(registration Registration, heartbeat time.Duration, n
 	return s
 }
 
-// Lost handles the end of a stream.
-func (m *Machine) Lost(s *Stream, now time.Time) {
+// Lost handles the end of a stream. isOrderly means that the broker has closed it without an error.
+func (m *Machine) Lost(s *Stream, isOrderly bool, now time.Time) {
 	m.streams = without(m.streams, s)
-	for _, finished := range s.unconfirmed {
-		m.adoptReport(finished)
+	hasDetached := m.isDraining && !s.frame.Detach
+	hasAnswered := len(s.jobs) == 0 && s.Unsent() == 0 && !m.HasRunningOrphan()
+	isStored := isOrderly && hasDetached && hasAnswered
+	if !isStored {
+		m.keepResults(s, now)
+	}
+	for _, finished := range s.slowSuccesses {
+		m.adoptReport(finished, now)
 	}
 	for _, job := range s.jobs {
 		if job.hasBegun {
@@ -63,6 +77,7 @@ func (m *Machine) Lost(s *Stream, now time.Time) {
 			m.abandon(job, now)
 		}
 	}
+	m.mayOweResults = !isStored
 }
 
 // TakeFrame returns what to send on a stream now. It must also be called once in every heartbeat interval.
@@ -80,13 +95,13 @@ func (m *Machine) TakeFrame(s *Stream, now time.Time) wire.ConsumerFrame {
 	s.frame = wire.ConsumerFrame{}
 	s.isSendDue = false
 	s.lastSent = now
-	s.sent = len(s.unconfirmed)
+	s.sent = len(s.slowSuccesses)
 	return frame
 }
 
 // heard notes a sign of life from the broker.
 func (m *Machine) heard(s *Stream, now time.Time) {
-	s.unconfirmed = s.unconfirmed[s.sent:]
+	s.slowSuccesses = s.slowSuccesses[s.sent:]
 	s.sent = 0
 	// The frames of the first interval after a freeze may have waited in a buffer.
 	if !s.wokeAt.IsZero() && now.Sub(s.wokeAt) >= s.heartbeat && !s.isOverdue(now) {
@@ -136,7 +151,7 @@ func (m *Machine) sendSoon(s *Stream) {
 	}
 }
 
-// Unsent returns the number of results and names that wait for TakeFrame.
+// Unsent returns the number of results, names and lists of finished jobs that wait for TakeFrame.
 func (s *Stream) Unsent() int {
-	return len(s.frame.Results) + len(s.frame.Running)
+	return len(s.frame.Results) + len(s.frame.Running) + len(s.frame.Finished)
 }
