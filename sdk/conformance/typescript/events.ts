@@ -64,6 +64,7 @@ export async function runScript(value: string, message: Message, { signal, stopp
   if (step === "fail") throw new Error(`failed ${name}`);
   if (step === "reject") throw new Reject(`rejected ${name}`);
   if (step === "busy") throw new Busy(`busy ${name}`, { retryAfterMs: number ? Number(number) : undefined });
+  if (step === "show") say("may-have-run", value, String(message.mayHaveRun));
   if (step === "sleep") await sleep(Number(number));
   while ((step === "until" || step === "hang") && !existsSync(join(process.env.GATES ?? "", number))) {
     if (step === "until" && (signal.aborted || stopping.aborted)) {

@@ -20,6 +20,11 @@ export interface Message {
   readonly id: string;
   /** Which attempt to deliver it this is, from 1. In a scan it is always 1. */
   readonly attempt: number;
+  /**
+   * Whether a handler may have run it before, even if this is its first attempt. It can be true for a first run, and always is with a
+   * broker up to 0.1.4. The SDK always sets it, in a scan to false. A message that a test builds may leave it out.
+   */
+  readonly mayHaveRun?: boolean;
   /** The value as UTF-8 text. */
   text(): string;
   /** The value parsed as JSON. */
@@ -70,9 +75,10 @@ export class ReceivedMessage implements Message {
   readonly partition: number;
   readonly id: string;
   readonly attempt: number;
+  readonly mayHaveRun: boolean;
   readonly #headers: Map<string, Buffer>;
 
-  constructor(message: Struct, partition: number, attempt: number) {
+  constructor(message: Struct, partition: number, attempt: number, mayHaveRun = false) {
     this.#headers = message.bytesMap(F.MESSAGE_HEADERS);
     this.topic = message.text(F.MESSAGE_TOPIC) ?? "";
     this.value = message.bytes(F.MESSAGE_VALUE) ?? Buffer.alloc(0);
@@ -81,6 +87,7 @@ export class ReceivedMessage implements Message {
     this.partition = partition;
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
     this.attempt = attempt;
+    this.mayHaveRun = mayHaveRun;
   }
 
   text(): string {

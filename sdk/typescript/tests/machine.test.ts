@@ -27,7 +27,7 @@ function setUp(concurrency: number, stopsOnHang = false) {
   const machine = new Machine(concurrency, handlers, stopsOnHang);
   const open = (time = 0) => {
     const lane = new Lane(1000, time);
-    machine.opened(lane, [], time);
+    machine.opened(lane, machine.jobsToReport(time), time);
     return lane;
   };
   const receive = (lane: Lane, time: number, frame: Partial<BrokerFrame>) => {
@@ -41,12 +41,12 @@ test("an offer that a blocked event loop has not claimed goes back, and can no l
   const lane = open();
   receive(lane, 0, { pushes: [push(1, [0])] });
   machine.tick(200);
-  assert.deepEqual(lane.take(200), { results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
+  assert.deepEqual(lane.take(200), { finished: [], results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
   assert.equal(starts.claim(0, 0), false);
   machine.tick(1000);
   assert.equal(lane.take(1000), undefined);
   machine.finished(0, 0, undefined, 1100);
-  assert.deepEqual(lane.take(1100), { results: [], running: [], slots: 256 });
+  assert.deepEqual(lane.take(1100), { finished: [], results: [], running: [], slots: 256 });
 });
 
 test("a slow push keeps only the message that was claimed last", () => {
@@ -120,9 +120,68 @@ test("after a freeze, nothing starts until a frame arrives one interval later", 
   const { actions, open, receive } = setUp(1);
   const lane = open();
   receive(lane, 3500, { pushes: [push(1, [0])] });
-  assert.deepEqual(lane.take(3500), { results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
+  assert.deepEqual(lane.take(3500), { finished: [], results: [{ id: 1, consumed: 0, kept: 0 }], running: [], slots: 0 });
   receive(lane, 4400, {});
   assert.equal(lane.take(4400), undefined);
   receive(lane, 4500, {});
   assert.deepEqual([lane.take(4500)?.slots, actions], [256, []]);
+});
+
+/** Starts the first message of a push that has an epoch. */
+function setUpJob(sequences: number[]) {
+  const rig = setUp(1);
+  const lane = rig.open();
+  rig.receive(lane, 0, { pushes: [{ ...push(1, sequences), attempt: 2, epoch: 7n }] });
+  rig.starts.claim(0, 0);
+  return { ...rig, lane };
+}
+
+test("a partial result that is collected after its stream has ended stays in the named job", () => {
+  const { machine, starts, lane } = setUpJob([0, 1, 2, 3]);
+  starts.claim(0, 1);
+  machine.progressed(0, 1, 5);
+  starts.claim(0, 2);
+  machine.lost(lane, false, 10);
+  machine.progressed(0, 2, 10);
+  assert.deepEqual(machine.jobsToReport(10), {
+    finished: [{ partition: 0, epoch: 7n, runs: [1, 0, 1], weight: 1 }],
+    running: [{ id: -1, partition: 0, ids: ["1:1", "1:2"], attempt: 1, runningMs: 10 }],
+  });
+});
+
+test("a result is kept for 15 s on a stream, and for 10 minutes after it", () => {
+  for (const [lostAt, waitMs, isKept] of [
+    [14_999, 599_999, true],
+    [14_999, 600_000, false],
+    [15_000, 0, false],
+  ] as const) {
+    const { machine, lane } = setUpJob([0]);
+    machine.finished(0, 1, undefined, 0);
+    machine.lost(lane, false, lostAt);
+    assert.equal(machine.hasJobsToReport(lostAt + waitMs), isKept);
+  }
+});
+
+test("a stream gets the results that became unconfirmed during its attach", () => {
+  const { machine, lane } = setUpJob([0]);
+  machine.finished(0, 1, undefined, 0);
+  const registered = machine.jobsToReport(0);
+  machine.lost(lane, false, 0);
+  const next = new Lane(1000, 0);
+  machine.opened(next, registered, 0);
+  assert.deepEqual(next.take(0)?.finished, [[{ partition: 0, epoch: 7n, runs: [1, 0, 1], weight: 1 }]]);
+});
+
+test("a drain owes its results for 5 s, unless they were sent and the broker has completed the detach", () => {
+  for (const isSent of [false, true]) {
+    for (const isOrderly of [false, true]) {
+      const { machine, lane } = setUpJob([0]);
+      machine.drain(0);
+      lane.take(0);
+      machine.finished(0, 1, undefined, 0);
+      if (isSent) lane.take(0);
+      machine.lost(lane, isOrderly, 0);
+      assert.deepEqual([machine.owesResults(4999), machine.owesResults(5000)], [!(isSent && isOrderly), false]);
+    }
+  }
 });

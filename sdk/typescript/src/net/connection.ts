@@ -55,6 +55,8 @@ export interface StreamListener {
 export class Connection {
   readonly address: string;
   lastHeard = now();
+  /** Whether the broker has ended the connection in an orderly way, before anything failed. */
+  isEndedByBroker = false;
   /** Called repeatedly while a call is overdue. */
   onSlow: (() => void) | undefined;
   readonly closed: Promise<void>;
@@ -93,6 +95,7 @@ export class Connection {
     });
     this.#socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     this.#socket.on("error", (error) => this.close(this.#socketError(error)));
+    this.#socket.on("end", () => (this.isEndedByBroker = !this.#failure));
     this.#socket.on("close", () => this.close(this.networkError("the broker closed it")));
   }
 

@@ -2,8 +2,8 @@
 
 import { BOOL, BYTE, DOUBLE, I16, I32, I64, LIST, MAP, SET, STOP, STRING, STRUCT } from "./types";
 
-/** A map is a list of its keys and values in turn. */
-type Value = number | Buffer | Struct | Value[];
+/** A map is a list of its keys and values in turn. An i64 is a bigint only if a number would round it. */
+type Value = number | bigint | Buffer | Struct | Value[];
 
 /** Each method reads one field. A field that is missing or has another type counts as absent. */
 export class Struct {
@@ -29,7 +29,15 @@ export class Struct {
 
   number(id: number): number | undefined {
     const value = this.#values[id];
-    return typeof value === "number" ? value : undefined;
+    if (typeof value === "number") return value;
+    return typeof value === "bigint" ? Number(value) : undefined;
+  }
+
+  /** Reads an i64 without rounding it. */
+  bigint(id: number): bigint | undefined {
+    const value = this.#values[id];
+    if (typeof value === "bigint") return value;
+    return typeof value === "number" ? BigInt(value) : undefined;
   }
 
   bool(id: number): boolean {
@@ -55,7 +63,8 @@ export class Struct {
   }
 
   numbers(id: number): number[] {
-    return this.#list(id).filter((value) => typeof value === "number");
+    const numbers = this.#list(id).filter((value) => typeof value === "number" || typeof value === "bigint");
+    return numbers.map(Number);
   }
 
   texts(id: number): string[] {
@@ -113,7 +122,7 @@ class Reader {
       case I32:
         return bytes.readInt32BE(this.#advance(4));
       case I64:
-        return bytes.readInt32BE(this.#advance(4)) * 2 ** 32 + this.#size();
+        return this.#i64();
       case DOUBLE:
         return bytes.readDoubleBE(this.#advance(8));
       case STRING:
@@ -136,6 +145,12 @@ class Reader {
       for (const type of types) values.push(this.#value(type));
     }
     return values;
+  }
+
+  #i64(): number | bigint {
+    const start = this.#advance(4);
+    const value = this.#bytes.readInt32BE(start) * 2 ** 32 + this.#size();
+    return Number.isSafeInteger(value) ? value : this.#bytes.readBigInt64BE(start);
   }
 
   #byte(): number {

@@ -36,6 +36,13 @@ export class Writer {
     return this;
   }
 
+  /** Adds an i64 that a number might round. */
+  bigint(id: number, value: bigint): this {
+    this.#field(I64, id);
+    this.#length = this.#reserve(8).writeBigInt64BE(value, this.#length);
+    return this;
+  }
+
   data(id: number, value: Data | undefined): this {
     if (value !== undefined) this.#field(STRING, id).#data(value);
     return this;

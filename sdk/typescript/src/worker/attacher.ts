@@ -10,14 +10,15 @@ import { resultOf } from "../wire/framing";
 import type { Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
 import { encodeJob } from "./frames";
-import type { NamedJob } from "./push";
+import { encodeFinished } from "./history";
+import type { Registered } from "./push";
 import type { Subscription } from "./subscription";
 
 export interface Attachment {
   connection: Connection;
   /** The TAttached. */
   reply: Struct;
-  registered: NamedJob[];
+  registered: Registered;
   /** How many tasks the registration has named. */
   taskCount: number;
   sentAt: number;
@@ -33,15 +34,15 @@ export class Unverified extends HQueueError {
 export class Attacher {
   readonly #brokers: Brokers;
   readonly #subscription: Subscription;
-  readonly #jobsToName: () => NamedJob[];
+  readonly #jobsToReport: () => Registered;
   /** That of the configured broker that was attached last. */
   #expected: Identity | undefined;
   #queueId: string | undefined;
 
-  constructor(brokers: Brokers, subscription: Subscription, jobsToName: () => NamedJob[]) {
+  constructor(brokers: Brokers, subscription: Subscription, jobsToReport: () => Registered) {
     this.#brokers = brokers;
     this.#subscription = subscription;
-    this.#jobsToName = jobsToName;
+    this.#jobsToReport = jobsToReport;
   }
 
   async attach(address: string, timeoutMs: number): Promise<Attachment> {
@@ -67,11 +68,12 @@ export class Attacher {
 
   async #register(connection: Connection, timeoutMs: number): Promise<Attachment> {
     const { queue, method, consumerId, tasks } = this.#subscription;
-    const registered = this.#jobsToName();
+    const registered = this.#jobsToReport();
     const registration = new Writer()
       .raw(this.#subscription.registration)
       .data(F.REGISTRATION_QUEUE_ID, this.#queueId)
-      .structs(F.REGISTRATION_RUNNING, registered.map(encodeJob));
+      .structs(F.REGISTRATION_RUNNING, registered.running.map(encodeJob));
+    if (registered.finished.length > 0) registration.structs(F.REGISTRATION_FINISHED, encodeFinished(registered.finished));
     if (tasks) registration.structs(F.REGISTRATION_TASKS, tasks);
     const taskCount = tasks?.length ?? 0;
     const args = new Writer()

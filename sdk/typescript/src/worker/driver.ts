@@ -45,7 +45,7 @@ export class Driver {
     ownersChanged: () => this.#review(),
     lost: (stream, error) => {
       this.#owners.remove(stream);
-      this.#machine.lost(stream.lane, now());
+      this.#machine.lost(stream.lane, stream.connection.isEndedByBroker, now());
       if (this.#phase === "running" && !this.#isOutdated(stream)) this.#health.lost(stream.connection.address, error);
       this.#review();
     },
@@ -53,7 +53,7 @@ export class Driver {
 
   constructor({ port, settings, subscription, starts }: Hiring) {
     const brokers = new Brokers(settings);
-    const jobsToName = () => this.#machine.jobsToName(now());
+    const jobsToReport = () => this.#machine.jobsToReport(now());
     this.#port = port;
     this.#subscription = subscription;
     this.#starts = new Starts(starts);
@@ -68,9 +68,9 @@ export class Driver {
       },
     };
     this.#machine = new Machine(subscription.concurrency, handlers, subscription.stopOnHang);
-    this.#owners = new Owners(brokers, new Attacher(brokers, subscription, jobsToName), {
+    this.#owners = new Owners(brokers, new Attacher(brokers, subscription, jobsToReport), {
       wantsStreams: () => this.#wantsStreams(),
-      hasJobsToName: () => jobsToName().length > 0,
+      hasJobsToReport: () => this.#machine.hasJobsToReport(now()),
       opened: (stream, attachment) => this.#open(stream, attachment),
       failed: (address, error) => {
         this.#health.failed(address, "cannot attach, and keeps trying", error);
@@ -111,9 +111,11 @@ export class Driver {
   }
 
   #collect(): void {
+    const time = now();
     for (const slot of this.#offered) {
       const consumed = this.#starts.consumed(slot);
       if (consumed !== undefined) this.#finish(slot, consumed, undefined);
+      else this.#machine.progressed(slot, this.#starts.progress(slot), time);
     }
   }
 
@@ -158,7 +160,8 @@ export class Driver {
   }
 
   #wantsStreams(): boolean {
-    return this.#phase === "running" || (this.#phase === "draining" && this.#machine.hasRunningOrphans);
+    if (this.#phase === "draining") return this.#machine.hasRunningOrphans || this.#machine.owesResults(now());
+    return this.#phase === "running";
   }
 
   /** Reacts to a change of the streams or the owners, and to the passing of time. */
@@ -180,8 +183,9 @@ export class Driver {
         stream.flush();
         if (this.#phase === "running" && this.#isOutdated(stream)) stream.connection.close();
       }
-      if (this.#phase === "draining" && this.#owners.streams.size === 0 && this.#machine.isIdle(now())) return this.#stop();
-      if (this.#machine.needsTicks) this.#ticker ??= setTimeout(() => this.#tick(), TICK_MS);
+      const isDetached = this.#phase === "draining" && this.#owners.streams.size === 0;
+      if (isDetached && this.#machine.isIdle(now()) && !this.#machine.owesResults(now())) return this.#stop();
+      if (isDetached || this.#machine.needsTicks) this.#ticker ??= setTimeout(() => this.#tick(), TICK_MS);
     });
   }
 
@@ -221,7 +225,7 @@ export class Driver {
 
   #drain(): void {
     this.#phase = "draining";
-    this.#machine.drain();
+    this.#machine.drain(now());
     this.#review();
   }
 

@@ -37,7 +37,8 @@ function isContinuation(byte: number | undefined): boolean {
   return ((byte ?? 0) & 0xc0) === 0x80;
 }
 
-function head(text: string, maxBytes: number): string {
+/** Cuts a text to valid UTF-8 of at most this size. */
+export function head(text: string, maxBytes: number): string {
   const bytes = Buffer.from(text);
   let end = Math.min(maxBytes, bytes.length);
   while (isContinuation(bytes[end])) end -= 1;

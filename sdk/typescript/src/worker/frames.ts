@@ -5,6 +5,7 @@ import { decodeId, encodeId } from "../id";
 import { KEY_HEADER } from "../message";
 import { decode, type Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
+import { encodeFinished } from "./history";
 import type { FailedJob } from "./mail";
 import type { ConsumerFrame, NamedJob, Push, Result } from "./push";
 
@@ -19,6 +20,7 @@ export function decodePush(push: Struct): Push {
     id: push.number(F.PUSH_PUSH_ID) ?? 0,
     partition: push.number(F.PUSH_PARTITION_ID) ?? 0,
     attempt: push.number(F.PUSH_ATTEMPT) ?? 1,
+    epoch: push.bigint(F.PUSH_EPOCH),
     ordering,
     ids: messages.map((message) => decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0"),
     keys: ordering === "key" ? messages.map(keyOf) : [],
@@ -74,5 +76,6 @@ export function encodeFrames(frame: ConsumerFrame): Buffer[] {
   // The slots go first, or the broker would push again what the results give back.
   writers[frame.results.length > 0 ? frame.running.length : 0]?.i32(F.CONSUMER_FRAME_SLOTS, frame.slots);
   writers.at(-1)?.bool(F.CONSUMER_FRAME_DETACH, frame.detach);
-  return writers.map((writer) => writer.finish());
+  const finished = frame.finished.map((outcomes) => new Writer().structs(F.CONSUMER_FRAME_FINISHED, encodeFinished(outcomes)));
+  return [...finished, ...writers].map((writer) => writer.finish());
 }

@@ -1,5 +1,6 @@
 // The state machine's side of one stream: the frame that it will send next, and whether it may start messages.
 
+import { History, type Outcome } from "./history";
 import type { ConsumerFrame, NamedJob, Result } from "./push";
 import type { Run } from "./run";
 
@@ -7,11 +8,15 @@ import type { Run } from "./run";
 export const MAX_CONCURRENCY = 256;
 /** A broker keeps a silent worker's jobs for at least 5 heartbeat intervals. The other two allow for delays on the way. */
 const LEASE_INTERVALS = 3;
+/** This is from "Reporting finished jobs" in docs/protocol.md. */
+const RECENT_MS = 15_000;
 
 export class Lane {
   readonly unanswered = new Map<number, Run>();
   /** Slow jobs whose success may have been sent into a dead connection. */
-  readonly unconfirmed = new Map<number, Run>();
+  readonly slowSuccesses = new Map<number, Run>();
+  /** The results that the broker may not have stored yet, whether or not they have left. */
+  readonly recent = new History(RECENT_MS);
   readonly #intervalMs: number;
   #frame: ConsumerFrame | undefined;
   #slots = MAX_CONCURRENCY;
@@ -26,6 +31,12 @@ export class Lane {
   /** A message that has not started by then may have gone to another worker. */
   get startBy(): number {
     return this.#lastSent + LEASE_INTERVALS * this.#intervalMs;
+  }
+
+  /** Whether every push is answered, and no result or detach is waiting to be sent. */
+  get isSettled(): boolean {
+    const { results = [], finished = [], detach = false } = this.#frame ?? {};
+    return this.unanswered.size + results.length + finished.length === 0 && !detach;
   }
 
   /** Whether the process was frozen, and has not heard from the broker since. */
@@ -47,11 +58,21 @@ export class Lane {
   }
 
   heartbeat(): ConsumerFrame {
-    return (this.#frame ??= { results: [], running: [] });
+    return (this.#frame ??= { finished: [], results: [], running: [] });
   }
 
   report(result: Result): void {
     this.heartbeat().results.push(result);
+  }
+
+  /** Sends a result that may finish messages, and remembers those. */
+  answer(result: Result, outcomes: readonly Outcome[], time: number): void {
+    this.report(result);
+    this.recent.add(outcomes, time);
+  }
+
+  reportFinished(outcomes: readonly Outcome[]): void {
+    if (outcomes.length > 0) this.heartbeat().finished.push(outcomes);
   }
 
   name(job: NamedJob): void {

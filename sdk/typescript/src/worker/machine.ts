@@ -7,11 +7,13 @@
 //                    +---- 200 ms -------+           |  stream lost or push moved: named to the brokers
 //                       given back                   |  cancelled: abandoned, and hung 1 s later
 
+import { outcomesOf } from "./history";
 import { Lane, MAX_CONCURRENCY } from "./lane";
 import { Memory } from "./memory";
 import { Orphans } from "./orphans";
-import { type BrokerFrame, BUSY, FAILED, type Failure, type NamedJob, type Push, type Result } from "./push";
+import { type BrokerFrame, BUSY, FAILED, type Failure, type Push, type Registered, type Result } from "./push";
 import { Run } from "./run";
+import { Unconfirmed } from "./unconfirmed";
 
 /** The application's thread, which may be blocked at any time. */
 export interface Handlers {
@@ -27,6 +29,8 @@ export interface Handlers {
 
 /** How long a message may wait for a slot, for the event loop, or behind the other messages of its push. */
 const SLOW_MS = 200;
+/** How long after its last job a draining worker waits for a broker to report to. That is enough for a restart. */
+const REPORT_WITHIN_MS = 5000;
 
 const STOPPING: Failure = { kind: BUSY, reason: "the worker is stopping" };
 const CONFLICT: Failure = { kind: BUSY, reason: "the worker is still handling an earlier push" };
@@ -39,6 +43,7 @@ export class Machine {
   readonly #stopsOnHang: boolean;
   readonly #lanes = new Set<Lane>();
   readonly #orphans = new Orphans(this.#lanes);
+  readonly #unconfirmed = new Unconfirmed(this.#lanes);
   readonly #memory = new Memory();
   /** The runs that have a slot. */
   readonly #slots = new Map<number, Run>();
@@ -48,6 +53,9 @@ export class Machine {
   readonly #reserved = new Map<Lane, number>();
   #concurrency: number;
   #isDraining = false;
+  #lastJobEnded = -Infinity;
+  /** Whether a stream has broken or an orphan has finished since a broker last completed a detach. */
+  #mayOweResults = false;
   /** Set once the worker is retiring: the runs that had a slot at that moment. */
   #delayingDrain: Set<Run> | undefined;
 
@@ -66,8 +74,18 @@ export class Machine {
     return this.#orphans.hasRunning;
   }
 
-  jobsToName(time: number): NamedJob[] {
-    return this.#orphans.names(time);
+  /** Whether a draining worker should stay and attach, because its last results may have reached no broker. */
+  owesResults(time: number): boolean {
+    return this.#mayOweResults && time - this.#lastJobEnded < REPORT_WITHIN_MS && this.hasJobsToReport(time);
+  }
+
+  /** Whether an owner may be waiting to hear of a running or finished job. */
+  hasJobsToReport(time: number): boolean {
+    return !this.#unconfirmed.isEmpty(time) || this.#orphans.names(time).length > 0;
+  }
+
+  jobsToReport(time: number): Registered {
+    return { running: this.#orphans.names(time), finished: this.#unconfirmed.list(time) };
   }
 
   firstHung(time: number): Run | undefined {
@@ -95,9 +113,10 @@ export class Machine {
     return [...this.#slots.values()].every((run) => run.isHung(time));
   }
 
-  opened(lane: Lane, registered: readonly NamedJob[], time: number): void {
+  opened(lane: Lane, registered: Registered, time: number): void {
     this.#lanes.add(lane);
-    this.#orphans.introduce(lane, registered, time);
+    this.#unconfirmed.introduce(lane, registered.finished, time);
+    this.#orphans.introduce(lane, registered.running, time);
     if (this.#isDraining) lane.detach();
   }
 
@@ -105,19 +124,29 @@ export class Machine {
     if (lane.resumes(time)) this.#line.add(lane);
     for (const id of frame.cancelled) this.#cancel(lane, id, time);
     for (const id of frame.moved) this.#move(lane, id, time);
-    lane.unconfirmed.clear();
+    lane.slowSuccesses.clear();
     for (const push of frame.pushes) {
       if (!frame.cancelled.includes(push.id) && !frame.moved.includes(push.id)) this.#admit(lane, push, time);
     }
     this.#dispatch(time);
   }
 
-  lost(lane: Lane, time: number): void {
+  /** `isOrderly` means that the broker has closed the stream without an error. */
+  lost(lane: Lane, isOrderly: boolean, time: number): void {
     this.#lanes.delete(lane);
     this.#line.delete(lane);
     this.#reserved.delete(lane);
-    for (const id of [...lane.unconfirmed.keys(), ...lane.unanswered.keys()]) this.#move(lane, id, time);
+    const isStored = isOrderly && this.#isDraining && lane.isSettled && !this.hasRunningOrphans;
+    if (!isStored) this.#unconfirmed.add(lane, time);
+    this.#mayOweResults = !isStored;
+    for (const id of [...lane.slowSuccesses.keys(), ...lane.unanswered.keys()]) this.#move(lane, id, time);
     this.#dispatch(time);
+  }
+
+  /** The application's thread asks for a partial result, and has started the next message. `consumed` counts from the start of the push. */
+  progressed(slot: number, consumed: number, time: number): void {
+    const run = this.#slots.get(slot);
+    if (run?.lane && consumed > run.reported) this.#keep(run, consumed, run.end, time);
   }
 
   /** The application's thread is done with an offer. `consumed` counts from the start of the push. */
@@ -126,13 +155,15 @@ export class Machine {
     if (!run) return;
     this.#slots.delete(slot);
     const result = this.#resultOf(run, consumed, failure);
+    if (run.abandonedAt === undefined && !run.isRevoked) this.#lastJobEnded = time;
     if (run.abandonedAt !== undefined) {
-      this.#memory.add(run.push.partition, run.push.ids.slice(run.reported, consumed), time);
+      this.#memory.add(run.push, run.push.ids.slice(run.reported, consumed), time);
     } else if (run.lane) {
-      if (time - run.since > SLOW_MS && consumed === run.end) run.lane.unconfirmed.set(run.push.id, run);
-      this.#answer(run, result);
-    } else {
+      if (time - run.since > SLOW_MS && consumed === run.end) run.lane.slowSuccesses.set(run.push.id, run);
+      this.#answer(run, result, time);
+    } else if (!run.isRevoked) {
       this.#orphans.finish(run, result, time);
+      this.#mayOweResults = true;
     }
     this.#dispatch(time);
   }
@@ -152,10 +183,10 @@ export class Machine {
     this.#dispatch(time);
   }
 
-  drain(): void {
+  drain(time: number): void {
     this.#isDraining = true;
     for (const run of this.#runs()) {
-      if (!this.#seal(run)) this.#answer(run, { id: run.push.id, consumed: run.from, failure: STOPPING });
+      if (!this.#seal(run)) this.#answer(run, { id: run.push.id, consumed: run.from, failure: STOPPING }, time);
     }
     for (const lane of this.#lanes) lane.detach();
   }
@@ -174,6 +205,8 @@ export class Machine {
   #admit(lane: Lane, push: Push, time: number): void {
     const { id } = push;
     if (push.ids.length === 0) return lane.report({ id, consumed: 0 });
+    const answer = (result: Result) => lane.answer(result, outcomesOf(push, 0, result), time);
+    this.#unconfirmed.confirm(lane, push.partition, time);
     for (const run of this.#orphans.supersededBy(push)) this.#abandon(run, time);
     if (this.#isDraining) return lane.report({ id, consumed: 0, failure: STOPPING });
     if (lane.isSuspended(time)) return lane.report({ id, consumed: 0, kept: 0 });
@@ -182,11 +215,11 @@ export class Machine {
       // The retry can arrive before the tick that begins the retirement.
       if (this.#stopsOnHang) return lane.report({ id, consumed: 0, failure: LEFT_TO_OTHERS });
       this.#handlers.refused(push, STILL_HUNG.reason);
-      return lane.report({ id, consumed: 0, failure: STILL_HUNG });
+      return answer({ id, consumed: 0, failure: STILL_HUNG });
     }
     if (others.some((run) => run.holdsUp(push, time))) return lane.report({ id, consumed: 0, failure: CONFLICT });
     const from = this.#memory.take(push, time);
-    if (from === push.ids.length) return lane.report({ id, consumed: from });
+    if (from === push.ids.length) return answer({ id, consumed: from });
     const run = new Run(push, from, lane, time);
     lane.unanswered.set(id, run);
     if (this.#reserved.delete(lane)) this.#offer(run, lane, time);
@@ -211,7 +244,7 @@ export class Machine {
   }
 
   #offer(run: Run, lane: Lane, time: number): void {
-    if (lane.isSuspended(time)) return this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 });
+    if (lane.isSuspended(time)) return this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 }, time);
     let slot = 0;
     while (this.#slots.has(slot)) slot += 1;
     run.slot = slot;
@@ -231,15 +264,20 @@ export class Machine {
   #relieve(run: Run, lane: Lane, time: number): void {
     run.isSlow = true;
     if (!this.#seal(run)) {
-      this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 });
+      this.#answer(run, { id: run.push.id, consumed: run.from, kept: 0 }, time);
       if (this.#reserved.has(lane) || lane.isSuspended(time)) return;
       lane.setSlots([...lane.unanswered.values()].filter((each) => each.slot !== undefined).length);
       this.#line.add(lane);
-    } else if (run.end > 1) {
+    } else if (run.end - run.reported > 1) {
       const started = run.started ?? run.end;
-      run.narrow(started - 1, started);
-      lane.report({ id: run.push.id, consumed: run.reported, kept: 1 });
+      this.#keep(run, started - 1, started, time);
     }
+  }
+
+  /** Reports the messages before the index `consumed`, and gives back those from `end` on. */
+  #keep(run: Run, consumed: number, end: number, time: number): void {
+    this.#report(run, { id: run.push.id, consumed: consumed - run.reported, kept: end - consumed }, time);
+    run.narrow(consumed, end);
   }
 
   #resultOf(run: Run, consumed: number, failure: Failure | undefined): Result {
@@ -249,8 +287,12 @@ export class Machine {
     return this.#isDraining ? { ...result, failure: STOPPING } : { ...result, kept: 0 };
   }
 
-  #answer(run: Run, result: Result): void {
-    run.lane?.report(result);
+  #report(run: Run, result: Result, time: number): void {
+    run.lane?.answer(result, outcomesOf(run.push, run.reported, result), time);
+  }
+
+  #answer(run: Run, result: Result, time: number): void {
+    this.#report(run, result, time);
     this.#unlink(run);
   }
 
@@ -275,7 +317,7 @@ export class Machine {
   /** Handles a push whose result this stream's broker no longer takes. */
   #move(lane: Lane, id: number, time: number): void {
     if (id < 0) return this.#orphans.nameAgain(lane, id, time);
-    const succeeded = lane.unconfirmed.get(id);
+    const succeeded = lane.slowSuccesses.get(id);
     if (succeeded) {
       this.#orphans.add(succeeded, time);
       return this.#orphans.finish(succeeded, this.#resultOf(succeeded, succeeded.end, undefined), time);

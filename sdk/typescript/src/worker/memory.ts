@@ -8,12 +8,12 @@ const REMEMBER_MS = 600_000;
 const MAX_REMEMBERED = 100_000;
 
 export class Memory {
-  /** For each partition, when each id is forgotten. */
-  readonly #partitions = new Map<number, Map<string, number>>();
+  /** For each partition, the epoch in which each id was consumed and when it is forgotten. */
+  readonly #partitions = new Map<number, Map<string, { epoch: bigint | undefined; until: number }>>();
 
-  add(partition: number, ids: readonly string[], time: number): void {
-    const remembered = new Map([...(this.#partitions.get(partition) ?? [])].filter(([, until]) => until > time));
-    for (const id of ids.slice(0, MAX_REMEMBERED - remembered.size)) remembered.set(id, time + REMEMBER_MS);
+  add({ partition, epoch }: Push, ids: readonly string[], time: number): void {
+    const remembered = new Map([...(this.#partitions.get(partition) ?? [])].filter(([, { until }]) => until > time));
+    for (const id of ids.slice(0, MAX_REMEMBERED - remembered.size)) remembered.set(id, { epoch, until: time + REMEMBER_MS });
     this.#partitions.set(partition, remembered);
   }
 
@@ -21,9 +21,14 @@ export class Memory {
   take(push: Push, time: number): number {
     const remembered = this.#partitions.get(push.partition);
     if (!remembered) return 0;
-    const firstNew = push.ids.findIndex((id) => !((remembered.get(id) ?? 0) > time && remembered.delete(id)));
+    const firstNew = push.ids.findIndex((id) => {
+      const entry = remembered.get(id);
+      remembered.delete(id);
+      // In another epoch, an older job of the key may have run again on another worker.
+      return !entry || entry.until <= time || entry.epoch !== push.epoch;
+    });
     const next = push.ids[firstNew];
-    for (const [id, until] of remembered) {
+    for (const [id, { until }] of remembered) {
       // A seek may be replaying the messages after one that has to run.
       if (until <= time || (next !== undefined && !isBefore(id, next))) remembered.delete(id);
     }

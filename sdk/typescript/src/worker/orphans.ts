@@ -1,5 +1,6 @@
 // Jobs that have lost their stream or their owner. They keep running, and are named to every broker that the worker is attached to.
 
+import { type Outcome, outcomesOf } from "./history";
 import type { Lane } from "./lane";
 import { attemptAt, type NamedJob, type Push, type Result } from "./push";
 import type { Run } from "./run";
@@ -13,7 +14,7 @@ interface Orphan {
   readonly since: number;
   /** Set while it runs. */
   run: Run | undefined;
-  finished: { result: Result; at: number } | undefined;
+  finished: { result: Result; outcomes: readonly Outcome[]; at: number } | undefined;
 }
 
 export class Orphans {
@@ -39,7 +40,7 @@ export class Orphans {
     const ids = new Set(registered.map((job) => job.id));
     for (const orphan of this.#current(time)) {
       if (!ids.delete(orphan.job.id)) lane.name(nameOf(orphan, time));
-      if (orphan.finished) lane.report(orphan.finished.result);
+      answer(orphan, lane, time);
     }
     // The broker must not wait for a job that was forgotten while it was being registered.
     for (const id of ids) lane.report({ id, consumed: 0, kept: 0 });
@@ -57,8 +58,8 @@ export class Orphans {
     const orphan = [...this.#orphans.values()].find((each) => each.run === run);
     if (!orphan) return;
     orphan.run = undefined;
-    orphan.finished = { result: { ...result, id: orphan.job.id }, at: time };
-    for (const lane of this.#lanes) lane.report(orphan.finished.result);
+    orphan.finished = { result: { ...result, id: orphan.job.id }, outcomes: outcomesOf(run.push, run.reported, result), at: time };
+    for (const lane of this.#lanes) answer(orphan, lane, time);
     const finished = this.#current(time).filter((each) => each.finished);
     for (const each of finished.slice(0, -MAX_RESULTS)) this.#orphans.delete(each.job.id);
   }
@@ -66,8 +67,9 @@ export class Orphans {
   /** A broker forgets a job that has moved, although its partition may come back. */
   nameAgain(lane: Lane, id: number, time: number): void {
     const orphan = this.#orphans.get(id);
-    if (orphan) lane.name(nameOf(orphan, time));
-    if (orphan?.finished) lane.report(orphan.finished.result);
+    if (!orphan) return;
+    lane.name(nameOf(orphan, time));
+    answer(orphan, lane, time);
   }
 
   /** Forgets a job, and returns its run if that has not finished. */
@@ -97,6 +99,10 @@ export class Orphans {
     }
     return [...this.#orphans.values()];
   }
+}
+
+function answer({ finished }: Orphan, lane: Lane, time: number): void {
+  if (finished) lane.answer(finished.result, finished.outcomes, time);
 }
 
 function nameOf(orphan: Orphan, time: number): NamedJob {

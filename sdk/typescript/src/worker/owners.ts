@@ -9,12 +9,12 @@ import { Stream } from "./stream";
 const ATTACH_MS = 5000;
 /** The pause before an address that led elsewhere is tried again. */
 const UNVERIFIED_MS = 3000;
-/** An owner waits only 3 s for a worker to name its jobs. */
-const NAMING_PAUSE_MS = 250;
+/** An owner waits only 3 s for a worker to report its jobs. */
+const REPORTING_PAUSE_MS = 250;
 
 export interface OwnerEvents {
   wantsStreams(): boolean;
-  hasJobsToName(): boolean;
+  hasJobsToReport(): boolean;
   opened(stream: Stream, attachment: Attachment): void;
   failed(address: string, error: HQueueError): void;
 }
@@ -109,7 +109,7 @@ export class Owners {
   }
 
   #pause(failures: number): Promise<void> {
-    return sleep(Math.min(backoffMs(failures), this.#events.hasJobsToName() ? NAMING_PAUSE_MS : Infinity));
+    return sleep(Math.min(backoffMs(failures), this.#events.hasJobsToReport() ? REPORTING_PAUSE_MS : Infinity));
   }
 
   #isPaused(address: string): boolean {

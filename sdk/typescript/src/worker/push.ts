@@ -1,5 +1,7 @@
 // What the state machine knows about pushes, and what it sends.
 
+import type { Outcome } from "./history";
+
 export const FAILED = 1;
 export const BUSY = 2;
 export const REJECTED = 3;
@@ -8,6 +10,8 @@ export interface Push {
   readonly id: number;
   readonly partition: number;
   readonly attempt: number;
+  /** It is set if the broker wants the results to be remembered. */
+  readonly epoch?: bigint | undefined;
   readonly ordering: string;
   readonly ids: readonly string[];
   /** The key of each message. It is filled only under the ordering `key`. */
@@ -45,7 +49,15 @@ export interface NamedJob {
   readonly attempt: number;
 }
 
+/** The jobs that an attach reports. */
+export interface Registered {
+  readonly running: readonly NamedJob[];
+  readonly finished: readonly Outcome[];
+}
+
 export interface ConsumerFrame {
+  /** Each list needs a frame of its own. */
+  readonly finished: (readonly Outcome[])[];
   readonly results: Result[];
   readonly running: NamedJob[];
   slots?: number;

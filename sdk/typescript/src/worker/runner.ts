@@ -47,6 +47,10 @@ function contextOf(job: Job, stopping: AbortSignal): HandlerContext {
   return Object.defineProperty<object>({ stopping, [JOB]: job }, "signal", SIGNAL) as HandlerContext;
 }
 
+/** The least time between the partial results of a push, so that very quick messages share one. */
+const REPORT_EVERY_MS = 1;
+
+type Progress = (slot: number, consumed: number) => void;
 type Answer = (slot: number, consumed: number, failure: Failure | undefined) => void;
 
 export class Runner {
@@ -78,10 +82,12 @@ export class Runner {
     this.#aheadMs = Math.min(this.#aheadMs, now() - sentAt);
   }
 
-  async run([slot, encoded, from, startBy]: Offer, answer: Answer): Promise<void> {
+  async run([slot, encoded, from, startBy]: Offer, progress: Progress, answer: Answer): Promise<void> {
     const push = decode(Buffer.from(encoded, "latin1"));
     const partition = push.number(F.PUSH_PARTITION_ID) ?? 0;
     const attempt = push.number(F.PUSH_ATTEMPT) ?? 1;
+    const mayHaveRun = !push.has(F.PUSH_MAY_HAVE_RUN) || push.bool(F.PUSH_MAY_HAVE_RUN);
+    const hasEpoch = push.has(F.PUSH_EPOCH);
     const messages = push.structs(F.PUSH_MESSAGES);
     const stopping = this.#stopping.signal;
     const handler = this.#handler;
@@ -109,10 +115,17 @@ export class Runner {
       finish(failure);
       return true;
     };
+    let reportedAt: number | undefined;
     for (const each of messages.slice(from)) {
+      const time = now();
       // The time is checked here, because this thread may wake from a freeze before the stream thread does.
-      if (stopping.aborted || now() - this.#aheadMs > startBy || !this.#starts.claim(slot, consumed)) break;
-      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed));
+      if (stopping.aborted || time - this.#aheadMs > startBy || !this.#starts.claim(slot, consumed)) break;
+      reportedAt ??= time;
+      if (hasEpoch && time - reportedAt >= REPORT_EVERY_MS) {
+        reportedAt = time;
+        progress(slot, consumed);
+      }
+      const message = new ReceivedMessage(each, partition, attemptAt(attempt, consumed), mayHaveRun);
       if (await this.#newScope().runInAsyncScope(runMessage, undefined, message)) return;
     }
     finish();

@@ -5,6 +5,9 @@
 //
 // A second cell holds the result of an offer that has not failed. Many results then share one wakeup, and the stream thread finds them
 // even if the next handler blocks the event loop.
+//
+// A third cell holds the partial result of an offer that is still running. A mail could not carry it, because it might be read after the
+// slot has gone to another push.
 
 import { MAX_CONCURRENCY } from "./lane";
 
@@ -12,12 +15,14 @@ const SEALED = -1;
 const UNFINISHED = -1;
 /** The index of the first slot's second cell. */
 const RESULTS = MAX_CONCURRENCY;
+/** The index of the first slot's third cell. */
+const PROGRESS = 2 * MAX_CONCURRENCY;
 
 export class Starts {
   readonly memory: SharedArrayBuffer;
   readonly #cells: Int32Array;
 
-  constructor(memory = new SharedArrayBuffer(2 * MAX_CONCURRENCY * Int32Array.BYTES_PER_ELEMENT)) {
+  constructor(memory = new SharedArrayBuffer(3 * MAX_CONCURRENCY * Int32Array.BYTES_PER_ELEMENT)) {
     this.memory = memory;
     this.#cells = new Int32Array(memory);
   }
@@ -25,6 +30,16 @@ export class Starts {
   open(slot: number, from: number): void {
     Atomics.store(this.#cells, slot, from);
     Atomics.store(this.#cells, RESULTS + slot, UNFINISHED);
+    this.setProgress(slot, 0);
+  }
+
+  setProgress(slot: number, consumed: number): void {
+    Atomics.store(this.#cells, PROGRESS + slot, consumed);
+  }
+
+  /** How many messages of the push a partial result should have reported by now. */
+  progress(slot: number): number {
+    return Atomics.load(this.#cells, PROGRESS + slot);
   }
 
   finish(slot: number, consumed: number): void {

@@ -43,6 +43,12 @@ class ThreadWorker implements Worker {
   #onStopped: (error: HQueueError | undefined) => void = () => undefined;
   readonly #post = (mail: ToStreams) => this.#port.postMessage(mail);
 
+  /** This wakes the stream thread at once, because the next handler starts in the same turn of the event loop. */
+  readonly #progress = (slot: number, consumed: number) => {
+    this.#starts.setProgress(slot, consumed);
+    this.#post("collect");
+  };
+
   readonly #answer = (slot: number, consumed: number, failure: Failure | undefined) => {
     if (failure) return this.#post({ kind: "failed", slot, consumed, failure });
     this.#starts.finish(slot, consumed);
@@ -98,7 +104,7 @@ class ThreadWorker implements Worker {
         this.#runner.compareClocks(mail.sentAt);
         // Each gets its own turn, so that a quick handler has its result before the next one can block the event loop.
         for (const offer of mail.offers)
-          soon(() => this.#runner.run(offer, this.#answer).catch((error) => this.#end(asHQueueError(error))));
+          soon(() => this.#runner.run(offer, this.#progress, this.#answer).catch((error) => this.#end(asHQueueError(error))));
         break;
       case "draining":
         this.#noteDraining();

@@ -1,0 +1,48 @@
+// The results of streams that have ended, which their brokers may not have stored.
+//
+// They are sent to every broker until a push shows that the owner of their partition has had its chance to apply them. That owner can
+// crash too, so they then join the recent results of its stream.
+
+import { History, type Outcome } from "./history";
+import type { Lane } from "./lane";
+
+/** This is from "Reporting finished jobs" in docs/protocol.md. */
+const KEEP_MS = 600_000;
+
+export class Unconfirmed {
+  readonly #lanes: ReadonlySet<Lane>;
+  readonly #results = new History(KEEP_MS);
+  /** Includes every partition with a result, so that other pushes need not search the list. */
+  readonly #partitions = new Set<number>();
+
+  constructor(lanes: ReadonlySet<Lane>) {
+    this.#lanes = lanes;
+  }
+
+  isEmpty(time: number): boolean {
+    return this.#results.isEmpty(time);
+  }
+
+  list(time: number): Outcome[] {
+    return this.#results.list(time);
+  }
+
+  /** Keeps the results of a stream that has ended, and sends them on the other streams. */
+  add(ended: Lane, time: number): void {
+    const outcomes = ended.recent.list(time);
+    this.#results.add(outcomes, time);
+    for (const { partition } of outcomes) this.#partitions.add(partition);
+    for (const lane of this.#lanes) lane.reportFinished(outcomes);
+  }
+
+  /** Sends a new stream the results that became unconfirmed while it was attaching. */
+  introduce(lane: Lane, registered: readonly Outcome[], time: number): void {
+    const known = new Set(registered);
+    lane.reportFinished(this.list(time).filter((outcome) => !known.has(outcome)));
+  }
+
+  /** Handles a push with messages. */
+  confirm(lane: Lane, partition: number, time: number): void {
+    if (this.#partitions.delete(partition)) lane.recent.add(this.#results.take(partition, time), time);
+  }
+}
