@@ -57,6 +57,8 @@ def follow(value: str, message: Message) -> None:
             time.sleep(0.02)
     while step.startswith("hang") and not os.path.exists(os.path.join(os.environ["GATES"], step.removeprefix("hang"))):
         time.sleep(0.02)
+    if step == "show":
+        say("may-have-run", value, str(message.may_have_run).lower())
     if step == "reject":
         raise hqueue_sdk.Reject(f"rejected {name}")
     if step.startswith("sleep"):

@@ -50,6 +50,7 @@ class Channels(Shared):
         if len(frame) == 4:
             self._counted.discard(number)
             if channel is not None:
+                channel.is_closed_by_broker = True
                 channel.close("the broker closed the stream")
         elif channel is not None:
             with frame[4:] as rest:

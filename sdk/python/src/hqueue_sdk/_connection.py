@@ -113,6 +113,7 @@ class Connection(Link, asyncio.Protocol):
         self.close(f"connection lost: {error}")
 
     def connection_lost(self, error: Exception | None) -> None:
+        self.is_closed_by_broker = error is None and self._closed_because is None
         self._cause = self._cause or error
         self._transport = None
         self.close(f"connection lost: {error}" if error else "the broker closed the connection")

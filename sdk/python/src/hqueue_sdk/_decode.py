@@ -62,6 +62,7 @@ class Id(Struct):
 class Received(Message, Struct):
     # The decoder then builds a message without running any Python code.
     __init__ = object.__init__
+    may_have_run = True
     thrift_spec = _spec(
         _id=(_fields.MESSAGE_ID, struct(Id)),
         partition=(_fields.MESSAGE_PARTITION_ID, I16),
@@ -247,6 +248,8 @@ class Pushed(Struct):
     ordering = "partition"
     messages: Sequence[Message] = ()
     is_last_attempt: bool | None = None
+    epoch = 0
+    may_have_run: bool | None = None
     thrift_spec = _spec(
         id=(_fields.PUSH_PUSH_ID, I64),
         partition=(_fields.PUSH_PARTITION_ID, I16),
@@ -254,6 +257,8 @@ class Pushed(Struct):
         ordering=(_fields.PUSH_ORDERING, TEXT),
         messages=(_fields.PUSH_MESSAGES, MESSAGES),
         is_last_attempt=(_fields.PUSH_LAST_ATTEMPT, BOOL),
+        epoch=(_fields.PUSH_EPOCH, I64),
+        may_have_run=(_fields.PUSH_MAY_HAVE_RUN, BOOL),
     )
 
 

@@ -1,10 +1,12 @@
 """Follows each push of a subscriber from its arrival to its result. It runs on the I/O thread, and docs/protocol.md has the rules."""
 
+import functools
 import time
 from collections.abc import Callable, Iterable
 
 from . import _decode, _runtime
 from ._given_up import GivenUp
+from ._handover import Handover
 from ._health import Health
 from ._orphans import Orphans
 from ._push import Ledger, Push
@@ -22,6 +24,7 @@ class Dispatcher:
     ) -> None:
         self.member = Member(concurrency, self._start, self._answer)
         self.orphans = Orphans()
+        self.handover = Handover(self.orphans)
         self.is_paused = False
         self.unfinished: dict[Push, Stream | None] = {}
         """The stream that gets each result, or None for an orphan."""
@@ -37,13 +40,18 @@ class Dispatcher:
     def submit(self, stream: Stream, push: Push) -> None:
         push.lease = stream.lease
         self.orphans.note_push(push, self._given_up.add)
+        if push.partition in self.handover.unconfirmed.by_partition and push.messages:
+            self.handover.unconfirmed.confirm(push.partition, stream.recent, time.monotonic())
         if self.is_paused and push.messages:
             push.is_given_back = stream.is_worker
             stream.report(push.result())
             return
         if not self._ledger.admit(push, is_replaceable=self.member.on_hung is not None):
+            push.remember_result(stream.recent, time.monotonic())
             stream.report(push.result())
             return
+        if push.epoch:
+            push.on_progress = self._on_progress
         stream.unanswered[push.id], self.unfinished[push] = push, stream
         if stream.placeholder is not None and stream.placeholder in self.member.running:
             placeholder = stream.placeholder
@@ -86,7 +94,7 @@ class Dispatcher:
                     push.abandon()
 
     def lose(self, stream: Stream) -> None:
-        self.orphans.streams.discard(stream)
+        self.handover.lose(stream)
         self.move(stream, [*stream.unconfirmed, *stream.unanswered])
         if stream.placeholder is not None:
             stream.placeholder.abandon()
@@ -102,7 +110,7 @@ class Dispatcher:
             if push in self.member.waiting:
                 push.is_given_back = True
                 self._scheduler.withdraw(self.member, push)
-            elif progress := push.split():
+            elif progress := push.split(stream.recent):
                 stream.report(progress)
 
     def _divisible(self) -> list[tuple[Push, Stream]]:
@@ -139,10 +147,23 @@ class Dispatcher:
             stream.placeholder = None
             return
         self._ledger.finish(push)
+        now = time.monotonic()
+        self.handover.last_job_ended = now
         if stream := self.unfinished.pop(push):
             stream.answer(push)
+            push.remember_result(stream.recent, now)
         else:
-            self.orphans.finish(push)
+            self.handover.answer(push, now)
+
+    def _on_progress(self, push: Push) -> None:
+        """This runs on the listener's thread."""
+        _runtime.loop().post(functools.partial(self._report_progress, push))
+
+    def _report_progress(self, push: Push) -> None:
+        """A job that has been named meanwhile gets only one answer, for all of its messages."""
+        stream = self.unfinished.get(push)
+        if stream and not push.job.is_abandoned and (progress := push.progress(stream.recent)):
+            stream.report(progress)
 
     def _schedule_sweep(self) -> None:
         """One timer serves all pushes, and it runs only while some are less than `_SLOW_SECONDS` old."""
@@ -158,7 +179,7 @@ class Dispatcher:
             if self._is_due(push):
                 if push in self.member.waiting:
                     self._give_back(stream, push)
-                elif progress := push.split():
+                elif progress := push.split(stream.recent):
                     stream.report(progress)
 
     def _is_due(self, push: Push) -> bool:

@@ -12,6 +12,8 @@ class Job:
     """The subscriber is draining. A long job can raise `Busy` to leave its message to another worker."""
     _is_last_attempt: bool | None = None
     """None unless the broker applies the policies of this worker's tasks."""
+    _is_marked_as_repeat = False
+    """The broker has set `mayHaveRun`. Unlike `Message.may_have_run`, this is false if the broker does not know that field."""
 
 
 running: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)

@@ -33,6 +33,8 @@ class Link:
         self.watchdog: Watchdog | None = None
         self.is_reused = False
         """Whether the socket was opened for another link, perhaps with earlier credentials."""
+        self.is_closed_by_broker = False
+        """Whether the broker has ended it normally, as opposed to a reset, a timeout or a call of `close`."""
         self._loop = _runtime.loop()
         self._frames: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._on_frame: Callable[[bytes], None] = self._frames.put_nowait

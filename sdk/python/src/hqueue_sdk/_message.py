@@ -91,6 +91,8 @@ class Message:
     headers: Mapping[str, bytes] = MappingProxyType({})
     attempt: int = 1
     """Which delivery attempt this is, from 1. Always 1 in scans and pulls."""
+    may_have_run: bool = False
+    """Whether it may have run before, as after a crash. It is also true if the broker does not say, as in scans and pulls."""
     _topic: bytes = b""
     _id: _HasId = MessageId(0)
 

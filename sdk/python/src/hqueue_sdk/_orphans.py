@@ -10,7 +10,6 @@ from ._stream import Stream
 
 _KEEP_RESULT_SECONDS = 600
 _MAX_RESULTS = 512
-_MAX_PAUSE_SECONDS = 0.25
 
 
 def _withdrawal(job_id: int) -> bytes:
@@ -64,9 +63,8 @@ class Orphans:
         self._running: dict[Push, _Orphan] = {}
         self._finished: list[_Orphan] = []
 
-    def pause(self, backoff: float) -> float:
-        """Returns how long to wait between attempts to attach. An owner waits only briefly to hear of jobs."""
-        return min(backoff, _MAX_PAUSE_SECONDS) if self._current() else backoff
+    def has_any(self) -> bool:
+        return bool(self._current())
 
     def has_running(self) -> bool:
         return any(not push.job.is_abandoned for push in self._running)

@@ -5,13 +5,14 @@ import contextlib
 import contextvars
 import functools
 import inspect
+import math
 import struct
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
-from . import _decode, _encode, _job, _runtime, _sentry, _trace
+from . import _decode, _encode, _finished, _job, _runtime, _sentry, _trace
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._fields import (
@@ -34,6 +35,8 @@ _HUNG_RETRY_MS = 1000
 _REMEMBER_SECONDS = 600
 _MAX_REMEMBERED = 100_000
 """Per partition. A message that is not remembered is merely repeated."""
+_PROGRESS_SECONDS = 0.001
+"""Jobs that are quicker than this share a result, which would otherwise cost more than they do."""
 _pack_result_head = struct.Struct(">bhqbhi").pack
 
 Listener = Callable[[Any], object]
@@ -42,12 +45,18 @@ Listener = Callable[[Any], object]
 class Push:
     _stack_trace: str | None = None
     """A default of the class, so that a push that succeeds spends nothing on it."""
+    _is_failure_located = True
+    """False if a batch has failed without saying at which message."""
+    on_progress: "Callable[[Push], None] | None" = None
+    """Called on the listener's thread when a partial result is due."""
 
     def __init__(
         self, pushed: _decode.Pushed, is_batch: bool, runs_tasks: bool = False, new_context: Callable[[], contextvars.Context] | None = None
     ) -> None:
         self.id = pushed.id
         self.partition = pushed.partition
+        self.epoch = pushed.epoch
+        """0 if the broker has not asked for its results to be remembered."""
         self.messages = pushed.messages
         self.consumed = 0
         self.reported = 0
@@ -78,6 +87,11 @@ class Push:
         self._reason = "the consumer is stopping"
         if self.messages:
             self.messages[0].attempt = pushed.attempt
+        if pushed.may_have_run:
+            self.job._is_marked_as_repeat = True
+        elif pushed.may_have_run is not None:
+            for message in self.messages:
+                message.may_have_run = False
 
     def abandon(self) -> None:
         self.job.is_abandoned = self.must_stop = True
@@ -118,19 +132,38 @@ class Push:
                 self._unstarted.pop()
                 self.end -= 1
 
-    def split(self) -> bytes | None:
+    def split(self, recent: _finished.Recent) -> bytes | None:
         """Keeps only the running message. Returns the TPushResult that says so, unless nothing changes."""
         self.is_slow = True
-        if self._is_batch or self.end == 1:
+        if self._is_batch or self.end - self.reported == 1:
             return None
         self.drop_unstarted()
-        self.reported = self.end - 1
-        return (
-            _encode.number(PUSH_RESULT_PUSH_ID, I64, self.id)
-            + _encode.number(PUSH_RESULT_CONSUMED, I32, self.reported)
-            + _encode.number(PUSH_RESULT_KEPT, I32, 1)
-            + STOP
-        )
+        return self._report_up_to(self.end - 1, recent)
+
+    def progress(self, recent: _finished.Recent) -> bytes | None:
+        """Returns a TPushResult that keeps all unfinished messages, unless nothing changes or the last result is about to follow."""
+        # The listener is still counting, so this is read only once.
+        consumed = self.consumed
+        return self._report_up_to(consumed, recent) if self.reported < consumed < self.end else None
+
+    def _report_up_to(self, index: int, recent: _finished.Recent) -> bytes:
+        messages = self.messages[self.reported : index]
+        if messages and self.epoch:
+            recent.add(_finished.consumed(time.monotonic(), self.partition, self.epoch, messages))
+        self.reported = index
+        # The broker may now push the keys of those messages again, which must not count as a conflict.
+        self._keys = set()
+        head = _pack_result_head(I64, PUSH_RESULT_PUSH_ID, self.id, I32, PUSH_RESULT_CONSUMED, len(messages))
+        return head + _encode.number(PUSH_RESULT_KEPT, I32, self.end - index) + STOP
+
+    def remember_result(self, results: _finished.Recent | _finished.Unconfirmed, now: float) -> None:
+        """Adds what `result` says. A batch's failure without an index is left out, because its first message may be innocent."""
+        if not self.epoch or self.job.is_abandoned:
+            return
+        if self.consumed > self.reported:
+            results.add(_finished.consumed(now, self.partition, self.epoch, self.messages[self.reported : self.consumed]))
+        if self._failure != _BUSY and self._is_failure_located and self.consumed < self.end:
+            results.add(_finished.failed(now, self.partition, self.epoch, self.messages[self.consumed], self._failure, self._reason))
 
     def run(self, listener: Listener) -> None:
         try:
@@ -179,8 +212,15 @@ class Push:
         now = time.monotonic
         if not self._is_batch:
             message, unstarted = self.messages[self.consumed], self._unstarted
+            report_at = now() + _PROGRESS_SECONDS if unstarted and self.on_progress else math.inf
             while not self.must_stop:
-                if now() > lease.expires:
+                moment = now()
+                if moment > report_at and self.on_progress:
+                    self.on_progress(self)
+                    # Waking the I/O thread lets other threads run, so the checks are repeated.
+                    report_at = now() + _PROGRESS_SECONDS
+                    continue
+                if moment > lease.expires:
                     self.is_given_back = True
                     return
                 yield message
@@ -202,6 +242,7 @@ class Push:
         if self._is_batch and isinstance(error, FailedAt) and isinstance(error.index, int) and 0 <= error.index < remaining:
             self.consumed += error.index
             error, is_located = error.error, True
+        self._is_failure_located = is_located
         text = ""
         with contextlib.suppress(Exception):
             text = str(error)
@@ -233,7 +274,7 @@ class Push:
         if self.is_given_back:
             fields += _encode.number(PUSH_RESULT_KEPT, I32, 0)
         elif consumed < self.end:
-            reason = self._reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
+            reason = _encode.shortened(self._reason, _MAX_REASON_BYTES)
             fields += (
                 _encode.number(PUSH_RESULT_FAILURE, I32, self._failure)
                 + _encode.string(PUSH_RESULT_REASON, reason or None)
@@ -261,12 +302,17 @@ class Push:
         return self._keys
 
 
+class _Remembered(NamedTuple):
+    epoch: int
+    until: float
+
+
 class Ledger:
     """A subscriber's unfinished pushes, and the messages that its abandoned pushes have consumed."""
 
     def __init__(self) -> None:
         self.unfinished: dict[int, set[Push]] = {}
-        self._consumed: defaultdict[int, dict[MessageId, float]] = defaultdict(dict)
+        self._consumed: defaultdict[int, dict[MessageId, _Remembered]] = defaultdict(dict)
 
     def admit(self, push: Push, is_replaceable: bool) -> bool:
         """Returns whether the push needs the listener. Otherwise its result is ready.
@@ -297,8 +343,9 @@ class Ledger:
         remembered, now = self._consumed[push.partition], time.monotonic()
         for message in push.messages:
             first = message.id
-            if remembered.pop(first, now) <= now:
-                self._consumed[push.partition] = {each: until for each, until in remembered.items() if each < first and until > now}
+            found = remembered.pop(first, None)
+            if found is None or found.until <= now or found.epoch != push.epoch:
+                self._consumed[push.partition] = {each: entry for each, entry in remembered.items() if each < first and entry.until > now}
                 return
             push.consumed += 1
 
@@ -308,6 +355,7 @@ class Ledger:
             del self.unfinished[push.partition]
         if push.job.is_abandoned and push.consumed > push.reported:
             now = time.monotonic()
-            kept = {each: until for each, until in self._consumed[push.partition].items() if until > now}
+            kept = {each: entry for each, entry in self._consumed[push.partition].items() if entry.until > now}
             count = min(push.consumed - push.reported, _MAX_REMEMBERED - len(kept))
-            self._consumed[push.partition] = kept | {message.id: now + _REMEMBER_SECONDS for message in push.held()[:count]}
+            added = _Remembered(push.epoch, now + _REMEMBER_SECONDS)
+            self._consumed[push.partition] = kept | {message.id: added for message in push.held()[:count]}

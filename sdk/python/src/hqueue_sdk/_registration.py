@@ -6,7 +6,7 @@ import socket
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from . import _decode, _encode, _fields, _policy
+from . import _decode, _encode, _fields, _finished, _policy
 from ._encode import BOOL, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
@@ -15,6 +15,9 @@ from ._message import Position, position_text
 from ._target import Identity
 
 Options = Mapping[str, str | int | timedelta]
+
+_MAX_REGISTRATION_BYTES = (1 << 20) - 1024
+"""A frame on a shared channel has up to 1 MiB, and the rest of an attach takes less than 1 KiB."""
 
 
 def option_text(name: object, value: object) -> str:
@@ -70,14 +73,15 @@ class Registration:
             if not has_code(error, ErrorCode.EXISTS):
                 raise
 
-    async def attach(self, connection: Link, identity: Identity, running: list[bytes], timeout: float) -> _decode.Attached:
+    async def attach(
+        self, connection: Link, identity: Identity, running: list[bytes], finished: list[_finished.Result], timeout: float
+    ) -> _decode.Attached:
         # A broker that is too old for `identify` also ignores the registration's queue id and options.
         is_new_queue = self._created_ms is not None and identity.created_ms not in (None, self._created_ms)
         if self._options and identity.cluster is None:
             await self.add_subscriber(connection, is_new_queue, timeout)
         tasks = None if self.tasks is None else self.tasks.copy()
-        registration = _encode.nested(
-            _fields.ATTACH_ARGS_REGISTRATION,
+        fields = [
             self._common_fields(is_new_queue),
             _encode.string(_fields.REGISTRATION_ADDRESS, ""),
             _encode.string(_fields.REGISTRATION_CONNECTIONS, str(self.connections)),
@@ -89,10 +93,13 @@ class Registration:
             self.filter.conditions(_fields.REGISTRATION_FILTER),
             _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, tasks is not None),
             _policy.encode(tasks),
-        )
+        ]
+        room = min(_finished.MAX_BYTES, _MAX_REGISTRATION_BYTES - sum(map(len, fields)))
+        if entries := _finished.encode(finished, room):
+            fields.append(_encode.sequence(_fields.REGISTRATION_FINISHED, STRUCT, entries))
         arguments = (
             _encode.string(_fields.ATTACH_ARGS_QUEUE_NAME, self.queue),
-            registration,
+            _encode.nested(_fields.ATTACH_ARGS_REGISTRATION, *fields),
             _encode.string(_fields.ATTACH_ARGS_CONSUMER_ID, self._consumer_id),
         )
         method = self.filter.method("attach")

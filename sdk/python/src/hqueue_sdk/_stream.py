@@ -1,8 +1,8 @@
 """An attached consumer's stream to one broker."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
-from . import _decode, _encode, _fields, _runtime
+from . import _decode, _encode, _fields, _finished, _runtime
 from ._encode import BOOL, I32, STRUCT
 from ._lease import UNLIMITED, Lease
 from ._link import Link
@@ -29,7 +29,10 @@ class Stream:
         self.is_outdated = False
         self.unconfirmed: dict[int, Push] = {}
         """The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already."""
+        self.recent = _finished.Recent()
         self.placeholder: Push | None = None
+        self._is_detached = False
+        self._has_error = False
         self._is_paused = False
         self._slots = ALL_SLOTS
         self._announced_slots = ALL_SLOTS
@@ -37,6 +40,12 @@ class Stream:
         self._interval = max(1, attached.heartbeat_ms) / 1000
         self._results: list[bytes] = []
         self.lease = Lease(self._interval, asked_at) if self.is_worker else UNLIMITED
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the broker has closed the stream to say that it has stored all results."""
+        is_answered = not self._results and all(push.job.is_abandoned for push in self.unanswered.values())
+        return self._is_detached and is_answered and self.connection.is_closed_by_broker and not self._has_error
 
     async def read(self, on_frame: Callable[["Stream", _decode.BrokerFrame], None]) -> None:
         """Runs until the stream ends, and raises the reason."""
@@ -51,6 +60,7 @@ class Stream:
                 self._send_soon()
             self.unconfirmed.clear()
             if frame.error is not None:
+                self._has_error = True
                 raise frame.error.public()
 
         self._beat()
@@ -61,6 +71,9 @@ class Stream:
 
     def answer(self, push: Push) -> None:
         self.unanswered.pop(push.id, None)
+        if self.connection.is_closed_by_broker:
+            # The job has ended after the stream, but before the dispatcher has heard of that.
+            self._has_error = True
         if push.is_slow and push.consumed == push.end and not push.job.is_abandoned:
             self.unconfirmed[push.id] = push
         # A result waits for the end of the turn only if another result, or a change of slots, may join it.
@@ -86,7 +99,15 @@ class Stream:
     def name(self, job: bytes) -> None:
         self.connection.send(_encode.frame(_encode.sequence(_fields.CONSUMER_FRAME_RUNNING, STRUCT, [job])))
 
+    def report_finished(self, entries: Sequence[bytes]) -> None:
+        if entries:
+            self.connection.send(_encode.frame(_encode.sequence(_fields.CONSUMER_FRAME_FINISHED, STRUCT, entries)))
+
     def detach(self) -> None:
+        """Sends the waiting results first, because a broker need not wait for the answer to a named job."""
+        if self._results:
+            self._send()
+        self._is_detached = self.connection.is_open
         self.connection.send(_encode.frame(_encode.number(_fields.CONSUMER_FRAME_DETACH, BOOL, True)))
 
     def close_as_outdated(self) -> None:

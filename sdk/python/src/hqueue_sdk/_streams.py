@@ -86,8 +86,10 @@ class Streams:
                 stream.close_as_outdated()
 
     def _follow_jobs(self) -> None:
-        """A consumer that is leaving attaches only to name the jobs that it is still running."""
-        if self._consumer._dispatcher.orphans.has_running() and not self._is_closed:
+        """A consumer that is leaving attaches only to name the jobs that it is still running, or to report its last results."""
+        dispatcher = self._consumer._dispatcher
+        needs_broker = dispatcher.orphans.has_running() or dispatcher.handover.seconds_to_linger() > 0
+        if needs_broker and not self._is_closed:
             self._supervisor = self._supervisor or _runtime.spawn(self._supervise(), self._consumer._die)
             return
         for task in filter(None, (self._supervisor, *self._joining.values())):
@@ -100,10 +102,10 @@ class Streams:
         connection = await (self._brokers.dial(target) if self._consumer._is_alone() else self._brokers.open_channel(target))
         try:
             identity = await identify(connection, self._registration.queue, timeout)
-            running = self._consumer._dispatcher.orphans.names()
+            report = self._consumer._dispatcher.handover.report()
             task_count = self._registration.task_count
             asked_at = time.monotonic()
-            attached = await self._registration.attach(connection, identity, list(running.values()), timeout)
+            attached = await self._registration.attach(connection, identity, list(report.running.values()), report.finished, timeout)
         except Error as error:
             (connection.close if has_code(error, ErrorCode.NOT_FOUND) else connection.retire)()
             if may_renew and connection.is_reused and has_code(error, ErrorCode.UNAUTHENTICATED, ErrorCode.FORBIDDEN):
@@ -120,7 +122,7 @@ class Streams:
         self.attach_count += 1
         self.open.add(stream)
         if stream.is_worker:
-            self._consumer._dispatcher.orphans.introduce(stream, set(running))
+            self._consumer._dispatcher.handover.introduce(stream, report)
         self._health.note_attached()
         self._on_change(stream)
         _runtime.spawn(self._read(stream), self._consumer._die)
@@ -190,7 +192,7 @@ class Streams:
 
     async def _reattach(self) -> None:
         backoffs = _runtime.backoffs()
-        while not await self._changes.until(lambda: self.open, self._consumer._dispatcher.orphans.pause(next(backoffs))):
+        while not await self._changes.until(lambda: self.open, self._consumer._dispatcher.handover.pause(next(backoffs))):
             learned = [owner for owner in self._last_owners if owner and not self._is_paused(owner)]
             candidates = list(dict.fromkeys([*self._brokers.addresses, *learned]))
             after = candidates.index(self._last_failed) + 1 if self._last_failed in candidates else 0
@@ -202,5 +204,5 @@ class Streams:
             for address in dict.fromkeys([*(each for each, broker in self._led_to.items() if broker == owner), owner]):
                 if owner in self._owners_to_join() and not self._is_paused(address):
                     await self._try_attach(address)
-            await asyncio.sleep(self._consumer._dispatcher.orphans.pause(next(backoffs)))
+            await asyncio.sleep(self._consumer._dispatcher.handover.pause(next(backoffs)))
         self._joining.pop(owner, None)

@@ -21,7 +21,7 @@ from ._settings import check_timeout
 from ._stream import Stream
 from ._streams import Streams
 from ._threads import Action
-from ._waiting import Changes
+from ._waiting import Changes, within
 
 DEFAULT_CONCURRENCY = 16
 _LAST_RESULTS_SECONDS = 0.5
@@ -205,10 +205,18 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         def is_drained() -> bool:
             return not self._streams.open and not has_jobs()
 
+        async def drain_and_report() -> None:
+            seconds_to_linger = self._dispatcher.handover.seconds_to_linger
+            while True:
+                await self._changes.until(lambda: is_drained() or self._is_out_of_time)
+                if self._is_out_of_time or not seconds_to_linger():
+                    return
+                await self._changes.until(lambda: self._is_out_of_time or not seconds_to_linger(), seconds_to_linger())
+
         try:
             self._scheduler.leave(member)
             await self._changes.until(lambda: not (self._is_retiring and has_jobs()))
-            await self._changes.until(lambda: is_drained() or self._is_out_of_time, self._drain_timeout)
+            await within(self._drain_timeout, drain_and_report())
             if not is_drained():
                 self._health.warn("it did not drain in time, so its unfinished messages will be delivered again")
                 if self._dispatcher.give_up():

@@ -1,0 +1,156 @@
+"""The recent results of a worker, which a broker may lose in a crash. docs/protocol.md has the rules.
+
+A result starts in the `Recent` list of its stream, and normally expires there. If the stream is lost, the result moves to `Unconfirmed`, which
+every broker is told. The next push of its partition shows which broker needed it, so it moves to that stream's list in case of a second crash.
+
+Forgetting a result only repeats a job, whereas a wrong result loses one. Everything here runs on the I/O thread.
+"""
+
+import itertools
+import struct
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from . import _encode, _fields
+from ._encode import I16, I32, I64, STOP
+from ._message import Message
+
+MAX_BYTES = 768 << 10
+"""This leaves a quarter of a frame for the rest of a registration."""
+_RECENT_SECONDS = 15
+"""This covers the time until a dead connection is noticed, and the age of the broker's last checkpoint."""
+_UNCONFIRMED_SECONDS = 600
+"""The answer to a named job is kept equally long."""
+_MAX_WEIGHT = 100_000
+"""This bounds the memory of a list. A consumed message weighs 1."""
+_FAILURE_WEIGHT = 25
+"""With its reason, a failure takes as many bytes as this many runs."""
+_MAX_REASON_BYTES = 256
+_pack_run = struct.Struct(">qhH").pack
+
+Result = tuple[float, int, int, int, bytes, bytes]
+"""The time, weight, partition, epoch, runs of ids, and encoded fields of a failure. The garbage collector skips only plain tuples."""
+_TIME: Final = 0
+_WEIGHT: Final = 1
+_PARTITION: Final = 2
+
+
+def consumed(now: float, partition: int, epoch: int, messages: Sequence[Message]) -> Result:
+    return now, len(messages), partition, epoch, _runs(messages), b""
+
+
+def failed(now: float, partition: int, epoch: int, message: Message, failure: int, reason: str) -> Result:
+    fields = (
+        _encode.number(_fields.FINISHED_JOBS_FAILURE, I32, failure)
+        + _encode.number(_fields.FINISHED_JOBS_ATTEMPT, I32, message.attempt)
+        + _encode.string(_fields.FINISHED_JOBS_REASON, _encode.shortened(reason, _MAX_REASON_BYTES) or None)
+    )
+    return now, _FAILURE_WEIGHT, partition, epoch, _runs([message]), fields
+
+
+def _runs(messages: Sequence[Message]) -> bytes:
+    """Encodes the ids of at least one message. Each run has a timestamp (8 bytes), its first sequence number (2) and a count (2)."""
+    runs = []
+    current = messages[0]._id
+    timestamp = current.timestamp
+    start = current.sequence
+    end = start
+    for message in messages:
+        current = message._id
+        if current.sequence != end or current.timestamp != timestamp:
+            runs.append(_pack_run(timestamp, start, end - start))
+            timestamp = current.timestamp
+            start = current.sequence
+            end = start
+        end += 1
+    runs.append(_pack_run(timestamp, start, end - start))
+    return b"".join(runs)
+
+
+def _entry(partition: int, epoch: int, runs: bytes, failure: bytes) -> bytes:
+    return (
+        _encode.number(_fields.FINISHED_JOBS_PARTITION_ID, I16, partition)
+        + _encode.number(_fields.FINISHED_JOBS_EPOCH, I64, epoch)
+        + _encode.string(_fields.FINISHED_JOBS_RUNS, runs)
+        + failure
+        + STOP
+    )
+
+
+_EMPTY_ENTRY_BYTES = len(_entry(0, 0, b"", b""))
+
+
+def encode(results: Sequence[Result], room: int = MAX_BYTES) -> list[bytes]:
+    """Returns TFinishedJobs for the last of the results that fit in `room` bytes."""
+    failures: deque[bytes] = deque()
+    successes: dict[tuple[int, int], list[bytes]] = {}
+    for _, _, partition, epoch, runs, failure in reversed(results):
+        room -= len(runs) + len(failure)
+        if failure or (partition, epoch) not in successes:
+            room -= _EMPTY_ENTRY_BYTES
+        if room < 0:
+            break
+        if failure:
+            failures.appendleft(_entry(partition, epoch, runs, failure))
+        else:
+            successes.setdefault((partition, epoch), []).append(runs)
+    merged = [_entry(partition, epoch, b"".join(reversed(parts)), b"") for (partition, epoch), parts in successes.items()]
+    return [*failures, *merged]
+
+
+class Recent:
+    """A bounded list of results, oldest first. It drops the expired ones whenever it is used, so it needs no timer."""
+
+    def __init__(self, seconds: float = _RECENT_SECONDS) -> None:
+        self._seconds = seconds
+        self._results: deque[Result] = deque()
+        self._weight = 0
+
+    def add(self, result: Result) -> None:
+        results = self._results
+        results.append(result)
+        self._weight += result[_WEIGHT]
+        oldest = result[_TIME] - self._seconds
+        while self._weight > _MAX_WEIGHT or (results and results[0][_TIME] < oldest):
+            self._weight -= results.popleft()[_WEIGHT]
+
+    def current(self, now: float) -> list[Result]:
+        return [each for each in self._results if each[_TIME] >= now - self._seconds]
+
+
+class Unconfirmed:
+    """The results that belong to no open stream."""
+
+    def __init__(self) -> None:
+        self.by_partition: dict[int, list[Result]] = {}
+
+    def add(self, result: Result) -> None:
+        """Adds the answer to a named job. There are few of these, so the limit can wait until the list is next read or merged."""
+        self.by_partition.setdefault(result[_PARTITION], []).append(result)
+
+    def merge(self, results: Iterable[Result], now: float) -> None:
+        """Adds the results of a lost stream."""
+        for each in results:
+            self.add(each)
+        kept = self.current(now)
+        self.by_partition = {}
+        for each in kept:
+            self.add(each)
+
+    def has_any(self, now: float) -> bool:
+        oldest = now - _UNCONFIRMED_SECONDS
+        self.by_partition = {partition: results for partition, results in self.by_partition.items() if results[-1][_TIME] >= oldest}
+        return bool(self.by_partition)
+
+    def current(self, now: float) -> list[Result]:
+        bounded = Recent(_UNCONFIRMED_SECONDS)
+        for each in sorted(itertools.chain.from_iterable(self.by_partition.values()), key=lambda result: result[_TIME]):
+            bounded.add(each)
+        return bounded.current(now)
+
+    def confirm(self, partition: int, recent: Recent, now: float) -> None:
+        """Moves the results of a partition to the list of the stream that has pushed it."""
+        for each in self.by_partition.pop(partition):
+            if each[_TIME] >= now - _UNCONFIRMED_SECONDS:
+                recent.add((now, *each[1:]))
