@@ -36,6 +36,15 @@ def create(settings):
         return name + "+"
 
     @task
+    def show_redelivered(self):
+        self.backend.client.rpush("begun", f"redelivered={self.request.delivery_info['redelivered']}")
+
+    @task
+    def nap(self, name):
+        self.backend.client.rpush("begun", name)
+        time.sleep(0.04)
+
+    @task
     def join(self, names):
         return " ".join(names)
 

@@ -150,7 +150,7 @@ class Consumer:
             held.give_back()
             return False
         try:
-            received = _envelope.decode(held.message, self._channel, tag)
+            received = _envelope.decode(held.message, self._channel, tag, held.job._is_marked_as_repeat)
         except Reject as error:
             held.settle(error)
             return False

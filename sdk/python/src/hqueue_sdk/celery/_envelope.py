@@ -32,12 +32,12 @@ def encode(envelope: Envelope) -> bytes:
     return text.encode()
 
 
-def decode(message: Message, channel: Any, tag: str = "") -> Any:
+def decode(message: Message, channel: Any, tag: str = "", may_have_run: bool = False) -> Any:
     """Returns a kombu message. It gets a new tag, so that a late acknowledgement cannot settle another delivery."""
     try:
         envelope = json.loads(message.value)
         envelope["properties"]["delivery_tag"] = tag
-        envelope["properties"]["delivery_info"]["redelivered"] = message.attempt > 1
+        envelope["properties"]["delivery_info"]["redelivered"] = may_have_run or message.attempt > 1
         return channel.Message(envelope, channel=channel)
     except Exception as error:
         raise Reject(f"not a Celery message ({type(error).__name__})") from error
