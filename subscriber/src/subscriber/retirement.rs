@@ -11,7 +11,6 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::health::Monitor;
-use super::running::Running;
 
 /// Adds little to the restart of a process.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -40,15 +39,14 @@ impl Jobs {
     }
 }
 
-/// Completes when the worker has left, and has no healthy job that can still finish.
-pub(super) async fn retire(worker: &Running) {
-    let Some(jobs) = &worker.consumer.supervised else { return };
-    let Monitor { queue, subscriber, .. } = &*worker.monitor;
+/// Completes when the worker has left, and has no healthy job that can still finish. `leave` must keep further jobs from starting.
+pub(super) async fn retire(jobs: &Jobs, monitor: &Monitor, leave: impl FnOnce()) {
+    let Monitor { queue, subscriber, .. } = monitor;
     let running_at_hang = jobs.current();
     tracing::warn!(queue, subscriber, "a job hangs, so the worker will end when its other jobs have finished");
-    wait_for(&running_at_hang, &worker.monitor).await;
-    worker.begin_stop();
-    wait_for(&jobs.current(), &worker.monitor).await;
+    wait_for(&running_at_hang, monitor).await;
+    leave();
+    wait_for(&jobs.current(), monitor).await;
 }
 
 /// Waits until each job has ended or been given up, or until hung jobs leave them no thread to run on.

@@ -112,7 +112,9 @@ impl Group {
     pub(crate) async fn retire(&self) {
         let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
         for member in members {
-            retirement::retire(&member).await;
+            if let Some(jobs) = &member.consumer.supervised {
+                retirement::retire(jobs, &member.monitor, || member.begin_stop()).await;
+            }
         }
     }
 
