@@ -259,6 +259,7 @@ public class Adapter {
         throw parts.length == 1 ? new BusyException("busy") : new BusyException("busy " + script[0], Duration.ofMillis(Long.parseLong(parts[1])));
       case "until": awaitGate(value, message, parts[1]); break;
       case "hang": hang(parts[1]); break;
+      case "show": print("may-have-run", value, message.mayHaveRun()); break;
       case "reject": throw new RejectException("rejected " + script[0]);
       default: Thread.sleep(Long.parseLong(parts[1]));
     }

@@ -24,6 +24,8 @@ final class Attachments {
   private static final long REPORT_MS = 30_000;
   /** A broker has a few warnings per subscriber, but some contain counts, so their texts can keep changing. */
   private static final int REMEMBERED_WARNINGS = 100;
+  /** How often a subscriber that is leaving checks whether it should attach again. This adds little to the pause between attempts. */
+  private static final long LEAVING_CHECK_MS = 25;
 
   /** The failed attempts to attach to one address. */
   private static final class Attempts {
@@ -111,9 +113,23 @@ final class Attachments {
     return Threads.await(this, streams::isEmpty, deadlineMs);
   }
 
-  /** A subscriber that is leaving attaches only to name the jobs that it is still running. Call this repeatedly while it drains. */
+  /** Like {@link #awaitClosed}, but keeps attaching for a while if no broker has the last results. */
+  synchronized boolean awaitReported(long deadlineMs) throws InterruptedException {
+    while ((!streams.isEmpty() || isReporting()) && Threads.nowMs() < deadlineMs) {
+      followJobs();
+      wait(LEAVING_CHECK_MS);
+    }
+    return streams.isEmpty();
+  }
+
+  /** An attach that has begun may lead to the owner, even if another broker has taken the results since. */
+  private boolean isReporting() {
+    return attaching.isEmpty() ? dispatcher.orphans().needsBroker() : dispatcher.orphans().hasTimeToReport();
+  }
+
+  /** A subscriber that is leaving attaches only to name its running jobs or to report its last results. Call this repeatedly while it drains. */
   synchronized void followJobs() {
-    if (!closed && dispatcher.orphans().hasRunning()) {
+    if (!closed && dispatcher.orphans().needsBroker()) {
       attachWhereDue();
     }
   }

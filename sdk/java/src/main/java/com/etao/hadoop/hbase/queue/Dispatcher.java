@@ -265,7 +265,15 @@ final class Dispatcher {
         running.put(Thread.currentThread(), push);
       }
       if (!push.isConsumed()) {
-        handler.handle(push);
+        handler.handle(push, this::reportProgress);
+      }
+    }
+  }
+
+  private void reportProgress(Push push) {
+    if (push.isPartialResultDue()) {
+      synchronized (pool) {
+        push.sendPartialResult();
       }
     }
   }
@@ -311,9 +319,10 @@ final class Dispatcher {
     running.values().stream().filter(push -> push.stream.isWorker && push.job.isAbandoned).forEach(push -> givenUp.add(push, isCancelled));
   }
 
-  void lose(Replies stream) {
+  /** {@code isOrderly} says that the broker has closed the stream without an error. */
+  void lose(Replies stream, boolean isOrderly) {
     synchronized (pool) {
-      ledger.lose(stream);
+      ledger.lose(stream, isOrderly);
       finishWaiting(push -> push.stream == stream);
     }
   }

@@ -64,6 +64,15 @@ final class Encoder {
     protocol = new TBinaryProtocol(new TIOStreamTransport(buffer));
   }
 
+  /** The encoded size of a struct. */
+  static int sizeOf(Fields fields) throws HQueueException {
+    try {
+      return new Encoder().body(fields).buffer.size();
+    } catch (TException error) {
+      throw HQueueException.unexpected(error);
+    }
+  }
+
   void clear() {
     buffer.reset();
   }

@@ -244,7 +244,7 @@ public final class HQueueSubscriber implements AutoCloseable {
         dispatcher.finishStuck();
         attachments.followJobs();
       }
-      return attachments.awaitClosed(deadlineMs);
+      return attachments.awaitReported(deadlineMs);
     } catch (InterruptedException error) {
       return false;
     }

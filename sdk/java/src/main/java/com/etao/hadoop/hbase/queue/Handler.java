@@ -2,26 +2,28 @@ package com.etao.hadoop.hbase.queue;
 
 import java.util.Collections;
 import java.util.List;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /** Passes the unconsumed messages of a push to the application, and records the outcome in the push. */
 final class Handler {
   final boolean takesBatches;
-  private final Consumer<Push> action;
+  private final BiConsumer<Push, Consumer<Push>> action;
 
-  private Handler(boolean takesBatches, Consumer<Push> action) {
+  private Handler(boolean takesBatches, BiConsumer<Push, Consumer<Push>> action) {
     this.takesBatches = takesBatches;
     this.action = action;
   }
 
-  void handle(Push push) {
-    action.accept(push);
+  /** Calls {@code betweenMessages} when a message has been consumed and another follows. */
+  void handle(Push push, Consumer<Push> betweenMessages) {
+    action.accept(push, betweenMessages);
   }
 
   static Handler ofListeners(List<MessageListener> listeners) {
-    return new Handler(false, push -> {
+    return new Handler(false, (push, betweenMessages) -> {
       JobScope scope = push.runsTasks ? JobScope.ofThisThread() : null;
-      for (boolean hasMore = true; hasMore && !push.mustStop() && push.checkLease(); hasMore = push.advance()) {
+      while (!push.mustStop() && push.checkLease()) {
         try {
           for (MessageListener listener : listeners) {
             listener.onMessage(push.messages.get(push.consumed));
@@ -34,12 +36,16 @@ final class Handler {
             scope.restore();
           }
         }
+        if (!push.advance()) {
+          return;
+        }
+        betweenMessages.accept(push);
       }
     });
   }
 
   static Handler ofBatches(BatchListener listener) {
-    return new Handler(true, push -> {
+    return new Handler(true, (push, betweenMessages) -> {
       if (!push.checkLease()) {
         return;
       }

@@ -7,4 +7,6 @@ final class JobState {
   volatile boolean isStopping;
   /** Null unless the broker applies the policies of this worker's tasks. */
   Boolean isLastAttempt;
+  /** True unless the broker says otherwise. */
+  boolean mayHaveRun = true;
 }

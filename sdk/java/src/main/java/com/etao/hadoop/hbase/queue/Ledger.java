@@ -39,6 +39,7 @@ final class Ledger {
   void start(Push push) {
     push.consumed = unacknowledged.take(push);
     push.sinceMs = Threads.nowMs();
+    push.reportedNanos = System.nanoTime();
     push.isStarted = true;
   }
 
@@ -53,6 +54,9 @@ final class Ledger {
     } else if (push.isSlow && push.isAwaited() && push.isConsumed()) {
       unconfirmed.add(push);
     }
+    if (push.isStarted && !push.job.isAbandoned) {
+      orphans.noteJobEnded();
+    }
     answer(push);
   }
 
@@ -65,6 +69,7 @@ final class Ledger {
     if (push.isOrphan()) {
       orphans.finish(push);
     } else {
+      push.stream.remember(push.finishedJobs());
       push.stream.report(push.result());
     }
   }
@@ -80,8 +85,10 @@ final class Ledger {
     unconfirmed.removeIf(push -> push.stream == stream);
   }
 
-  void lose(Replies stream) {
-    orphans.forget(stream);
+  /** No job can finish during this call, so each one is either in the stream's results or named. */
+  void lose(Replies stream, boolean isOrderly) {
+    boolean isDetached = isOrderly && stream.hasDetached() && awaited(stream, push -> true).isEmpty();
+    orphans.forget(stream, isDetached);
     move(stream, push -> true);
     unconfirmed.removeIf(push -> push.stream == stream);
   }

@@ -101,6 +101,14 @@ public final class Message {
     return attempt;
   }
 
+  /**
+   * Whether this message may have run before, for example on a worker that crashed, which need not count as an attempt. It can be true for
+   * a first run, and always is for a message that was not pushed or that came from a broker up to 0.1.4.
+   */
+  public boolean mayHaveRun() {
+    return job == null || job.mayHaveRun;
+  }
+
   /** Whether this job was given up while its listener ran, for example after {@code max-run-time}. It may be running elsewhere. */
   public boolean isAbandoned() {
     return job != null && job.isAbandoned;

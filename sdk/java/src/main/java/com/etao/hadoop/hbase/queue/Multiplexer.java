@@ -1,6 +1,7 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.io.EOFException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -137,7 +138,7 @@ final class Multiplexer {
       endpoint = endpoints.get(frame.i32());
     }
     if (endpoint != null && frame.remainingBytes() == 0) {
-      endpoint.end(new HQueueException(Code.CONNECTION_LOST, "lost the stream from " + connection.address + ": the broker closed it"));
+      endpoint.end(new HQueueException(Code.CONNECTION_LOST, "lost the stream from " + connection.address + ": the broker closed it", new EOFException()));
     } else if (endpoint != null) {
       endpoint.receive(frame);
     }

@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue;
 
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Deque;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -9,15 +10,35 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import org.apache.thrift.TException;
 
 /**
  * Jobs that have lost their stream or their owner. A worker lets them run, and names them to every broker that it is attached to. Each has
- * one negative id on all streams. Thread-safe.
+ * one negative id on all streams. The results of a lost stream go to the same brokers and must get there first, so they are kept here too. Thread-safe.
  */
 final class Orphans {
   private static final long KEEP_RESULT_MS = 600_000;
   private static final int MAX_RESULTS = 512;
   private static final long MAX_PAUSE_MS = 250;
+  /** How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart. */
+  private static final long REPORT_WINDOW_MS = 5000;
+  /** A call on a shared channel may have 1 MiB, including its header and the names of the queue and the consumer. */
+  private static final int MAX_REGISTRATION_BYTES = 1023 << 10;
+
+  /** The fields of a stream's registration that are about jobs. */
+  static final class Registered implements Encoder.Fields {
+    private final Map<Long, Encoder.Fields> names = new LinkedHashMap<>();
+    private List<FinishedJobs> results = Collections.emptyList();
+    private long unconfirmedVersion;
+
+    @Override
+    public void write(Encoder out) throws TException {
+      out.structs(FieldIds.REGISTRATION_RUNNING, names.values(), fields -> fields);
+      if (!results.isEmpty()) {
+        out.structs(FieldIds.REGISTRATION_FINISHED, results, jobs -> jobs);
+      }
+    }
+  }
 
   private static final class Orphan {
     final long id;
@@ -27,6 +48,7 @@ final class Orphans {
     final long sinceMs;
     final JobState job;
     Encoder.Fields result;
+    List<FinishedJobs> finishedJobs;
     long finishedMs;
 
     Orphan(Push push) {
@@ -53,6 +75,7 @@ final class Orphans {
         stream.name(name());
       }
       if (result != null) {
+        stream.remember(finishedJobs);
         stream.report(result);
       }
     }
@@ -63,33 +86,78 @@ final class Orphans {
   private final Map<Long, Orphan> running = new LinkedHashMap<>();
   private final Deque<Orphan> finished = new ArrayDeque<>();
   private long lastId;
+  private final ResultList unconfirmed = ResultList.unconfirmed();
+  /** Counts the additions to that list, to tell whether a registration has missed one. */
+  private long unconfirmedVersion;
+  private long lastJobEndedMs;
+  /** Whether a broker has completed a detach since a stream was last lost or a job last ended. That broker has every result. */
+  private boolean isReported;
 
   /** How long to wait between attempts to attach. An owner waits only briefly to hear of jobs. */
   synchronized long pauseMs(long backoffMs) {
-    return current().isEmpty() ? backoffMs : Math.min(backoffMs, MAX_PAUSE_MS);
+    return hasJobs() ? Math.min(backoffMs, MAX_PAUSE_MS) : backoffMs;
   }
 
-  synchronized boolean hasRunning() {
+  /** Whether a new stream would be told of any job, running or finished. */
+  private boolean hasJobs() {
+    return !current().isEmpty() || !unconfirmed.isEmpty(Threads.nowMs());
+  }
+
+  synchronized void noteJobEnded() {
+    lastJobEndedMs = Threads.nowMs();
+    isReported = false;
+  }
+
+  /** Whether there are results for a new stream, and a worker that is leaving may still wait for one. */
+  synchronized boolean hasTimeToReport() {
+    return hasJobs() && Threads.nowMs() - lastJobEndedMs < REPORT_WINDOW_MS;
+  }
+
+  /** Whether a worker that is leaving still has to attach. */
+  synchronized boolean needsBroker() {
+    return hasRunning() || (!isReported && hasTimeToReport());
+  }
+
+  private boolean hasRunning() {
     return running.values().stream().anyMatch(orphan -> !orphan.job.isAbandoned);
   }
 
-  /** The jobs for a new stream's registration. */
-  synchronized Map<Long, Encoder.Fields> names() {
-    Map<Long, Encoder.Fields> names = new LinkedHashMap<>();
-    current().forEach(orphan -> names.put(orphan.id, orphan.name()));
-    return names;
+  /** The jobs for a new stream's registration. The results get the room that its other fields leave. */
+  synchronized Registered register(Encoder.Fields otherFields) throws HQueueException {
+    Registered registered = new Registered();
+    current().forEach(orphan -> registered.names.put(orphan.id, orphan.name()));
+    registered.unconfirmedVersion = unconfirmedVersion;
+    long nowMs = Threads.nowMs();
+    if (!unconfirmed.isEmpty(nowMs)) {
+      int room = MAX_REGISTRATION_BYTES - Encoder.sizeOf(otherFields) - Encoder.sizeOf(registered);
+      registered.results = unconfirmed.report(Math.min(room, ResultList.MAX_REPORT_BYTES), nowMs);
+    }
+    return registered;
   }
 
   /** Tells a new stream the results, and what has changed since its registration. */
-  synchronized void introduce(Replies stream, Set<Long> registered) {
+  synchronized void introduce(Replies stream, Registered registered) {
     streams.add(stream);
-    Set<Long> forgotten = new HashSet<>(registered);
+    if (registered.unconfirmedVersion != unconfirmedVersion) {
+      stream.reportFinished(unconfirmed.report(ResultList.MAX_REPORT_BYTES, Threads.nowMs()));
+    }
+    Set<Long> forgotten = new HashSet<>(registered.names.keySet());
     current().forEach(orphan -> orphan.tell(stream, forgotten.remove(orphan.id)));
     forgotten.forEach(id -> stream.report(Push.keeping(id, 0, 0)));
   }
 
-  synchronized void forget(Replies stream) {
+  /** A stream has ended. Unless its broker has completed a detach, its results become unconfirmed. */
+  synchronized void forget(Replies stream, boolean isDetached) {
     streams.remove(stream);
+    isReported = isDetached && !hasRunning();
+    long nowMs = Threads.nowMs();
+    ResultList results = stream.takeRecent();
+    if (!isReported && !results.isEmpty(nowMs)) {
+      List<FinishedJobs> report = results.report(ResultList.MAX_REPORT_BYTES, nowMs);
+      streams.forEach(other -> other.reportFinished(report));
+      unconfirmed.add(results.takeAll(nowMs), nowMs);
+      unconfirmedVersion++;
+    }
   }
 
   synchronized void add(Push push) {
@@ -102,6 +170,7 @@ final class Orphans {
   synchronized void finish(Push push) {
     Orphan orphan = running.remove(push.id);
     orphan.result = push.result();
+    orphan.finishedJobs = push.finishedJobs();
     orphan.finishedMs = Threads.nowMs();
     streams.forEach(stream -> orphan.tell(stream, true));
     finished.add(orphan);
@@ -127,6 +196,7 @@ final class Orphans {
 
   /** A push shows that its partition's owner has been told the results. If it repeats a job, the owner has not adopted that job. */
   synchronized void notePush(Push push) {
+    push.stream.remember(unconfirmed.takePartition(push.partition, push.sinceMs));
     finished.removeIf(orphan -> orphan.partition == push.partition);
     for (Orphan orphan : running.values()) {
       if (orphan.partition == push.partition && push.messages.stream().map(Message::getId).anyMatch(orphan.ids::contains)) {

@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -24,10 +25,14 @@ final class Push {
   private static final int MAX_REASON_CHARS = 1024;
   /** Keeps the retry of a hung job from spinning, and lets another process get it soon. */
   private static final int HUNG_RETRY_AFTER_MS = 1000;
+  /** Jobs that are quicker than this share a result, because sending one would cost more than running them. */
+  private static final long PARTIAL_RESULT_NANOS = 1_000_000;
 
   final Replies stream;
   long id;
   short partition;
+  /** Unless it is 0, the broker asks the worker to remember the results. */
+  long epoch;
   List<Message> messages = Collections.emptyList();
   final JobState job = new JobState();
   /** When it arrived, and later when it got a thread. */
@@ -35,6 +40,8 @@ final class Push {
   volatile int consumed;
   /** How many of the consumed messages an earlier result has acknowledged. */
   int reported;
+  /** When it started, or its listener's thread last sent a partial result. */
+  long reportedNanos;
   /** Its listener takes all messages at once. */
   boolean isBatch;
   boolean runsTasks;
@@ -70,6 +77,8 @@ final class Push {
         case FieldIds.PUSH_ORDERING: push.ordering = in.string(); break;
         case FieldIds.PUSH_MESSAGES: push.messages = in.list(Message::read); break;
         case FieldIds.PUSH_LAST_ATTEMPT: push.job.isLastAttempt = in.bool(); break;
+        case FieldIds.PUSH_EPOCH: push.epoch = in.i64(); break;
+        case FieldIds.PUSH_MAY_HAVE_RUN: push.job.mayHaveRun = in.bool(); break;
         default: in.skip();
       }
     }
@@ -144,11 +153,54 @@ final class Push {
   /** Keeps only the running message, and tells the broker. */
   void split() {
     isSlow = true;
-    if (!isBatch && end > 1) {
+    if (!isBatch && end - reported > 1) {
       dropUnstarted();
-      reported = end - 1;
-      stream.report(keeping(id, reported, 1));
+      reportUpTo(end - 1);
     }
+  }
+
+  boolean isPartialResultDue() {
+    return epoch != 0 && System.nanoTime() - reportedNanos >= PARTIAL_RESULT_NANOS;
+  }
+
+  /** Acknowledges the consumed messages, and keeps the others. The listener's thread calls this between two messages. */
+  void sendPartialResult() {
+    if (isAwaited() && consumed > reported) {
+      reportUpTo(consumed);
+    }
+    reportedNanos = System.nanoTime();
+  }
+
+  private void reportUpTo(int index) {
+    stream.remember(consumedUpTo(index));
+    stream.report(keeping(id, index - reported, end - index));
+    reported = index;
+    // As soon as the broker has the result, it may push the next messages of the finished keys.
+    claims = null;
+  }
+
+  private List<FinishedJobs> consumedUpTo(int index) {
+    if (epoch == 0 || index == reported) {
+      return Collections.emptyList();
+    }
+    MessageID[] ids = new MessageID[index - reported];
+    for (int offset = 0; offset < ids.length; offset++) {
+      ids[offset] = messages.get(reported + offset).getId();
+    }
+    return Collections.singletonList(FinishedJobs.consumed(partition, epoch, ids));
+  }
+
+  /** What a worker has to remember of the {@link #result}. */
+  List<FinishedJobs> finishedJobs() {
+    if (epoch == 0 || job.isAbandoned) {
+      return Collections.emptyList();
+    } else if (failure == BUSY) {
+      return consumedUpTo(consumed);
+    }
+    List<FinishedJobs> results = new ArrayList<>(consumedUpTo(consumed));
+    Message failed = messages.get(consumed);
+    results.add(FinishedJobs.failed(partition, epoch, failed.getId(), new FinishedJobs.Failure(failure, failed.getAttempt(), reason)));
+    return results;
   }
 
   /** From now on it holds up only its running message. A batch of several holds up none, so that the broker can split it. */

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
+import java.io.EOFException;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -24,12 +25,11 @@ final class PushStream implements AutoCloseable {
   volatile List<String> owners = Collections.emptyList();
   private volatile HQueueException farewell;
   private final Replies replies = new Replies();
-  /** The jobs that the registration named. */
-  private final Set<Long> registered;
+  private final Orphans.Registered registered;
   /** The attach is sent after this time. */
   private final long createdMs = Threads.nowMs();
 
-  PushStream(Carrier carrier, String dialed, Identity identity, Set<Long> registered) {
+  PushStream(Carrier carrier, String dialed, Identity identity, Orphans.Registered registered) {
     this.carrier = carrier;
     this.dialed = dialed;
     this.identity = identity;
@@ -68,7 +68,7 @@ final class PushStream implements AutoCloseable {
     Consumer<HQueueException> finish = reason -> {
       try {
         close();
-        dispatcher.lose(replies);
+        dispatcher.lose(replies, farewell == null && reason.getCause() instanceof EOFException);
       } finally {
         onEnd.accept(farewell == null ? reason : farewell);
       }

@@ -1,6 +1,5 @@
 package com.etao.hadoop.hbase.queue;
 
-import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
@@ -72,12 +71,16 @@ final class Registration {
     if (identity.clusterId == null && settings.hasOptions() && carrier instanceof DedicatedCarrier) {
       settings.create(carrier, queue.name);
     }
-    Map<Long, Encoder.Fields> running = orphans.names();
-    Encoder.Fields registration = out -> {
+    Encoder.Fields consumer = out -> {
       settings.writeRegistration(out, maxConcurrency, queueId);
-      out.string(FieldIds.REGISTRATION_WORKER_ID, workerId).structs(FieldIds.REGISTRATION_RUNNING, running.values(), fields -> fields);
+      out.string(FieldIds.REGISTRATION_WORKER_ID, workerId);
     };
-    PushStream stream = new PushStream(carrier, address, identity, running.keySet());
+    Orphans.Registered jobs = orphans.register(consumer);
+    Encoder.Fields registration = out -> {
+      consumer.write(out);
+      jobs.write(out);
+    };
+    PushStream stream = new PushStream(carrier, address, identity, jobs);
     carrier.call(settings.filter.method("attach"),
         out -> out.string(FieldIds.ATTACH_ARGS_QUEUE_NAME, queue.name)
             .struct(FieldIds.ATTACH_ARGS_REGISTRATION, registration)

@@ -6,7 +6,7 @@ import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
 
-/** What a consumer has yet to send on one stream. Thread-safe. */
+/** What a consumer has yet to send on one stream, and the results that it has recently sent there. Thread-safe. */
 final class Replies {
   /** With this many slots, only the subscriber's {@code connections} limit the broker. */
   static final int ALL_SLOTS = 256;
@@ -17,11 +17,14 @@ final class Replies {
   boolean isWorker;
   /** Null unless this is a worker's stream. It is set before the stream is served. */
   volatile Lease lease;
-  private final Deque<Encoder.Fields> names = new ArrayDeque<>();
+  /** Running jobs and lists of finished ones precede the results. Each may have enough ids to fill a frame, so it has its own. */
+  private final Deque<Encoder.Fields> leadingFrames = new ArrayDeque<>();
   private final Deque<Encoder.Fields> results = new ArrayDeque<>();
+  private ResultList recent = ResultList.recent();
   private int slots = ALL_SLOTS;
   private int announcedSlots = ALL_SLOTS;
   private boolean detachDue;
+  private boolean isLeaving;
   private boolean isClosed;
   private Runnable onDue = this::notifyAll;
 
@@ -38,7 +41,7 @@ final class Replies {
   }
 
   private boolean isDue() {
-    return !names.isEmpty() || !results.isEmpty() || wantedSlots() != announcedSlots || detachDue;
+    return !leadingFrames.isEmpty() || !results.isEmpty() || wantedSlots() != announcedSlots || detachDue;
   }
 
   /** Without slots, the broker does not push again at once what a suspended worker gives back. */
@@ -53,8 +56,31 @@ final class Replies {
   }
 
   synchronized void name(Encoder.Fields job) {
-    names.add(job);
+    leadingFrames.add(out -> out.structs(FieldIds.CONSUMER_FRAME_RUNNING, Collections.singletonList(job), fields -> fields));
     onDue.run();
+  }
+
+  /** Sends the results of other streams. */
+  synchronized void reportFinished(List<FinishedJobs> report) {
+    if (!report.isEmpty()) {
+      leadingFrames.add(out -> out.structs(FieldIds.CONSUMER_FRAME_FINISHED, report, jobs -> jobs));
+      onDue.run();
+    }
+  }
+
+  /** Keeps results, in case the stream ends before the broker has stored them. */
+  void remember(List<FinishedJobs> finished) {
+    if (!finished.isEmpty()) {
+      synchronized (this) {
+        recent.add(finished, Threads.nowMs());
+      }
+    }
+  }
+
+  synchronized ResultList takeRecent() {
+    ResultList taken = recent;
+    recent = ResultList.recent();
+    return taken;
   }
 
   synchronized void report(Encoder.Fields result) {
@@ -68,8 +94,14 @@ final class Replies {
   }
 
   synchronized void detach() {
+    isLeaving = true;
     detachDue = true;
     onDue.run();
+  }
+
+  /** Whether the detach and everything else has been sent. */
+  synchronized boolean hasDetached() {
+    return isLeaving && !isDue();
   }
 
   synchronized void close() {
@@ -89,10 +121,8 @@ final class Replies {
     if (lease != null) {
       lease.noteSent();
     }
-    // A job must be named before its result, and may have enough ids to fill a frame.
-    if (!names.isEmpty()) {
-      List<Encoder.Fields> job = Collections.singletonList(names.remove());
-      return out -> out.structs(FieldIds.CONSUMER_FRAME_RUNNING, job, fields -> fields);
+    if (!leadingFrames.isEmpty()) {
+      return leadingFrames.remove();
     }
     List<Encoder.Fields> ready = new ArrayList<>();
     while (!results.isEmpty() && ready.size() < MAX_RESULTS) {

@@ -32,7 +32,7 @@ final class StackTrace {
     return new String(bytes, 0, headEnd, UTF_8) + GAP + new String(bytes, tailStart, bytes.length - tailStart, UTF_8);
   }
 
-  private static boolean isInsideCharacter(byte utf8) {
+  static boolean isInsideCharacter(byte utf8) {
     return (utf8 & 0xc0) == 0x80;
   }
 }
