@@ -30,6 +30,9 @@ tokio::task_local! {
 pub struct Delivery {
     pub(crate) queue: Bytes,
     pub(crate) attempt: u32,
+    pub(crate) may_have_run: bool,
+    /// Present if the broker asks the worker to remember the results.
+    pub(crate) epoch: Option<i64>,
     /// `None` unless the broker applies the policies of this worker's tasks.
     pub(crate) is_last_attempt: Option<bool>,
     pub(crate) abandoned: CancellationToken,
@@ -57,6 +60,13 @@ impl Delivery {
         self.attempt
     }
 
+    /// Whether one of the messages may have run before, for example on a worker that crashed, which need not count as an
+    /// [attempt](Self::attempt). It can be true for a first run, and always is for a listening subscriber or with a broker up to 0.1.4.
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        self.may_have_run
+    }
+
     /// The job was given up, for example after `max-run-time`, and its messages may be going to another process. A
     /// [`MessageListener`](crate::MessageListener) then gets no more of them, and a batch listener should stop too.
     #[must_use]
@@ -80,11 +90,24 @@ impl Delivery {
     }
 
     fn begin(&self, index: usize) -> bool {
-        if self.lease.as_ref().is_some_and(|lease| !lease.is_valid(Instant::now())) && !self.progress.has_started(index) {
+        let Some(lease) = &self.lease else { return self.progress.begin(index) };
+        if self.progress.has_started(index) {
+            return true;
+        }
+        let now = Instant::now();
+        if !lease.is_valid(now) {
             self.progress.give_back();
             return false;
         }
-        self.progress.begin(index)
+        let has_begun = self.progress.begin(index);
+        if has_begun && let Some(partial) = self.progress.partial.get() {
+            partial.note_start(index, now);
+        }
+        has_begun
+    }
+
+    pub(crate) fn current_epoch() -> Option<i64> {
+        CURRENT.try_with(|current| current.as_ref()?.epoch).ok().flatten()
     }
 
     /// Completes when the broker cancels the current job, which happens only to a worker.

@@ -173,6 +173,7 @@ mod identity;
 mod lease;
 mod listener;
 mod message;
+mod partial;
 mod progress;
 mod pull;
 mod put;

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use tokio::sync::Notify;
 
+use crate::partial::PartialResults;
+
 /// Added to the count when no further message may start. It is above every count, so `fetch_max` then changes nothing.
 const CLOSED: usize = 1 << (usize::BITS - 1);
 
@@ -19,6 +21,8 @@ pub(crate) struct Progress {
     pub(crate) cancelled: Notify,
     /// The trace of the failure that ended the push.
     pub(crate) trace: OnceLock<String>,
+    /// Set if the broker wants results before the push ends.
+    pub(crate) partial: OnceLock<PartialResults>,
 }
 
 impl Progress {
@@ -35,7 +39,7 @@ impl Progress {
 
     /// Whether the message at `index` has reached a listener.
     pub(crate) fn has_started(&self, index: usize) -> bool {
-        self.skipped.load(Relaxed) + index < self.started.load(SeqCst) & !CLOSED
+        self.skipped.load(Relaxed) + index < self.started()
     }
 
     /// The messages that have not started go back to the broker, and have not failed.
@@ -48,7 +52,12 @@ impl Progress {
     }
 
     pub(crate) fn has_begun(&self) -> bool {
-        self.started.load(SeqCst) & !CLOSED > 0
+        self.started() > 0
+    }
+
+    /// How many messages have started or were skipped. All but the last of them have been consumed.
+    pub(crate) fn started(&self) -> usize {
+        self.started.load(SeqCst) & !CLOSED
     }
 
     /// Lets no further message start, and returns how many have.

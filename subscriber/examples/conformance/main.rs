@@ -151,6 +151,7 @@ impl MessageListener for Script {
         match value.split('/').nth(time) {
             Some("fail") => return Err(ConsumeError::failed(format!("failed {name}"))),
             Some("busy") => return Err(ConsumeError::Busy),
+            Some("show") => println!("may-have-run {value} {}", Delivery::current().is_none_or(|job| job.may_have_run())),
             Some("reject") => return Err(ConsumeError::rejected(format!("rejected {name}"))),
             Some(step) if step.starts_with("busy") => {
                 let millis = step.trim_start_matches("busy").parse().map_err(ConsumeError::rejected)?;

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::consumer::Consumer;
 use super::health::Monitor;
 use super::hub::{Attempt, Connections, Hub};
+use super::orphans::Registered;
 use super::owners::Owners;
 use super::stream::{self, Role};
 use super::worker::Worker;
@@ -104,14 +105,13 @@ impl Supervisor {
         let Attachment { brokers, consumer, leave, monitor, .. } = &self.attachment;
         let mut streams = FuturesUnordered::new();
         loop {
-            // A consumer that is leaving attaches only to name the jobs that it is still running.
             let is_leaving = leave.is_cancelled();
-            let attaches = !is_leaving || consumer.orphans.lock().has_running();
+            let attaches = !is_leaving || self.timeout_while_leaving().is_some();
             if !attaches && streams.is_empty() {
                 return;
             }
             let (configured, now) = (brokers.borrow().clone(), Instant::now());
-            self.owners.borrow_mut().has_jobs = consumer.orphans.lock().current().next().is_some();
+            self.owners.borrow_mut().has_jobs = consumer.orphans.lock().has_jobs();
             let (addresses, again) = if attaches { self.owners.borrow_mut().next(&configured, now) } else { Default::default() };
             streams.extend(addresses.into_iter().map(|address| self.serve(address)));
             let again = again.or(streams.is_empty().then(|| now + MAX_WAIT));
@@ -142,6 +142,13 @@ impl Supervisor {
         }
     }
 
+    /// A consumer that is leaving attaches only to name its running jobs or to report its last results. Returns how long an attempt may
+    /// take, or `None` if it needs none.
+    fn timeout_while_leaving(&self) -> Option<Duration> {
+        let mut orphans = self.attachment.consumer.orphans.lock();
+        if orphans.has_running() { Some(ATTACH_TIMEOUT) } else { orphans.time_to_report() }
+    }
+
     /// Connects to a configured broker and adopts its identity, or to a learned address and verifies it.
     async fn connect(&self, address: &str, attempt: &mut Attempt) -> Result<FrameStream, Ended> {
         let Attachment { brokers, credentials, connect_timeout, args, .. } = &self.attachment;
@@ -161,14 +168,11 @@ impl Supervisor {
         if is_ours { Ok(stream) } else { Err(Ended::foreign(address, OTHER_CLUSTER)) }
     }
 
-    /// Also returns the ids of the jobs that the registration has named.
-    async fn open(&self, address: &str) -> Result<(FrameStream, TAttached, Vec<i64>), Ended> {
+    async fn open(&self, address: &str) -> Result<(FrameStream, TAttached, Registered), Ended> {
         let mut attempt = Attempt::default();
         let (mut stream, mut args) = (self.connect(address, &mut attempt).await?, self.attachment.args.clone());
         args.registration.queue_i_d.clone_from(&self.queue_id.borrow());
-        let (registered, running) =
-            self.attachment.consumer.orphans.lock().current().map(|(id, job)| (id, job.name.to_wire(id))).unzip();
-        args.registration.running = Some(running);
+        let registered = self.attachment.consumer.orphans.lock().register(&mut args);
         match stream.call::<Attach>(&args).await {
             Err(error) if error.is_unknown_method() && !error.lacks_filters() => {
                 let message =
@@ -194,7 +198,13 @@ impl Supervisor {
     async fn serve(&self, address: String) -> (String, Ended) {
         let Attachment { brokers, consumer, monitor, leave, .. } = &self.attachment;
         let is_patient = self.ready.borrow().is_some() && self.owners.borrow().is_last_resort(&address, &brokers.borrow());
-        let within = if is_patient { FIRST_ATTACH_TIMEOUT } else { ATTACH_TIMEOUT };
+        let within = if leave.is_cancelled() {
+            self.timeout_while_leaving().unwrap_or_default()
+        } else if is_patient {
+            FIRST_ATTACH_TIMEOUT
+        } else {
+            ATTACH_TIMEOUT
+        };
         let give_up = if leave.is_cancelled() { CancellationToken::new() } else { leave.clone() };
         let asked = Instant::now().into_std();
         let (stream, attached, registered) = match give_up.run_until_cancelled(timeout(within, self.open(&address))).await {

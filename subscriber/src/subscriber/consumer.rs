@@ -107,7 +107,7 @@ impl Consumer {
         let done = result.as_ref().err().and_then(|error| messages.get(..error.consumed)).unwrap_or(messages);
         if abandoned.is_cancelled() {
             let reported = Delivery::current().map_or(0, |delivery| delivery.progress.reported());
-            self.unacknowledged.insert(done.get(reported..).unwrap_or_default());
+            self.unacknowledged.insert(done.get(reported..).unwrap_or_default(), Delivery::current_epoch());
         } else {
             self.unacknowledged.remove(done);
         }
@@ -151,7 +151,7 @@ impl Consumer {
 
     /// Runs the listeners on the messages that no abandoned call has consumed.
     async fn consume_remaining(&self, messages: &[Message], abandoned: &CancellationToken, turn: Turn) -> Result<(), BatchError> {
-        let skipped = self.unacknowledged.consumed(messages);
+        let skipped = self.unacknowledged.consumed(messages, Delivery::current_epoch());
         let Some(remaining @ [_, ..]) = messages.get(skipped..) else { return Ok(()) };
         if skipped > 0
             && let Some(delivery) = Delivery::current()

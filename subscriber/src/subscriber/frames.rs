@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{TMessageID, TPushFailure, TRunningJob};
+use hqueue_protocol::generated::{TFinishedJobs, TMessageID, TPushFailure, TRunningJob};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
@@ -60,6 +60,8 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
     let delivery = Delivery {
         queue: Bytes::new(),
         attempt: 1,
+        may_have_run: true,
+        epoch: None,
         is_last_attempt: None,
         abandoned: CancellationToken::new(),
         stopping: None,
@@ -76,6 +78,8 @@ fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
             (5, Kind::String) => push.order = DeliveryOrder::of_option(Binary::string(bytes, at)?),
             (6, Kind::List) => push.messages = Message::read_list(bytes, at)?,
             (7, Kind::Bool) => push.delivery.is_last_attempt = Some(Binary::bool(bytes, at)?),
+            (8, Kind::I64) => push.delivery.epoch = Some(binary::read_i64(bytes, at)?).filter(|epoch| *epoch != 0),
+            (9, Kind::Bool) => push.delivery.may_have_run = Binary::bool(bytes, at)?,
             (_, kind) => skip::<Binary>(bytes, at, kind, 3)?,
         }
     }
@@ -131,6 +135,13 @@ impl Answer {
     pub(super) const fn declined(error: ConsumeError) -> Self {
         Self::Failed { failure: error.at(0), trace: None }
     }
+
+    pub(super) const fn consumed(&self) -> usize {
+        match self {
+            Self::Consumed(consumed) | Self::Kept { consumed, .. } => *consumed,
+            Self::Failed { failure, .. } => failure.consumed,
+        }
+    }
 }
 
 /// A `TRunningJob` without its id.
@@ -157,8 +168,8 @@ impl JobName {
 /// The `TConsumerFrame`s that are being filled. The results share one, which the limits on pushes and orphans keep small enough.
 #[derive(Debug, Default)]
 pub(super) struct ConsumerFrames {
-    /// A job may have enough ids to fill a frame, so each has its own.
-    names: Vec<Bytes>,
+    /// Running jobs and lists of finished ones precede the results. Each may have enough ids to fill a frame, so it has its own.
+    leading: Vec<Bytes>,
     results: Vec<u8>,
     count: u32,
     pub(super) slots: Option<usize>,
@@ -167,7 +178,7 @@ pub(super) struct ConsumerFrames {
 
 impl ConsumerFrames {
     pub(super) fn is_empty(&self) -> bool {
-        self.count == 0 && !self.detach && self.slots.is_none() && self.names.is_empty()
+        self.count == 0 && !self.detach && self.slots.is_none() && self.leading.is_empty()
     }
 
     pub(super) fn name(&mut self, id: i64, job: &JobName) {
@@ -185,16 +196,31 @@ impl ConsumerFrames {
         number(&mut out, 5, Kind::I32, job.attempt.into());
         Binary::write_end(&mut out);
         Binary::write_end(&mut out);
-        self.names.push(out.into());
+        self.leading.push(out.into());
+    }
+
+    pub(super) fn report_finished(&mut self, report: &[TFinishedJobs]) {
+        let mut out = Vec::new();
+        structs(&mut out, 5, u32::try_from(report.len()).unwrap_or_default());
+        for jobs in report {
+            number(&mut out, 1, Kind::I16, jobs.partition_i_d.unwrap_or_default().into());
+            number(&mut out, 2, Kind::I64, jobs.epoch.unwrap_or_default());
+            string(&mut out, 3, jobs.runs.as_deref().unwrap_or_default());
+            if let Some(failure) = jobs.failure {
+                number(&mut out, 4, Kind::I32, failure.into());
+                number(&mut out, 5, Kind::I32, jobs.attempt.unwrap_or_default().into());
+                string(&mut out, 6, jobs.reason.as_deref().unwrap_or_default().as_bytes());
+            }
+            Binary::write_end(&mut out);
+        }
+        Binary::write_end(&mut out);
+        self.leading.push(out.into());
     }
 
     pub(super) fn add(&mut self, id: i64, answer: &Answer) {
         let out = &mut self.results;
-        let (Answer::Consumed(consumed)
-        | Answer::Failed { failure: BatchError { consumed, .. }, .. }
-        | Answer::Kept { consumed, .. }) = answer;
         number(out, 1, Kind::I64, id);
-        count(out, 2, *consumed);
+        count(out, 2, answer.consumed());
         match answer {
             Answer::Consumed(_) => {}
             Answer::Failed { failure, trace } => write_failure(out, &failure.error, trace.as_deref()),
@@ -215,7 +241,7 @@ impl ConsumerFrames {
             count(&mut out, 4, slots);
         }
         Binary::write_end(&mut out);
-        self.names.into_iter().chain([Bytes::from(out)])
+        self.leading.into_iter().chain([Bytes::from(out)])
     }
 }
 
@@ -227,14 +253,12 @@ fn write_failure(out: &mut Vec<u8>, error: &ConsumeError, trace: Option<&str>) {
         ConsumeError::Rejected(reason) => (TPushFailure::REJECTED, reason.as_str()),
     };
     number(out, 3, Kind::I32, failure.0.into());
-    Binary::write_field(out, Kind::String, 4, 0);
-    Binary::write_string(out, reason.as_bytes().get(..MAX_REASON_BYTES).unwrap_or(reason.as_bytes()));
+    string(out, 4, reason.as_bytes().get(..MAX_REASON_BYTES).unwrap_or(reason.as_bytes()));
     if let ConsumeError::RetryAfter { delay, .. } = error {
         number(out, 5, Kind::I64, millis(*delay));
     }
     if let Some(trace) = trace {
-        Binary::write_field(out, Kind::String, 7, 0);
-        Binary::write_string(out, trace.as_bytes());
+        string(out, 7, trace.as_bytes());
     }
 }
 
@@ -245,6 +269,11 @@ fn millis(duration: Duration) -> i64 {
 fn structs(out: &mut Vec<u8>, field: i16, count: u32) {
     Binary::write_field(out, Kind::List, field, 0);
     Binary::write_list(out, Kind::Struct, count);
+}
+
+fn string(out: &mut Vec<u8>, field: i16, value: &[u8]) {
+    Binary::write_field(out, Kind::String, field, 0);
+    Binary::write_string(out, value);
 }
 
 fn count(out: &mut Vec<u8>, field: i16, value: usize) {

@@ -4,11 +4,13 @@
 mod attachment;
 mod consumer;
 mod endpoint;
+mod finished;
 mod frames;
 mod health;
 mod hqueue_subscriber;
 mod hub;
 mod hung;
+mod job;
 mod limit;
 mod listening;
 mod old_broker;
@@ -26,6 +28,7 @@ mod service;
 mod stream;
 mod subscription;
 mod unacknowledged;
+mod unconfirmed;
 mod worker;
 mod zookeeper;
 

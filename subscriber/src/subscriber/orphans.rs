@@ -1,23 +1,42 @@
 //! Jobs that have lost their stream or their owner. A worker lets them run, and names them to every broker that it is attached to.
+//!
+//! The results of a lost stream go to the same brokers, and must get there first. They are therefore kept under the same lock.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::{Attach, AttachArgs, Method};
+use hqueue_protocol::wire::Protocol;
 use tokio_util::sync::CancellationToken;
 
+use super::finished::{Answered, MAX_REPORT_BYTES, Origin};
 use super::frames::{Answer, JobName};
 use super::outbox::Outbox;
+use super::unconfirmed::Unconfirmed;
 use crate::message::Message;
 use crate::progress::Progress;
 
 const KEEP_RESULT: Duration = Duration::from_secs(600);
 const MAX_RESULTS: usize = 512;
+/// How long after its last job a worker that is leaving tries to report its results. This is enough for a broker to restart.
+const REPORT_WINDOW: Duration = Duration::from_secs(5);
+/// A call on a shared channel may have 1 MiB, including its header.
+const MAX_ATTACH_BYTES: usize = 1023 << 10;
+
+/// What a stream's registration has told the broker.
+#[derive(Debug, Default)]
+pub(super) struct Registered {
+    jobs: Vec<i64>,
+    unconfirmed_version: u64,
+}
 
 #[derive(Debug)]
 pub(super) struct Orphan {
     pub(super) name: JobName,
+    /// The epoch of its original push.
+    pub(super) epoch: Option<i64>,
     pub(super) abandoned: CancellationToken,
     pub(super) progress: Arc<Progress>,
     /// The size of its push, which its task keeps alive.
@@ -43,6 +62,14 @@ impl Orphan {
             }
             self.result.iter().for_each(|result| frames.add(id, result));
         });
+        if let Some(result) = &self.result
+            && let Some(epoch) = self.epoch
+            && !self.abandoned.is_cancelled()
+        {
+            let origin = Origin { partition: self.name.partition, epoch };
+            let messages = Answered { origin, ids: self.name.ids.iter().copied(), attempt: self.name.attempt };
+            stream.remember(messages, result, Instant::now());
+        }
     }
 }
 
@@ -53,12 +80,16 @@ pub(super) struct Orphans {
     last_id: i64,
     /// The open streams whose brokers know the worker protocol.
     streams: Vec<Arc<Outbox>>,
+    unconfirmed: Unconfirmed,
+    last_job_ended: Option<Instant>,
+    /// Whether a broker has completed a detach since a stream was last lost or a named job last ended. That broker has every result.
+    is_reported: bool,
     is_closed: bool,
 }
 
 impl Orphans {
     /// The jobs that a new stream must hear of.
-    pub(super) fn current(&self) -> impl Iterator<Item = (i64, &Orphan)> {
+    fn current(&self) -> impl Iterator<Item = (i64, &Orphan)> {
         let is_current =
             |job: &Orphan| !job.abandoned.is_cancelled() && job.name.finished.is_none_or(|at| at.elapsed() < KEEP_RESULT);
         self.jobs.iter().rev().filter(move |(_, job)| is_current(job)).map(|(id, job)| (*id, job))
@@ -68,18 +99,60 @@ impl Orphans {
         self.current().any(|(_, job)| job.result.is_none())
     }
 
-    /// Tells a new stream the results, and what has changed since its registration.
-    pub(super) fn introduce(&mut self, stream: &Arc<Outbox>, mut registered: Vec<i64>) {
-        self.streams.push(Arc::clone(stream));
-        for (id, job) in self.current() {
-            job.tell(id, stream, registered.contains(&id));
-            registered.retain(|other| *other != id);
-        }
-        registered.into_iter().for_each(|forgotten| stream.answer(forgotten, &Answer::GIVEN_BACK));
+    /// Whether a new stream would be told of any job, running or finished.
+    pub(super) fn has_jobs(&mut self) -> bool {
+        self.current().next().is_some() || !self.unconfirmed.current(Instant::now()).is_empty()
     }
 
-    pub(super) fn forget(&mut self, stream: &Arc<Outbox>) {
+    /// For how much longer a worker that is leaving should attach to report its results, if at all.
+    pub(super) fn time_to_report(&mut self) -> Option<Duration> {
+        if self.is_reported || !self.has_jobs() {
+            return None;
+        }
+        REPORT_WINDOW.checked_sub(self.last_job_ended?.elapsed())
+    }
+
+    /// Call this when a named job returns, and for the last job of a stream before it is [forgotten](Self::forget).
+    pub(super) fn note_job_ended(&mut self, at: Instant) {
+        self.last_job_ended = self.last_job_ended.max(Some(at));
+        self.is_reported = false;
+    }
+
+    /// Adds the running and the finished jobs to the registration of a new stream.
+    pub(super) fn register(&mut self, args: &mut AttachArgs) -> Registered {
+        let (jobs, running) = self.current().map(|(id, job)| (id, job.name.to_wire(id))).unzip();
+        args.registration.running = Some(running);
+        let results = self.unconfirmed.current(Instant::now());
+        if !results.is_empty() {
+            let room = MAX_ATTACH_BYTES.saturating_sub(Attach::encode_args(Protocol::Binary, args).len());
+            args.registration.finished = Some(results.to_wire(room.min(MAX_REPORT_BYTES)));
+        }
+        Registered { jobs, unconfirmed_version: self.unconfirmed.version }
+    }
+
+    /// Tells a new stream the results, and what has changed since its registration.
+    pub(super) fn introduce(&mut self, stream: &Arc<Outbox>, mut registered: Registered) {
+        self.streams.push(Arc::clone(stream));
+        if registered.unconfirmed_version != self.unconfirmed.version {
+            stream.report_finished(self.unconfirmed.current(Instant::now()));
+        }
+        for (id, job) in self.current() {
+            job.tell(id, stream, registered.jobs.contains(&id));
+            registered.jobs.retain(|other| *other != id);
+        }
+        registered.jobs.into_iter().for_each(|forgotten| stream.answer(forgotten, &Answer::GIVEN_BACK));
+    }
+
+    /// A stream has ended. Unless its broker has completed a detach, its results become unconfirmed.
+    pub(super) fn forget(&mut self, stream: &Arc<Outbox>, is_detached: bool) {
         self.streams.retain(|other| !Arc::ptr_eq(other, stream));
+        self.is_reported = is_detached && stream.is_empty() && !self.has_running();
+        let now = Instant::now();
+        let results = stream.take_recent(now);
+        if !self.is_reported && !results.is_empty() {
+            self.streams.iter().for_each(|other| other.report_finished(&results));
+            self.unconfirmed.add(results, now);
+        }
     }
 
     /// Returns the job's new id.
@@ -128,7 +201,10 @@ impl Orphans {
     }
 
     /// A push shows that its partition's owner has been told the results.
-    pub(super) fn note_push(&mut self, partition: i16) {
+    pub(super) fn note_push(&mut self, stream: &Outbox, partition: i16, now: Instant) {
+        if let Some(results) = self.unconfirmed.take_partition(partition, now) {
+            stream.adopt(results, now);
+        }
         self.jobs.retain(|_, job| job.result.is_none() || job.name.partition != partition);
     }
 

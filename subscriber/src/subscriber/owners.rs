@@ -7,7 +7,7 @@ use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// An owner waits only briefly to hear of running jobs.
+/// An owner waits only briefly to hear of running and finished jobs.
 const BACKOFF_WITH_JOBS: Backoff = Backoff::new(BACKOFF.min, Duration::from_millis(250));
 
 /// Everything is keyed by the address that is dialed.
@@ -23,7 +23,7 @@ pub(super) struct Owners {
     last_known: Vec<String>,
     /// The address that is being tried because no stream is open.
     seeking: Option<String>,
-    /// Whether there are jobs to name to the next stream.
+    /// Whether there are running or finished jobs to report to the next stream.
     pub(super) has_jobs: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Follows each push of one stream from its arrival to its result. docs/protocol.md has the rules.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -10,13 +10,14 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::consumer::{Consumer, Turn};
-use super::frames::{Answer, JobName, Push};
-use super::orphans::Orphan;
+use super::frames::{Answer, Push};
+use super::job::{Job, Phase};
+use super::orphans::Registered;
 use super::outbox::Outbox;
 use super::worker::{ALL_SLOTS, Worker};
 use crate::consume_error::{BatchError, ConsumeError};
-use crate::delivery::Delivery;
 use crate::message::Message;
+use crate::partial::PartialResults;
 
 /// How long a worker lets a message wait for its turn, or behind the other messages of its push.
 pub(super) const SLOW: Duration = Duration::from_millis(200);
@@ -37,6 +38,7 @@ struct State {
     released: HashMap<i64, (Job, Option<i64>)>,
     /// The slow jobs that have succeeded since the broker's last frame. The connection may have been dead already.
     unconfirmed: HashMap<i64, Job>,
+    last_job_ended: Option<Instant>,
     /// A listening subscriber is stopping: new pushes are answered busy, and the stream ends after the last result.
     is_closing: bool,
     has_lowered_slots: bool,
@@ -46,72 +48,8 @@ struct State {
     permit: Option<OwnedSemaphorePermit>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    New,
-    /// The last sweep found that it had not begun.
-    Waiting,
-    Slow,
-}
-
-#[derive(Debug)]
-struct Job {
-    delivery: Delivery,
-    messages: Arc<Vec<Message>>,
-    bytes: Weak<usize>,
-    /// The messages from here on were given back.
-    end: usize,
-    /// When it arrived or, if it had to wait, about when it began.
-    since: Instant,
-    phase: Phase,
-}
-
-impl Job {
-    /// The messages that the next result is about.
-    fn held(&self) -> &[Message] {
-        self.messages.get(self.delivery.progress.reported()..self.end).unwrap_or_default()
-    }
-
-    fn answer(&self, result: Result<(), BatchError>) -> Answer {
-        match result {
-            Err(BatchError { consumed, .. }) if consumed < self.end && self.delivery.progress.is_given_back() => {
-                Answer::Kept { consumed: consumed.saturating_sub(self.delivery.progress.reported()), kept: 0 }
-            }
-            Err(BatchError { consumed, error }) if consumed < self.end => {
-                let failure = error.at(consumed.saturating_sub(self.delivery.progress.reported()));
-                Answer::Failed { failure, trace: self.delivery.progress.trace.get().cloned() }
-            }
-            _ => Answer::Consumed(self.held().len()),
-        }
-    }
-
-    fn orphan(&self) -> Orphan {
-        let name = JobName {
-            partition: self.messages.first().map_or(0, |message| message.partition),
-            ids: self.held().iter().map(|message| message.id).collect(),
-            attempt: self.delivery.attempt,
-            since: self.since,
-            finished: None,
-        };
-        let progress = Arc::clone(&self.delivery.progress);
-        let running = progress.close().checked_sub(1).and_then(|index| self.messages.get(index));
-        let last_attempt_of = running
-            .filter(|_| self.delivery.is_last_attempt == Some(true))
-            .map(|message| String::from_utf8_lossy(&message.topic).into_owned());
-        Orphan {
-            name,
-            abandoned: self.delivery.abandoned.clone(),
-            progress,
-            bytes: self.bytes.clone(),
-            result: None,
-            last_attempt_of,
-        }
-    }
-}
-
 impl Pushes {
-    /// `registered` has the jobs that a worker's registration named.
-    pub(super) fn new(consumer: &Arc<Consumer>, worker: Option<Worker>, registered: Vec<i64>) -> Arc<Self> {
+    pub(super) fn new(consumer: &Arc<Consumer>, worker: Option<Worker>, registered: Registered) -> Arc<Self> {
         let outbox = Arc::default();
         if worker.is_some() {
             consumer.orphans.lock().introduce(&outbox, registered);
@@ -135,30 +73,37 @@ impl Pushes {
     }
 
     pub(super) fn start(self: &Arc<Self>, Push { id, mut delivery, order, messages, bytes }: Push) {
+        let messages = Arc::new(messages);
         let Some(first) = messages.first() else { return self.outbox.answer(id, &Answer::Consumed(0)) };
-        self.note_push(first.partition, &messages);
-        let mut state = self.state.lock();
-        if state.is_closing {
-            return self.outbox.answer(id, &Answer::declined(ConsumeError::Busy));
-        } else if self.consumer.sequencer.retries_hung(first, delivery.attempt) {
-            // This cannot wait for the push's task, because the hung job may be blocking the application's runtime.
-            let error = self.consumer.decline_retry_of_hung(first, &delivery);
-            return self.outbox.answer(id, &Answer::declined(error));
-        } else if self.consumer.overdue.is_full() {
-            let reason = "too many of its listeners are still running after their jobs were given up".to_owned();
-            return self.outbox.answer(id, &Answer::declined(ConsumeError::Unavailable(reason)));
-        }
+        let now = Instant::now();
+        self.note_push(first.partition, &messages, now);
         delivery.stopping = Some(Arc::clone(&self.consumer.stopping));
         delivery.lease = self.worker.as_ref().map(|worker| Arc::clone(&worker.lease));
-        let (messages, bytes, abandoned) = (Arc::new(messages), Arc::new(bytes), delivery.abandoned.clone());
+        let bytes = Arc::new(bytes);
+        let abandoned = delivery.abandoned.clone();
         let job = Job {
             delivery: delivery.clone(),
             messages: Arc::clone(&messages),
             bytes: Arc::downgrade(&bytes),
             end: messages.len(),
-            since: Instant::now(),
+            since: now,
             phase: Phase::New,
         };
+        let mut state = self.state.lock();
+        if state.is_closing {
+            return self.outbox.answer(id, &Answer::declined(ConsumeError::Busy));
+        } else if self.consumer.sequencer.retries_hung(first, delivery.attempt) {
+            // This cannot wait for the push's task, because the hung job may be blocking the application's runtime.
+            let answer = Answer::declined(self.consumer.decline_retry_of_hung(first, &delivery));
+            self.remember(&job, &answer, now);
+            return self.outbox.answer(id, &answer);
+        } else if self.consumer.overdue.is_full() {
+            let reason = "too many of its listeners are still running after their jobs were given up".to_owned();
+            return self.outbox.answer(id, &Answer::declined(ConsumeError::Unavailable(reason)));
+        }
+        if delivery.epoch.is_some() && messages.len() > 1 && !self.consumer.takes_batches() {
+            delivery.progress.partial.get_or_init(|| self.partial_results(id, now));
+        }
         state.awaited.insert(id, job);
         let turn = if self.worker.is_some() { state.permit.take().map_or(Turn::Untimed, Turn::Granted) } else { Turn::Timed };
         drop(state);
@@ -170,9 +115,39 @@ impl Pushes {
         });
     }
 
-    fn note_push(&self, partition: i16, messages: &[Message]) {
+    fn partial_results(self: &Arc<Self>, id: i64, now: Instant) -> PartialResults {
+        let this = Arc::downgrade(self);
+        PartialResults::new(now, move || {
+            let Some(this) = this.upgrade() else { return };
+            let state = this.state.lock();
+            // The sweep may have come first, and reported the same messages.
+            if let Some(job) = state.awaited.get(&id).filter(|job| job.phase != Phase::Slow) {
+                this.report_progress(id, job);
+            }
+        })
+    }
+
+    /// Acknowledges the messages before the running one, and keeps the rest of those that are held.
+    fn report_progress(&self, id: i64, job: &Job) {
+        let progress = &job.delivery.progress;
+        let finished = progress.started() - 1;
+        let answer = Answer::Kept { consumed: finished - progress.reported(), kept: job.end - finished };
+        self.remember(job, &answer, Instant::now());
+        progress.set_reported(finished);
+        // As soon as the broker has the result, it may push the next messages of the finished keys.
+        self.consumer.sequencer.narrow(job.held());
+        self.outbox.answer(id, &answer);
+    }
+
+    fn remember(&self, job: &Job, answer: &Answer, now: Instant) {
+        if let Some(messages) = job.to_remember() {
+            self.outbox.remember(messages, answer, now);
+        }
+    }
+
+    fn note_push(&self, partition: i16, messages: &[Message], now: Instant) {
         let mut orphans = self.consumer.orphans.lock();
-        orphans.note_push(partition);
+        orphans.note_push(&self.outbox, partition, now);
         for job in orphans.repeated_by(messages) {
             job.abandoned.cancel();
             self.worker.iter().for_each(|worker| worker.note_repeated(job, &self.consumer));
@@ -180,16 +155,23 @@ impl Pushes {
     }
 
     fn finish(&self, id: i64, result: Result<(), BatchError>) {
+        let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(job) = state.awaited.remove(&id) {
             let answer = job.answer(result);
+            state.last_job_ended = Some(now);
+            self.remember(&job, &answer, now);
             self.outbox.answer(id, &answer);
             if job.phase == Phase::Slow && matches!(answer, Answer::Consumed(_)) {
                 state.unconfirmed.insert(id, job);
             }
         } else if let Some((job, orphan_id)) = state.released.remove(&id) {
             match orphan_id {
-                Some(id) => self.consumer.orphans.lock().finish(id, job.answer(result)),
+                Some(id) => {
+                    let mut orphans = self.consumer.orphans.lock();
+                    orphans.note_job_ended(now);
+                    orphans.finish(id, job.answer(result));
+                }
                 None => self.outbox.answer(id, &job.answer(result)),
             }
         }
@@ -221,10 +203,16 @@ impl Pushes {
         }
     }
 
-    /// The stream has ended.
-    pub(super) fn lose(&self) {
-        self.consumer.orphans.lock().forget(&self.outbox);
+    /// The stream has ended. `is_detached` says that the broker closed it without an error after a detach.
+    pub(super) fn lose(&self, is_detached: bool) {
+        // No job can finish while this lock is held, so each one is either in the stream's results or named below.
         let mut state = self.state.lock();
+        let mut orphans = self.consumer.orphans.lock();
+        if let Some(at) = state.last_job_ended {
+            orphans.note_job_ended(at);
+        }
+        orphans.forget(&self.outbox, is_detached && state.awaited.is_empty());
+        drop(orphans);
         let ids: Vec<i64> = state.unconfirmed.keys().chain(state.awaited.keys()).copied().collect();
         ids.into_iter().for_each(|id| self.release(&mut state, id));
         (state.placeholder, state.permit) = (None, None);
@@ -276,12 +264,11 @@ impl Pushes {
                 continue;
             }
             job.phase = Phase::Slow;
+            let has_several = job.held().len() > 1;
             if !self.drop_unstarted(job) {
                 unstarted.push(*id);
-            } else if job.messages.len() > 1 && !self.consumer.takes_batches() {
-                job.delivery.progress.set_reported(job.end - 1);
-                self.consumer.sequencer.narrow(job.held());
-                self.outbox.answer(*id, &Answer::Kept { consumed: job.end - 1, kept: 1 });
+            } else if has_several && !self.consumer.takes_batches() {
+                self.report_progress(*id, job);
             }
         }
         if !unstarted.is_empty() {

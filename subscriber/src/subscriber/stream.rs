@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::consumer::Consumer;
 use super::frames::BrokerFrame;
+use super::orphans::Registered;
 use super::pushes::{Pushes, SLOW};
 use super::worker::Worker;
 
@@ -27,8 +29,7 @@ pub(super) enum Role {
         heartbeat: Duration,
         /// `None` if the broker does not know the worker protocol.
         worker: Option<Worker>,
-        /// The jobs that the registration named.
-        registered: Vec<i64>,
+        registered: Registered,
     },
     Listening,
 }
@@ -46,11 +47,11 @@ pub(super) async fn serve(
         Role::Attached { heartbeat, worker, registered } => {
             (heartbeat, heartbeat * MISSED_HEARTBEATS, Pushes::new(consumer, worker, registered))
         }
-        Role::Listening => (Duration::MAX, MAX_SILENCE, Pushes::new(consumer, None, Vec::new())),
+        Role::Listening => (Duration::MAX, MAX_SILENCE, Pushes::new(consumer, None, Registered::default())),
     };
     let (mut reader, mut writer) = stream.split();
     let is_worker = pushes.worker.is_some();
-    let served = Served { pushes, pushed: Notify::new() };
+    let mut served = Served { pushes, pushed: Notify::new(), has_sent_detach: AtomicBool::new(false), is_detached: false };
     let leaving = async {
         leave.cancelled().await;
         if is_attached {
@@ -67,12 +68,16 @@ pub(super) async fn serve(
         never = served.sweep(), if is_worker => never,
         never = leaving => never,
     };
+    served.is_detached = ended.is_ok() && served.has_sent_detach.load(Ordering::Relaxed);
     ended.err().unwrap_or_else(|| io::Error::other("the connection was closed"))
 }
 
 struct Served {
     pushes: Arc<Pushes>,
     pushed: Notify,
+    has_sent_detach: AtomicBool,
+    /// Whether the broker has closed the stream without an error after the detach.
+    is_detached: bool,
 }
 
 impl Served {
@@ -125,6 +130,9 @@ impl Served {
             let mut frames = self.pushes.outbox.take();
             if is_due || !frames.is_empty() {
                 self.pushes.worker.iter().for_each(|worker| worker.note_sent(&mut frames));
+                if frames.detach {
+                    self.has_sent_detach.store(true, Ordering::Relaxed);
+                }
                 for frame in frames.encode() {
                     writer.write(vec![frame], |_| false).await?;
                 }
@@ -138,6 +146,6 @@ impl Served {
 
 impl Drop for Served {
     fn drop(&mut self) {
-        self.pushes.lose();
+        self.pushes.lose(self.is_detached);
     }
 }

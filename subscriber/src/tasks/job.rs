@@ -14,12 +14,15 @@ pub struct Job {
     task: &'static str,
     message: Arc<Message>,
     attempt: u32,
+    may_have_run: bool,
 }
 
 impl Job {
     pub(super) fn new(task: &'static str, message: &Message) -> Self {
-        let attempt = Delivery::current().map_or(1, |delivery| delivery.attempt());
-        Self { task, message: Arc::new(message.clone()), attempt }
+        let delivery = Delivery::current();
+        let attempt = delivery.as_ref().map_or(1, Delivery::attempt);
+        let may_have_run = delivery.as_ref().is_none_or(Delivery::may_have_run);
+        Self { task, message: Arc::new(message.clone()), attempt, may_have_run }
     }
 
     /// `None` outside a worker: in a test that calls the handler directly, or in a Tokio task that the handler spawns.
@@ -44,6 +47,12 @@ impl Job {
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// Whether the job may have run before, even if this is its first attempt. See [`Delivery::may_have_run`].
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        self.may_have_run
     }
 
     pub(super) fn scope<F: Future>(self, handler: F) -> impl Future<Output = F::Output> {
