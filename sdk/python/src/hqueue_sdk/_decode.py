@@ -241,6 +241,11 @@ class DelayedPut(Struct):
     )
 
 
+class _PushedMessage(Received):
+    # Most pushes are first runs, and then no message needs a write.
+    may_have_run = False
+
+
 class Pushed(Struct):
     id = 0
     partition = 0
@@ -255,7 +260,7 @@ class Pushed(Struct):
         partition=(_fields.PUSH_PARTITION_ID, I16),
         attempt=(_fields.PUSH_ATTEMPT, I32),
         ordering=(_fields.PUSH_ORDERING, TEXT),
-        messages=(_fields.PUSH_MESSAGES, MESSAGES),
+        messages=(_fields.PUSH_MESSAGES, list_of(struct(_PushedMessage))),
         is_last_attempt=(_fields.PUSH_LAST_ATTEMPT, BOOL),
         epoch=(_fields.PUSH_EPOCH, I64),
         may_have_run=(_fields.PUSH_MAY_HAVE_RUN, BOOL),

@@ -87,11 +87,10 @@ class Push:
         self._reason = "the consumer is stopping"
         if self.messages:
             self.messages[0].attempt = pushed.attempt
-        if pushed.may_have_run:
-            self.job._is_marked_as_repeat = True
-        elif pushed.may_have_run is not None:
+        if pushed.may_have_run is not False:
+            self.job._is_marked_as_repeat = bool(pushed.may_have_run)
             for message in self.messages:
-                message.may_have_run = False
+                message.may_have_run = True
 
     def abandon(self) -> None:
         self.job.is_abandoned = self.must_stop = True
