@@ -10,7 +10,7 @@ export type Position = string | Date;
 const MAX_SEQUENCE = 32767;
 const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
-export function parseId(id: string): [timestamp: number, sequence: number] {
+function parse(id: string): [timestamp: number, sequence: number] {
   const match = /^(\d{1,15}):(\d{1,5})$/.exec(id);
   if (!match || Number(match[2]) > MAX_SEQUENCE) throw new TypeError(`invalid message id "${id}": expected the form 1700000000000:12`);
   return [Number(match[1]), Number(match[2])];
@@ -23,22 +23,22 @@ export function decodeId(id: Struct | undefined): string | undefined {
 }
 
 export function encodeId(id: string): Buffer {
-  const [timestamp, sequence] = parseId(id);
+  const [timestamp, sequence] = parse(id);
   return new Writer().i64(F.MESSAGE_ID_TIMESTAMP, timestamp).i16(F.MESSAGE_ID_SEQUENCE_ID, sequence).finish();
 }
 
 export function timestampOf(id: string): number {
-  return parseId(id)[0];
+  return parse(id)[0];
 }
 
 export function isBefore(id: string, other: string): boolean {
-  const [timestamp, sequence] = parseId(id);
-  const [otherTimestamp, otherSequence] = parseId(other);
+  const [timestamp, sequence] = parse(id);
+  const [otherTimestamp, otherSequence] = parse(other);
   return timestamp === otherTimestamp ? sequence < otherSequence : timestamp < otherTimestamp;
 }
 
 export function successor(id: string): string {
-  const [timestamp, sequence] = parseId(id);
+  const [timestamp, sequence] = parse(id);
   return sequence === MAX_SEQUENCE ? `${timestamp + 1}:0` : `${timestamp}:${sequence + 1}`;
 }
 
@@ -54,7 +54,7 @@ export function positionId(position: Position): string {
   const text = positionText(position);
   if (text === "earliest") return "0:0";
   if (text === "latest" || text === "now") return `${Date.now() + 1}:0`;
-  if (/^\d+:\d+$/.test(text)) return parseId(text).join(":");
+  if (/^\d+:\d+$/.test(text)) return parse(text).join(":");
   // A shorter number is more likely to be seconds than a time in 1970.
   if (/^\d{13}$/.test(text)) return `${text}:0`;
   if (/^-(\d+(\.\d+)?(ms|s|m|h|d))+$/.test(text)) {

@@ -12,7 +12,8 @@ const EPOCH = -(2n ** 62n) - 1n;
 
 function outcomes(ids: string[], result: Omit<Result, "id">): Outcome[] {
   const push = { id: 1, partition: 0, attempt: 1, epoch: EPOCH, ordering: "none", ids, keys: [], encoded: new Uint8Array() };
-  return outcomesOf(push, 0, { id: 1, ...result });
+  const [timestamps, sequences] = [0, 1].map((part) => ids.map((id) => Number(id.split(":")[part])));
+  return outcomesOf({ ...push, timestamps, sequences }, 0, { id: 1, ...result });
 }
 
 test("consecutive ids share a run, the epoch is exact, and a result is listed once", () => {

@@ -9,7 +9,8 @@ import { Starts } from "../src/worker/starts";
 
 function push(id: number, sequences: number[], partition = 0): Push {
   const ids = sequences.map((sequence) => `1:${sequence}`);
-  return { id, partition, attempt: 1, ordering: "partition", ids, keys: [], encoded: new Uint8Array() };
+  const timestamps = sequences.map(() => 1);
+  return { id, partition, attempt: 1, ordering: "partition", ids, timestamps, sequences, keys: [], encoded: new Uint8Array() };
 }
 
 function setUp(concurrency: number, stopsOnHang = false) {

@@ -14,6 +14,7 @@ const RESULTS_BYTES = 512 << 10;
 
 export function decodePush(push: Struct): Push {
   const messages = push.structs(F.PUSH_MESSAGES);
+  const ids = messages.map((message) => message.struct(F.MESSAGE_ID));
   const ordering = push.text(F.PUSH_ORDERING) ?? "";
   const keyOf = (message: Struct) => message.bytesMap(F.MESSAGE_HEADERS).get(KEY_HEADER)?.toString("latin1") ?? "";
   return {
@@ -22,7 +23,9 @@ export function decodePush(push: Struct): Push {
     attempt: push.number(F.PUSH_ATTEMPT) ?? 1,
     epoch: push.bigint(F.PUSH_EPOCH),
     ordering,
-    ids: messages.map((message) => decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0"),
+    ids: ids.map((id) => decodeId(id) ?? "0:0"),
+    timestamps: ids.map((id) => id?.number(F.MESSAGE_ID_TIMESTAMP) ?? 0),
+    sequences: ids.map((id) => id?.number(F.MESSAGE_ID_SEQUENCE_ID) ?? 0),
     keys: ordering === "key" ? messages.map(keyOf) : [],
     encoded: push.encoded(),
   };

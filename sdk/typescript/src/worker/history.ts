@@ -1,7 +1,6 @@
 // A bounded list of results, and its encoding as TFinishedJobs. Dropping a result can only cause a repeat.
 
 import * as F from "../fields";
-import { parseId } from "../id";
 import { Writer } from "../wire/writer";
 import { head } from "./failure";
 import { attemptAt, BUSY, type Push, type Result } from "./push";
@@ -28,25 +27,27 @@ export interface Outcome {
 }
 
 /** Describes a result that counts from the message at the index `from`. A push without an epoch has no outcomes. */
-export function outcomesOf({ partition, epoch, ids, attempt }: Push, from: number, { consumed, failure }: Result): Outcome[] {
+export function outcomesOf(push: Push, from: number, { consumed, failure }: Result): Outcome[] {
+  const { partition, epoch, attempt } = push;
   const outcomes: Outcome[] = [];
   if (!epoch) return outcomes;
   const end = from + consumed;
-  if (consumed > 0) outcomes.push({ partition, epoch, runs: runsOf(ids.slice(from, end)), weight: consumed });
+  if (consumed > 0) outcomes.push({ partition, epoch, runs: runsOf(push, from, end), weight: consumed });
   if (failure && failure.kind !== BUSY) {
     const summary = { kind: failure.kind, attempt: attemptAt(attempt, end), reason: head(failure.reason, MAX_REASON_BYTES) };
-    outcomes.push({ partition, epoch, runs: runsOf(ids.slice(end, end + 1)), weight: FAILURE_WEIGHT, failure: summary });
+    outcomes.push({ partition, epoch, runs: runsOf(push, end, end + 1), weight: FAILURE_WEIGHT, failure: summary });
   }
   return outcomes;
 }
 
-function runsOf(ids: readonly string[]): number[] {
+function runsOf({ timestamps, sequences }: Push, from: number, end: number): number[] {
   const runs: number[] = [];
   let runTimestamp = -1;
   let first = 0;
   let count = 0;
-  for (const id of ids) {
-    const [timestamp, sequence] = parseId(id);
+  for (let index = from; index < end; index += 1) {
+    const timestamp = timestamps[index] ?? 0;
+    const sequence = sequences[index] ?? 0;
     if (timestamp !== runTimestamp || sequence !== first + count) {
       if (count > 0) runs.push(runTimestamp, first, count);
       runTimestamp = timestamp;

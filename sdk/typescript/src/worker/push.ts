@@ -14,6 +14,9 @@ export interface Push {
   readonly epoch?: bigint | undefined;
   readonly ordering: string;
   readonly ids: readonly string[];
+  /** The two parts of each id, because parsing the ids again would slow down very quick jobs. */
+  readonly timestamps: readonly number[];
+  readonly sequences: readonly number[];
   /** The key of each message. It is filled only under the ordering `key`. */
   readonly keys: readonly string[];
   /** The TPush, which the application's thread decodes. */
