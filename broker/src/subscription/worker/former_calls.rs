@@ -39,7 +39,8 @@ const MAX_TRIES: u32 = 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A shutdown that has cut the calls off still has time to store what they had finished.
 const LAST_WRITES: Duration = Duration::from_secs(1);
-/// After an outage of the metadata store, the former owner needs a few requests to replace its node.
+/// A former owner that has a new session deletes `calls` and creates it with its next request. So unless there are results, the node
+/// has to be missing for this long.
 const RENEWAL_TIME: Duration = Duration::from_secs(1);
 /// About as many as fit in the node of results.
 const MAX_FAILURES: usize = 100;
@@ -169,20 +170,25 @@ async fn publish(worker: &SubscriptionWorker, mark: &[u8], results: Option<&[u8]
     coordinator.delete(&calls, Some(node.version)).await
 }
 
+async fn has_results(worker: &SubscriptionWorker) -> bool {
+    let path = paths::former_results(&worker.checkpoint_path());
+    matches!(worker.coordinator().get(&path).await, Ok(Some(_)))
+}
+
 /// The next owner's part.
 fn take_over(worker: Arc<SubscriptionWorker>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let path = paths::former_calls(&worker.checkpoint_path());
         let mut changes = worker.coordinator().watch_node(&path);
-        let lease = Lease::new(worker.coordinator());
-        let mut session = lease.last_session();
+        let mut has_waited = false;
         while !worker.is_closed() {
             // The watch's snapshot can be older than the node.
             let node = worker.coordinator().get(&path).await;
+            has_waited &= matches!(node, Ok(None));
             if matches!(node, Ok(Some(_))) {
                 let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
-            } else if node.is_ok() && session != lease.last_session() {
-                session = lease.last_session();
+            } else if node.is_ok() && !has_waited && !has_results(&worker).await {
+                has_waited = true;
                 sleep(RENEWAL_TIME).await;
             } else if node.is_ok() && conclude(&worker).await.is_some() {
                 return;
