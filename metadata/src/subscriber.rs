@@ -33,6 +33,10 @@ pub struct SubscriberRecord {
     pub former_topics: Option<FormerTopics>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passed: Option<PassedMessages>,
+    /// When the subscriber was added, in milliseconds since 1970, or 0 if that is unknown. It tells the subscriber from earlier ones
+    /// of its name. Clocks differ, so it is only compared for equality.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub created: i64,
     /// The time of the latest `resume`, in milliseconds since 1970. Each one raises it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_resume: Option<i64>,
@@ -47,6 +51,10 @@ pub struct SubscriberRecord {
 struct Warning {
     text: String,
     until: i64,
+}
+
+const fn is_zero(number: &i64) -> bool {
+    *number == 0
 }
 
 impl SubscriberRecord {

@@ -81,3 +81,20 @@ fn the_file_of_an_earlier_release_is_copied_and_stored_rows_are_read() {
     broker.run(&["drop", "q", "--yes"]).text();
     server.wait_until(COUNT, "0");
 }
+
+#[test]
+fn a_new_subscriber_does_not_inherit_the_failures_that_a_deletion_could_not_reach() {
+    let url = Postgres::shared_url();
+    let receiver = Receiver::start(|_, _| rejection("no stock"));
+    let mut brokers = start([&url, &url], SESSION);
+    brokers[0].create("q", 2);
+    wait_until_even(&brokers, "q");
+    brokers[0].subscribe("q", "s", &receiver.url(), &[]);
+    reject_in_both_partitions(&brokers[0]);
+    brokers[1].stop();
+    brokers[0].run(&["delete_subscriber", "q", "s", "--yes"]).text();
+    brokers[0].run(&["add_subscriber", "q", "s"]).text();
+    brokers[1].restart();
+    wait_until_even(&brokers, "q");
+    assert_eq!(listed(&brokers[1]), [] as [Value; 0]);
+}

@@ -8,12 +8,12 @@ use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
 use crate::cluster::{start, table, wait_for_warning, wait_until_even, warnings};
 
 /// A script that replaces the schema with its current contents, in one transaction.
-fn dump(server: &Postgres) -> String {
+pub(crate) fn dump(server: &Postgres) -> String {
     let dump = server.run("pg_dump", &["--schema", "hqueue", &server.url()]);
     server.write("restore.sql", &format!("DROP SCHEMA hqueue CASCADE;\n{dump}")).display().to_string()
 }
 
-fn restore(server: &Postgres, script: &str) {
+pub(crate) fn restore(server: &Postgres, script: &str) {
     // The script can lose a deadlock with a running broker.
     wait("the dump is restored", PATIENCE, || {
         let mut psql = server.command(Postgres::program("psql"));

@@ -87,7 +87,11 @@ impl Claims {
         let reservation = self.coordinator.ephemeral_quota().reserve([path], Purpose::Ownership);
         ownership.claiming(partition, session, reservation.map_err(|error| CoordinationError::Failed(error.to_string()))?);
         let parent = paths::partition(queue, partition);
-        let last_epoch = match self.coordinator.get(&parent).await? {
+        let last_claim = self.coordinator.get(&parent).await?;
+        if last_claim.as_ref().is_none_or(|node| node.payload != self.broker.as_bytes()) {
+            ownership.note_other_owner(partition);
+        }
+        let last_epoch = match last_claim {
             // An earlier attempt wrote both nodes and failed after that.
             Some(node) if written == Some(node.version) && node.payload == self.broker.as_bytes() => {
                 return Ok(Some(Claimed { partition, session, epoch: node.version }));

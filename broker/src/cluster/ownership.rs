@@ -40,6 +40,8 @@ struct Slot {
     node: Mutex<Option<(i64, Reservation)>>,
     /// Of our last claim.
     epoch: AtomicI32,
+    /// See [`Ownership::is_suspended`].
+    suspended: AtomicBool,
     /// Nothing new begins in it.
     leaving: AtomicBool,
     /// Puts and commands under way.
@@ -116,6 +118,7 @@ impl Ownership {
         if let Some(slot) = self.of(partition) {
             slot.leaving.store(false, Ordering::SeqCst);
             slot.draining.store(false, Ordering::SeqCst);
+            slot.suspended.store(false, Ordering::SeqCst);
             slot.claimed.store(session, Ordering::Release);
         }
     }
@@ -153,7 +156,31 @@ impl Ownership {
 
     /// Notes the epoch of a claim. True: nobody else has owned the partition since our last one.
     pub fn note_epoch(&self, partition: i16, epoch: i32) -> bool {
-        self.of(partition).is_some_and(|slot| slot.epoch.swap(epoch, Ordering::AcqRel).checked_add(1) == Some(epoch))
+        let Some(slot) = self.of(partition) else { return false };
+        let last = slot.epoch.swap(epoch, Ordering::AcqRel);
+        // A claim that is retried keeps its epoch.
+        matches!(epoch.checked_sub(last), Some(0 | 1))
+    }
+
+    /// Notes that the latest claim is not ours. The epoch alone does not show that if a failover has lost our claim, and another broker's
+    /// has got the same number.
+    pub fn note_other_owner(&self, partition: i16) {
+        if let Some(slot) = self.of(partition) {
+            slot.epoch.store(i32::MIN, Ordering::Release);
+        }
+    }
+
+    /// Whether a partition of a shared store was lost with its session, and keeps its workers because we expect to claim it again.
+    /// What this broker knows about its log and its checkpoints may be out of date.
+    #[must_use]
+    pub fn is_suspended(&self, partition: i16) -> bool {
+        self.of(partition).is_some_and(|slot| slot.suspended.load(Ordering::SeqCst))
+    }
+
+    pub fn set_suspended(&self, partition: i16, is_suspended: bool) {
+        if let Some(slot) = self.of(partition) {
+            slot.suspended.store(is_suspended, Ordering::SeqCst);
+        }
     }
 
     /// Is the partition ours now, for something new?
@@ -311,5 +338,9 @@ mod tests {
         let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap();
         let ownership = Ownership::new(Lease::new(&coordinator), 1);
         assert!(!ownership.note_epoch(0, 7) && ownership.note_epoch(0, 8) && !ownership.note_epoch(0, 10));
+        assert!(ownership.note_epoch(0, 10), "the claim was retried");
+        assert!(!ownership.note_epoch(0, 9), "the store has gone back in time");
+        ownership.note_other_owner(0);
+        assert!(!ownership.note_epoch(0, 10));
     }
 }

@@ -20,7 +20,7 @@ const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 /// The years 2001 to 2286 in seconds, which are early 1970 in milliseconds.
 const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// Puts wait for these reads, so they may take all 48 requests of the ZooKeeper client.
-const CONCURRENT_READS: usize = 48;
+pub(super) const CONCURRENT_READS: usize = 48;
 
 /// The subscription that a checkpoint belongs to.
 pub(super) struct Target<'a> {
@@ -87,7 +87,8 @@ impl CheckpointSlot {
         };
         // HBase rebuilds a partition's lost state from its rows, so it also has no last id once all of them have expired.
         let is_known = last.is_some() || !target.placement.partitions_move();
-        if self.stored.is_none() && is_known && last < Some(checkpoint.id) {
+        let is_loading = self.stored.is_none() || (worker.is_none() && target.placement.partitions_move());
+        if is_loading && is_known && last < Some(checkpoint.id) {
             // The log will reuse these running numbers, so the checkpoint's no longer applies.
             self.ahead_by = checkpoint.number.take_if(|number| *number > next_number).map_or(0, |number| number - next_number);
             if let Some(warning) = self.warning() {

@@ -24,6 +24,7 @@ mod store_health;
 mod stored_failures;
 mod subscriber;
 mod subscribers;
+mod suspension;
 mod unapplied;
 mod watchdog;
 

@@ -9,6 +9,7 @@ use super::checkpoint::{check_plausible, resolve_new};
 use super::former_owners;
 use super::handover::{Handover, Reason};
 use super::store_health::unless_cut_off;
+use super::suspension::{self, LogBounds};
 use crate::catalog::{Change, Queue, store_spec};
 use crate::cluster::{Claimed, Claims, Cluster, Lease, release};
 use crate::placement::Placement;
@@ -39,7 +40,7 @@ impl<'a> Partitions<'a> {
         Self { queue, placement, lease, store, checkpoints, failures }
     }
 
-    /// Returns the partitions whose subscriptions run here, in ascending order, and the first error of the claims.
+    /// Returns the partitions whose subscriptions run or are suspended here, in ascending order, and the first error of the claims.
     pub(super) async fn reconcile(&self, watched: &mut Watched) -> Result<(Vec<i16>, Result<(), Refusal>), Refusal> {
         let queue = self.queue;
         let session = self.lease.last_session();
@@ -73,7 +74,8 @@ impl<'a> Partitions<'a> {
                 owners.retain(|(_, node)| !is_locked && node.as_ref().and_then(|node| node.owner_session).is_none_or(is_ours));
                 let (staying, leaving): (Vec<i16>, Vec<i16>) =
                     all.clone().partition(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_ok());
-                for partition in staying.into_iter().filter(|p| queue.ownership.resume(*p)) {
+                suspension::mark(&queue.ownership, &staying, session);
+                for partition in staying.iter().copied().filter(|p| queue.ownership.resume(*p)) {
                     for subscription in queue.subscriptions().iter() {
                         subscription.wake(partition);
                     }
@@ -82,7 +84,10 @@ impl<'a> Partitions<'a> {
                 let reason = if is_locked { Reason::Close } else { Reason::Move };
                 let ((), claimed) = tokio::join!(handover.run(leaving, reason), self.take_over(&cluster.claims, owners));
                 self.set_share(&assigned);
-                (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
+                // The session may have changed during the claims, in which case another pass follows.
+                suspension::mark(&queue.ownership, &staying, self.lease.last_session());
+                let is_served = |p: &i16| queue.ownership.claim_of(*p).is_some() || queue.ownership.is_suspended(*p);
+                (all.filter(is_served).collect(), claimed)
             }
         };
         let record = queue.record().0;
@@ -233,19 +238,21 @@ impl<'a> Partitions<'a> {
             return Err(Refusal::offline(format!("queue {} is being truncated or dropped", queue.name)));
         }
         if !queue.ownership.note_epoch(partition, epoch) {
-            // Another broker may have owned it since we did, so the workers restart from the stored checkpoints.
-            for subscription in queue.subscriptions().iter() {
-                subscription.end(partition);
-            }
+            suspension::end_all(queue, partition, "another broker may have owned the partition");
         }
         queue.unread.unknown(partition);
+        let known = LogBounds::of(queue, partition);
         queue.store.acquire(partition).await?;
+        // No await may come in between, because a retry would no longer know the earlier bounds.
+        suspension::compare_log(queue, partition, &known);
         queue.delayed.invalidate(partition);
-        queue.records.on_partition_gained();
+        queue.records.on_partition_gained(partition);
         queue.failure_rows.on_partition_gained(partition);
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }
-        resolve_new(&MetadataStore::new(Arc::clone(&claims.coordinator)), queue, partition).await
+        let metadata = MetadataStore::new(Arc::clone(&claims.coordinator));
+        suspension::end_outdated(&metadata, queue, partition).await?;
+        resolve_new(&metadata, queue, partition).await
     }
 }

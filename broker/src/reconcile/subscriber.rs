@@ -144,6 +144,7 @@ impl<'a> Subscriber<'a> {
             unapplied_options(self.queue.name.as_str(), &self.name, &stored.consumer_options, &stored.options)
         });
         let last_resume = stored.as_ref().and_then(|stored| stored.last_resume).unwrap_or(0);
+        let created = stored.as_ref().map(|stored| stored.created);
         let notifications = stored.as_ref().map(|stored| stored.notifications.clone());
         let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
@@ -180,6 +181,9 @@ impl<'a> Subscriber<'a> {
         self.watched.end();
         let retained = record.retained_topics.take();
         let subscription = self.subscription_for(&record);
+        if let Some(created) = created {
+            subscription.reporter().calls.set_created(created);
+        }
         subscription.reporter().stored_notice.set(notice);
         subscription.reporter().passed_notice.set(passed);
         subscription.reporter().options_notice.set(unapplied.map(|text| (text, Moment(i64::MAX))));
@@ -352,7 +356,10 @@ impl<'a> Subscriber<'a> {
             }
             let waker = self.queue.inbox.waker(Change::Checkpoint(Arc::clone(&self.name), *partition));
             let node = self.watched.wake_on_change(waker).node(slot.path()).await?;
-            updates.push(async move { (*partition, slot.apply(target, node).await, slot.path()) });
+            // A suspended partition may have another owner. Its checkpoints are compared when it is claimed again.
+            if !self.queue.ownership.is_suspended(*partition) {
+                updates.push(async move { (*partition, slot.apply(target, node).await, slot.path()) });
+            }
         }
         let mut updates = stream::iter(updates).buffer_unordered(CONCURRENT_CHECKPOINTS);
         let mut result = Ok(());

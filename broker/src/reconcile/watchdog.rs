@@ -51,8 +51,11 @@ async fn check(queue: &Queue, subscription: &Subscription) {
     let now = Moment::now().0;
     let mut behind_seconds = 0;
     for worker in subscription.workers() {
-        worker.maintain().await;
         let partition = worker.partition();
+        if queue.ownership.is_suspended(partition) {
+            continue;
+        }
+        worker.maintain().await;
         let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
         worker.catch_up();
         let is_stalled = SubscriptionWorker::is_stalled(&worker, last);

@@ -21,6 +21,7 @@ mod problems;
 mod scenarios;
 mod seeds;
 mod slots;
+mod suspension;
 mod timeouts;
 mod troubles;
 mod world;

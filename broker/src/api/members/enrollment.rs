@@ -11,7 +11,7 @@ use super::options;
 use crate::api::RequestContext;
 use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
-use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords};
+use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, being_changed};
 use crate::api::subscribers::widening;
 use crate::catalog::Queue;
 use crate::cluster::Feature;
@@ -23,13 +23,15 @@ use crate::reconcile::{shown_until, unapplied_options};
 use crate::refusal::Refusal;
 
 /// The subscription that a registration asks for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Wanted {
     pub name: String,
     pub record: SubscriptionRecord,
     options: BTreeMap<String, String>,
     /// The process has been registered before.
-    is_returning: bool,
+    pub is_returning: bool,
+    /// The process has named no topics, so it gets those of the operator.
+    inherits_topics: bool,
     runs_tasks: bool,
     start: Position,
     partition_starts: BTreeMap<i16, Position>,
@@ -59,7 +61,17 @@ impl Wanted {
         record.options.filter = filters::of_subscriber(request.filter)?;
         check_size(&record)?;
         let runs_tasks = request.runs_tasks.unwrap_or_default();
-        Ok(Self { name, record, options: request.options.unwrap_or_default(), is_returning, runs_tasks, start, partition_starts })
+        let inherits_topics = record.topics.is_empty();
+        Ok(Self {
+            name,
+            record,
+            options: request.options.unwrap_or_default(),
+            is_returning,
+            inherits_topics,
+            runs_tasks,
+            start,
+            partition_starts,
+        })
     }
 
     /// The topics for the registration's znodes. With a filter there are none, since an older broker would skip all others.
@@ -67,15 +79,54 @@ impl Wanted {
         if self.record.options.filter.is_empty() { self.record.topics.clone() } else { Vec::new() }
     }
 
+    /// Takes the operator's topics, filter and partitions where the process names none.
+    fn inherit(&mut self, stored: &SubscriberRecord) -> Result<(), Refusal> {
+        let named = (self.record.topics.as_slice(), &self.record.options.filter);
+        filters::check_consumer(&self.name, (&stored.topics, &stored.options.filter), named)?;
+        self.record.options.filter.clone_from(&stored.options.filter);
+        self.record.partitions = stored.consumer_partitions(&self.record.partitions);
+        self.record.topics = self.topics_under(stored);
+        Ok(())
+    }
+
+    fn topics_under(&self, stored: &SubscriberRecord) -> Vec<Vec<u8>> {
+        let mut next = stored.clone();
+        next.set_consumer_topics(if self.inherits_topics { &[] } else { &self.record.topics });
+        next.subscription.topics
+    }
+
+    /// Whether the process can be a member of this subscriber, with what it has inherited.
+    fn fits(&self, queue: &Queue, stored: &SubscriberRecord) -> bool {
+        stored.addresses.is_empty()
+            && stored.options.filter == self.record.options.filter
+            && self.topics_under(stored) == self.record.topics
+            && queue.partitions_or_all(&self.record.partitions).iter().all(|partition| stored.reads(*partition))
+    }
+
+    /// Whether registering the process would leave the record as it is.
+    fn changes_nothing(&self, queue: &Queue, stored: &SubscriberRecord) -> bool {
+        let mut next = stored.clone();
+        next.set_consumer_topics(&self.record.topics);
+        next.consumer_options = options::normalize(&self.options, &stored.options).unwrap_or_default();
+        next == *stored && self.fits(queue, stored)
+    }
+
     fn start_of(&self, partition: i16) -> Position {
         self.partition_starts.get(&partition).copied().unwrap_or(self.start)
     }
 }
 
-/// A subscriber that is locked for a registration.
-pub struct Locked<'a> {
+/// A subscriber as a registration has found it. It is changed only under its lock.
+pub struct Found<'a> {
     stored: Option<SubscriberRecord>,
-    _lock: SubscriberLock<'a>,
+    lock: Option<SubscriberLock<'a>>,
+}
+
+impl Found<'_> {
+    /// Lets other commands run after [`Enrollment::enroll`]. The caller then has to [confirm](Enrollment::confirm) its registration.
+    pub fn unlock(&mut self) {
+        self.lock = None;
+    }
 }
 
 /// The subscriber that a process has joined.
@@ -95,18 +146,41 @@ pub struct Enrollment {
 
 impl Enrollment {
     /// Locks the subscriber, and gives `wanted` the operator's topics and partitions where it names none.
-    pub async fn lock<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Locked<'a>, Refusal> {
+    pub async fn lock<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Found<'a>, Refusal> {
         let lock = self.records.lock(queue, &wanted.name).await?;
         let stored = self.records.stored(queue, &wanted.name).await?;
-        if let Some(mut next) = stored.clone() {
-            let named = (wanted.record.topics.as_slice(), &wanted.record.options.filter);
-            filters::check_consumer(&wanted.name, (&next.topics, &next.options.filter), named)?;
-            wanted.record.options.filter.clone_from(&next.options.filter);
-            next.set_consumer_topics(&wanted.record.topics);
-            wanted.record.partitions = next.consumer_partitions(&wanted.record.partitions);
-            wanted.record.topics = next.subscription.topics;
+        if let Some(stored) = &stored {
+            wanted.inherit(stored)?;
         }
-        Ok(Locked { stored, _lock: lock })
+        Ok(Found { stored, lock: Some(lock) })
+    }
+
+    /// Like [`lock`](Self::lock), but a returning process that changes nothing takes no lock, so that a whole fleet can return at once.
+    /// The caller has to [`confirm`](Self::confirm) its registration.
+    pub async fn lock_if_needed<'a>(&'a self, queue: &'a Queue, wanted: &mut Wanted) -> Result<Found<'a>, Refusal> {
+        if wanted.is_returning
+            && let Some(stored) = self.records.stored(queue, &wanted.name).await?
+        {
+            let mut completed = wanted.clone();
+            if completed.inherit(&stored).is_ok() && completed.changes_nothing(queue, &stored) {
+                *wanted = completed;
+                return Ok(Found { stored: Some(stored), lock: None });
+            }
+        }
+        self.lock(queue, wanted).await
+    }
+
+    /// Checks that no command has deleted or changed the subscriber while the registration's nodes were written without the lock.
+    /// A command that begins later sees those nodes. After an error, the process attaches again.
+    pub async fn confirm(&self, queue: &Queue, found: Found<'_>, wanted: &Wanted) -> Result<(), Refusal> {
+        if found.lock.is_some() {
+            return Ok(());
+        }
+        self.records.wait_for_commands(queue, &wanted.name).await?;
+        match self.records.stored(queue, &wanted.name).await? {
+            Some(stored) if wanted.fits(queue, &stored) => Ok(()),
+            _ => Err(being_changed(queue.name.as_str(), &wanted.name)),
+        }
     }
 
     /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.
@@ -114,11 +188,11 @@ impl Enrollment {
         &self,
         context: RequestContext,
         queue: &Queue,
-        locked: &Locked<'_>,
+        found: &Found<'_>,
         wanted: &Wanted,
     ) -> Result<Enrolled, Refusal> {
-        match &locked.stored {
-            Some(stored) => self.extend(queue, stored, wanted).await,
+        match &found.stored {
+            Some(stored) => self.join(queue, stored, wanted, found.lock.is_some()).await,
             None => self.create(context, queue, wanted).await,
         }
     }
@@ -145,8 +219,14 @@ impl Enrollment {
         Ok(Enrolled { options: record.subscription.options, warnings: None })
     }
 
-    async fn extend(&self, queue: &Queue, stored: &SubscriberRecord, wanted: &Wanted) -> Result<Enrolled, Refusal> {
-        let (name, mut added) = (&wanted.name, queue.partitions_or_all(&wanted.record.partitions));
+    async fn join(
+        &self,
+        queue: &Queue,
+        stored: &SubscriberRecord,
+        wanted: &Wanted,
+        is_locked: bool,
+    ) -> Result<Enrolled, Refusal> {
+        let name = &wanted.name;
         if !stored.addresses.is_empty() {
             let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
             let message = format!(
@@ -168,6 +248,30 @@ impl Enrollment {
             _ => None,
         };
         let passed = widening::warning(queue, &self.router, name, stored, &wanted.record.topics).await;
+        let options = if is_locked {
+            self.extend(queue, stored, wanted, &consumer_options, warning.as_deref()).await?
+        } else {
+            stored.options.clone()
+        };
+        if let Some(warning) = &warning {
+            tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
+        }
+        let unapplied = unapplied_options(queue.name.as_str(), name, &consumer_options, &options);
+        let warnings: Vec<String> = [warning, passed, invalid, unapplied].into_iter().flatten().collect();
+        Ok(Enrolled { options, warnings: (!warnings.is_empty()).then_some(warnings) })
+    }
+
+    /// Stores what the process adds to the subscriber, and returns the options that are in effect.
+    async fn extend(
+        &self,
+        queue: &Queue,
+        stored: &SubscriberRecord,
+        wanted: &Wanted,
+        consumer_options: &BTreeMap<String, String>,
+        warning: Option<&str>,
+    ) -> Result<SubscriptionConfig, Refusal> {
+        let name = &wanted.name;
+        let mut added = queue.partitions_or_all(&wanted.record.partitions);
         added.retain(|p| !stored.reads(*p));
         // A stored subscriber is always served, even if it is not running yet.
         let _memory = (!added.is_empty()).then(|| self.positions.admit(queue, name, &added, 0)).transpose()?;
@@ -177,18 +281,12 @@ impl Enrollment {
             let reads_all = all.iter().copied().eq(0..queue.partitions());
             record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
             record.set_consumer_topics(&wanted.record.topics);
-            record.consumer_options.clone_from(&consumer_options);
-            if let Some(warning) = &warning {
-                record.set_warning(warning.clone(), shown_until().0);
+            record.consumer_options.clone_from(consumer_options);
+            if let Some(warning) = warning {
+                record.set_warning(warning.to_owned(), shown_until().0);
             }
             Ok(())
         };
-        let options = self.records.update(queue, name, extend).await?.options;
-        if let Some(warning) = &warning {
-            tracing::warn!(queue = %queue.name, subscriber = name, "{warning}");
-        }
-        let unapplied = unapplied_options(queue.name.as_str(), name, &consumer_options, &options);
-        let warnings: Vec<String> = [warning, passed, invalid, unapplied].into_iter().flatten().collect();
-        Ok(Enrolled { options, warnings: (!warnings.is_empty()).then_some(warnings) })
+        Ok(self.records.update(queue, name, extend).await?.options)
     }
 }

@@ -184,6 +184,9 @@ async fn partition_lag(
     max_inspected: u64,
     count_until: Instant,
 ) -> Result<Lag, Refusal> {
+    if queue.ownership.is_suspended(worker.partition()) {
+        return Ok(Lag::default());
+    }
     let checkpoint = worker.checkpoint();
     let committed = match queue.store.committed(worker.partition()) {
         Err(StoreError::NotHeld { .. }) => return Ok(Lag::default()),

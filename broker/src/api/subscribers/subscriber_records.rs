@@ -21,6 +21,8 @@ use crate::refusal::Refusal;
 use crate::time::Moment;
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
+/// A watch does not report a lock that came and went between two of its snapshots, so the node is also read this often.
+const LOCK_CHECK: Duration = Duration::from_millis(250);
 /// How far our ZooKeeper server may lag behind the one where a lock was taken.
 const REPLICATION_LAG: Duration = Duration::from_secs(2);
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,10 +135,30 @@ impl SubscriberRecords {
                     // No other command runs on this broker, so a request that failed has left the node.
                     break LockNode { broker: Arc::clone(&self.broker), path };
                 }
-                return Err(Refusal::busy(format!("subscriber {name} of queue {queue} is being changed by another command")));
+                return Err(being_changed(queue, name));
             }
         };
         Ok(SubscriberLock { _node: Some(node), _name: of_name, queue: Some(local) })
+    }
+
+    /// Waits for the commands on the subscriber that have already begun. Unlike [`lock`](Self::lock), this writes nothing, and callers
+    /// do not wait for each other.
+    pub async fn wait_for_commands(&self, queue: &Queue, name: &str) -> Result<(), Refusal> {
+        drop(self.local_lock(record_path(queue, name)?).lock_owned().await);
+        let Some(Cluster { claims, .. }) = self.broker.router.placement().cluster() else { return Ok(()) };
+        let queue = queue.name.as_str();
+        let path = paths::changing_subscriber(queue, name);
+        let coordinator = self.broker.metadata.coordinator();
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        let mut changes = coordinator.watch_node(&path);
+        // The local lock has covered this broker's own commands.
+        while coordinator.get(&path).await?.is_some_and(|node| node.payload != claims.broker.as_bytes()) {
+            if Instant::now() >= deadline {
+                return Err(being_changed(queue, name));
+            }
+            let _ = timeout(LOCK_CHECK, changes.changed()).await;
+        }
+        Ok(())
     }
 
     fn local_lock(&self, path: String) -> Arc<Mutex<()>> {
@@ -191,7 +213,9 @@ impl SubscriberRecords {
 
     /// Writes a new record, after its checkpoints, and waits until the subscription runs on this broker.
     pub async fn create(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<(), Refusal> {
-        if !self.broker.metadata.create(&record_path(queue, name)?, record).await? {
+        let mut stamped = record.clone();
+        stamped.created = Moment::now().0;
+        if !self.broker.metadata.create(&record_path(queue, name)?, &stamped).await? {
             return Err(already_exists(queue, name));
         }
         if !self
@@ -252,6 +276,10 @@ impl SubscriberRecords {
 fn record_path(queue: &Queue, name: &str) -> Result<String, Refusal> {
     let queue = queue.name.as_str();
     if paths::is_subscriber(name) { Ok(paths::subscriber(queue, name)) } else { Err(Refusal::no_subscriber(queue, name)) }
+}
+
+pub fn being_changed(queue: &str, name: &str) -> Refusal {
+    Refusal::busy(format!("subscriber {name} of queue {queue} is being changed by another command"))
 }
 
 pub fn already_exists(queue: &Queue, name: &str) -> Refusal {

@@ -95,6 +95,11 @@ impl CheckpointState {
         self.change == Some(Urgency::Lazy)
     }
 
+    /// Whether a change is not stored without which messages could be repeated.
+    pub fn is_urgent(&self) -> bool {
+        self.change == Some(Urgency::Prompt)
+    }
+
     /// Returns the previous value.
     pub(super) const fn set_queued(&mut self, urgency: Urgency, is_queued: bool) -> bool {
         let [prompt, lazy] = &mut self.is_queued;

@@ -96,6 +96,13 @@ impl RecordHandle {
         Ok(())
     }
 
+    /// Checks that the head is still its own, while the broker has the partition's owner node but does not serve it yet.
+    pub async fn verify_during_claim(&mut self, table: &RecordTable, partition: i16, token: Token) -> Result<(), RecordError> {
+        self.switch_to(token);
+        let lease = table.acquire_during_claim(partition).await?;
+        self.verify(table, lease, token).await
+    }
+
     fn switch_to(&mut self, token: Token) {
         if self.token != Some(token) {
             *self = Self { token: Some(token), ..Self::default() };

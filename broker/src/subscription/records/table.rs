@@ -90,8 +90,11 @@ impl RecordTable {
         now + INTERVAL - Duration::from_nanos(into_interval.try_into().unwrap_or(0))
     }
 
-    /// A partition has come from another broker, which may have left unused rows.
-    pub fn on_partition_gained(&self) {
+    /// A partition has been claimed. Another broker may have changed its rows, or left unused ones.
+    pub fn on_partition_gained(&self, partition: i16) {
+        if let Some(state) = self.partitions.lock().get(&partition) {
+            *state.lease.lock() = None;
+        }
         self.may_have_rows.store(true, Relaxed);
     }
 
@@ -112,6 +115,11 @@ impl RecordTable {
         if self.ownership.owned(partition).is_none() {
             return Err(StoreError::NotHeld { partition, reason: "it has been handed over" });
         }
+        self.acquire_during_claim(partition).await
+    }
+
+    /// The caller has to hold the partition's owner node.
+    pub(super) async fn acquire_during_claim(&self, partition: i16) -> Result<Lease, StoreError> {
         self.may_have_rows.store(true, Relaxed);
         let state = self.partition(partition);
         if let Some(lease) = *state.lease.lock() {

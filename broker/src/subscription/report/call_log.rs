@@ -141,12 +141,23 @@ pub struct Calls {
     /// Distinguishes this subscription from earlier ones of its name.
     life: u64,
     subscriber: SubscriberKey,
+    created: Mutex<Option<i64>>,
 }
 
 impl Calls {
     #[must_use]
     pub fn new(log: &Arc<CallLog>, subscriber: SubscriberKey) -> Self {
-        Self { log: Arc::clone(log), life: log.lives.fetch_add(1, Ordering::Relaxed), subscriber }
+        Self { log: Arc::clone(log), life: log.lives.fetch_add(1, Ordering::Relaxed), subscriber, created: Mutex::default() }
+    }
+
+    /// The field `created` of the subscriber's record, once that has been read.
+    #[must_use]
+    pub fn created(&self) -> Option<i64> {
+        *self.created.lock()
+    }
+
+    pub fn set_created(&self, created: i64) {
+        *self.created.lock() = Some(created);
     }
 
     /// Records an event in one partition, or with `None` in all.
@@ -156,7 +167,11 @@ impl Calls {
             && let Some(details) = call.details.take_if(|details| details.outcome != AttemptOutcome::Delivered)
         {
             let trace = call.trace.take();
-            self.log.failures.add(&self.subscriber, Attempt { trace, ..call.to_attempt(&details, partition, at) });
+            self.log.failures.add(
+                &self.subscriber,
+                self.created(),
+                Attempt { trace, ..call.to_attempt(&details, partition, at) },
+            );
         }
         self.log.recent.lock().push(self.life, Entry { partition, event: LogEntry { at, what } });
     }
@@ -172,7 +187,7 @@ impl Calls {
         events.reverse();
         let filter = AttemptFilter { partition: Some(partition), id: Some(id.into()), ..AttemptFilter::default() };
         let mut forgotten = Vec::new();
-        for attempt in self.log.failures.find(&self.subscriber, &filter, MAX_REPORTED).into_iter().rev() {
+        for attempt in self.log.failures.find(&self.subscriber, self.created(), &filter, MAX_REPORTED).into_iter().rev() {
             let at = Moment(attempt.ended_ms);
             let same = events.iter_mut().find_map(|event| match &mut event.what {
                 What::Call(call) if event.at == at && call.consumed_to.is_none() => Some(call),
@@ -197,13 +212,13 @@ impl Calls {
     /// Those calls themselves, without their stack traces.
     #[must_use]
     pub fn last_failures(&self, messages: &BTreeSet<(i16, MessageId)>) -> BTreeMap<(i16, MessageId), Attempt> {
-        self.log.failures.last_failures(&self.subscriber, messages)
+        self.log.failures.last_failures(&self.subscriber, self.created(), messages)
     }
 
     /// The stack trace of a message's last failure, if it is still known.
     #[must_use]
     pub fn last_trace(&self, partition: i16, id: MessageId) -> Option<String> {
-        self.log.failures.last_trace(&self.subscriber, partition, id)
+        self.log.failures.last_trace(&self.subscriber, self.created(), partition, id)
     }
 
     /// Keeps that trace from being evicted, if there is room.
@@ -215,7 +230,7 @@ impl Calls {
     /// The newest `limit` matching failures, followed by as many successes.
     #[must_use]
     pub fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
-        let mut attempts = self.log.failures.find(&self.subscriber, filter, limit);
+        let mut attempts = self.log.failures.find(&self.subscriber, self.created(), filter, limit);
         let recent = self.log.recent.lock();
         let delivered = recent.events.newest_first(&self.life).filter_map(|entry| {
             let What::Call(call) = &entry.event.what else { return None };
@@ -228,7 +243,12 @@ impl Calls {
     /// Adds a failure of a call that another broker has made.
     pub fn add_copy(&self, attempt: Attempt) {
         let (queue, subscriber) = &self.subscriber;
-        self.log.failures.add_copy(FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt });
+        self.log.failures.add_copy(FailedCall {
+            queue: *queue,
+            subscriber: subscriber.to_string(),
+            subscriber_created: self.created(),
+            attempt,
+        });
     }
 
     /// Discards the failures of a deleted subscriber, whose name may be reused.

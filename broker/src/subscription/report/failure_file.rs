@@ -125,12 +125,12 @@ mod tests {
     }
 
     fn fail(file: &FailureFile, subscriber: &str, number: u32) {
-        file.failures.add(&(uuid::Uuid::nil(), subscriber.into()), Attempt { number, ..Attempt::default() });
+        file.failures.add(&(uuid::Uuid::nil(), subscriber.into()), None, Attempt { number, ..Attempt::default() });
         file.save().unwrap();
     }
 
     fn numbers(file: &FailureFile, subscriber: &str) -> Vec<u32> {
-        let found = file.failures.find(&(uuid::Uuid::nil(), subscriber.into()), &AttemptFilter::default(), usize::MAX);
+        let found = file.failures.find(&(uuid::Uuid::nil(), subscriber.into()), None, &AttemptFilter::default(), usize::MAX);
         found.iter().map(|attempt| attempt.number).collect()
     }
 
@@ -155,11 +155,11 @@ mod tests {
         let file = open(data.path());
         let key = (uuid::Uuid::nil(), "s".into());
         for number in 0..30 {
-            file.failures.add(&key, Attempt { number, trace: Some("x".repeat(2000)), ..Attempt::default() });
+            file.failures.add(&key, None, Attempt { number, trace: Some("x".repeat(2000)), ..Attempt::default() });
             file.save().unwrap();
         }
         for file in [file, open(data.path())] {
-            let found = file.failures.find(&key, &AttemptFilter::default(), usize::MAX);
+            let found = file.failures.find(&key, None, &AttemptFilter::default(), usize::MAX);
             let traced: Vec<u32> = found.iter().filter(|attempt| attempt.trace.is_some()).map(|attempt| attempt.number).collect();
             assert_eq!((found.len(), traced), (30, vec![29, 28]));
         }

@@ -29,6 +29,9 @@ pub type SubscriberKey = (Uuid, Arc<str>);
 pub struct FailedCall {
     pub queue: Uuid,
     pub subscriber: String,
+    /// The field `created` of the subscriber's record. It is `None` if there was no record, or if an earlier release made the call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subscriber_created: Option<i64>,
     pub attempt: Attempt,
 }
 
@@ -81,7 +84,7 @@ impl Kept {
     }
 
     pub fn to_saved(&self) -> FailedCall {
-        FailedCall { queue: self.call.queue, subscriber: self.call.subscriber.clone(), attempt: self.attempt() }
+        FailedCall { subscriber: self.call.subscriber.clone(), attempt: self.attempt(), ..self.call }
     }
 }
 
@@ -127,6 +130,12 @@ struct State {
 }
 
 impl State {
+    /// Leaves out the failures of earlier subscribers with the same name. A deletion cannot reach those that are in the file of a
+    /// stopped broker, or in rows that nobody has loaded yet.
+    fn newest_first(&self, key: &SubscriberKey, created: Option<i64>) -> impl Iterator<Item = &Arc<Kept>> {
+        self.log.newest_first(key).filter(move |failure| failure.call.subscriber_created.is_none_or(|its| Some(its) == created))
+    }
+
     fn push(&mut self, mut call: FailedCall, origin: Origin, max_bytes: usize) {
         let key: SubscriberKey = (call.queue, call.subscriber.as_str().into());
         let trace = call.attempt.trace.take();
@@ -161,8 +170,8 @@ impl Failures {
         Self { max_bytes, ..Self::default() }
     }
 
-    pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, attempt: Attempt) {
-        let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), attempt };
+    pub(super) fn add(&self, (queue, subscriber): &SubscriberKey, subscriber_created: Option<i64>, attempt: Attempt) {
+        let failure = FailedCall { queue: *queue, subscriber: subscriber.to_string(), subscriber_created, attempt };
         self.state.lock().push(failure, Origin::Own, self.max_bytes - self.held_bytes.load(Relaxed));
         self.changed.notify_one();
         self.store_outdated.notify_one();
@@ -185,9 +194,9 @@ impl Failures {
     }
 
     /// Returns the newest matches first.
-    pub(super) fn find(&self, key: &SubscriberKey, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
+    pub(super) fn find(&self, key: &SubscriberKey, created: Option<i64>, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
         let state = self.state.lock();
-        let listed = state.log.newest_first(key).filter(|failure| failure.origin == Origin::Own || !filter.omits_copies);
+        let listed = state.newest_first(key, created).filter(|failure| failure.origin == Origin::Own || !filter.omits_copies);
         let matches = listed.filter(|failure| filter.matches(&failure.call.attempt));
         matches.take(limit).map(|failure| failure.attempt()).collect()
     }
@@ -195,10 +204,11 @@ impl Failures {
     pub(super) fn last_failures(
         &self,
         key: &SubscriberKey,
+        created: Option<i64>,
         messages: &BTreeSet<(i16, MessageId)>,
     ) -> BTreeMap<(i16, MessageId), Attempt> {
         let mut found = BTreeMap::new();
-        for failure in self.state.lock().log.newest_first(key) {
+        for failure in self.state.lock().newest_first(key, created) {
             let attempt = &failure.call.attempt;
             let message = (attempt.partition, attempt.first.into());
             if attempt.error.is_some() && messages.contains(&message) {
@@ -209,9 +219,9 @@ impl Failures {
     }
 
     /// The trace of the latest failed call that this message has led.
-    pub(super) fn last_trace(&self, key: &SubscriberKey, partition: i16, id: MessageId) -> Option<String> {
+    pub(super) fn last_trace(&self, key: &SubscriberKey, created: Option<i64>, partition: i16, id: MessageId) -> Option<String> {
         let state = self.state.lock();
-        let last = state.log.newest_first(key).find(|failure| {
+        let last = state.newest_first(key, created).find(|failure| {
             let attempt = &failure.call.attempt;
             attempt.partition == partition && MessageId::from(attempt.first) == id && attempt.outcome != AttemptOutcome::Busy
         })?;
@@ -269,13 +279,18 @@ mod tests {
         let failures = Failures::new(100_000);
         let key: SubscriberKey = (Uuid::nil(), "s".into());
         let at = |ended_ms| Attempt { ended_ms, ..Attempt::default() };
-        failures.add(&key, at(2));
+        failures.add(&key, None, at(2));
         for ended_ms in [3, 1] {
-            failures.add_copy(FailedCall { queue: key.0, subscriber: "s".to_owned(), attempt: at(ended_ms) });
+            failures.add_copy(FailedCall {
+                queue: key.0,
+                subscriber: "s".to_owned(),
+                subscriber_created: None,
+                attempt: at(ended_ms),
+            });
         }
-        assert_eq!(failures.find(&key, &AttemptFilter::default(), 9), [3, 2, 1].map(at));
+        assert_eq!(failures.find(&key, None, &AttemptFilter::default(), 9), [3, 2, 1].map(at));
         let older: AttemptFilter = serde_json::from_str(r#"{"outcomes":[]}"#).unwrap();
-        assert_eq!(failures.find(&key, &older, 9), [at(2)]);
+        assert_eq!(failures.find(&key, None, &older, 9), [at(2)]);
         assert_eq!(failures.take_unsaved(true).0.len(), 1);
     }
 

@@ -44,6 +44,7 @@ mod skipped;
 mod source;
 mod state;
 mod subscription_worker;
+mod suspension;
 mod timers;
 mod truncation;
 mod unfinished;

@@ -7,7 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_metadata::{Connections, EndpointRecord, MetadataError, RegistrationWriter, SubscriptionConfig};
 use hqueue_protocol::client::FrameStream;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::share::Share;
@@ -24,6 +24,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REPAIR_EVERY: u32 = 6;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const REMOVAL_RETRY: Duration = Duration::from_secs(2);
+/// How long a stream with pushes outlasts its session. Without a session, a worker's jobs are released within 1.75 s.
+const LAST_RESULTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// This is small against that timeout, since it delays the consumer's return.
+const LAST_RESULTS_CHECK: Duration = Duration::from_millis(50);
 
 pub(super) struct Attachment {
     pub(super) context: Arc<AttachContext>,
@@ -77,8 +81,8 @@ impl Attachment {
         let supervise = async {
             let error = tokio::select! {
                 refusal = self.follow(share, owners) => Some(refusal),
-                () = self.lease.over() => Some(Refusal::no_session(self.lease.cut_off())),
-                () = self.lease.other_than(Some(self.metadata_session)) => Some(Refusal::no_session(self.lease.cut_off())),
+                () = self.lease.over() => Some(self.await_last_results().await),
+                () = self.lease.other_than(Some(self.metadata_session)) => Some(self.await_last_results().await),
                 () = self.stopped() => Some(Refusal::busy("the broker is stopping")),
                 () = self.detached() => None,
                 () = self.follow_worker() => None,
@@ -168,6 +172,19 @@ impl Attachment {
         if let Ok(subscription) = self.queue.subscription(&self.name.subscriber) {
             subscription.store_checkpoints().await;
         }
+    }
+
+    /// After a lost session, waits until the pushes in flight have ended or were released. Closing the stream at once would discard
+    /// their results. Returns the error for the last frame.
+    async fn await_last_results(&self) -> Refusal {
+        let refusal = Refusal::no_session(self.lease.cut_off());
+        // The next session may begin during the wait, and must not push on this stream.
+        self.withdraw();
+        let deadline = Instant::now() + LAST_RESULTS_TIMEOUT;
+        while self.link.has_pushes() && Instant::now() < deadline {
+            sleep(LAST_RESULTS_CHECK).await;
+        }
+        refusal
     }
 
     async fn stopped(&self) {

@@ -88,7 +88,7 @@ impl Attachments {
         endpoint.connections_is_default = request.connections_is_default == Some(true);
         let mut wanted = Wanted::parse(&queue, request)?;
         placement.require(&[Feature::ATTACH]).await?;
-        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
+        let mut found = self.enrollment.lock_if_needed(&queue, &mut wanted).await?;
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
         share.refresh(&self.context);
         metadata.check_registration_fits(queue.name.as_str(), &wanted.name, share.partitions())?;
@@ -98,12 +98,17 @@ impl Attachments {
             share.partitions().len(),
             &wanted.record.topics,
         )?;
-        let enrolled = self.enrollment.enroll(context, &queue, &locked, &wanted).await?;
+        let enrolled = self.enrollment.enroll(context, &queue, &found, &wanted).await?;
+        // Adopting a worker's jobs can take seconds, and the other workers have only a few to name theirs.
+        if wanted.is_returning || !link.named().is_empty() {
+            found.unlock();
+        }
         link.worker().inspect(|worker| worker.set_timeout(enrolled.options.worker_timeout()));
         let connections = concurrency(&endpoint, &enrolled.options);
 
         let (owners, topics) = (share.owners(&self.context), TopicsRecord(wanted.member_topics()));
-        let name = ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name, consumer: args.consumer_id.clone() };
+        let name =
+            ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name.clone(), consumer: args.consumer_id.clone() };
         let attachment = Attachment {
             context: Arc::clone(&self.context),
             writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &topics),
@@ -122,8 +127,10 @@ impl Attachments {
         // A task of its own, so that the znodes are removed even if this call is cancelled.
         let (ready, registered) = oneshot::channel();
         scope.spawn(attachment.run(share, owners.clone(), ready));
-        let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
-        session.upgrade(stream);
+        let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))?;
+        // This comes first, because a deletion also makes the registration fail.
+        self.enrollment.confirm(&queue, found, &wanted).await?;
+        session.upgrade(stream?);
         let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
         Ok(TAttached::new(
             address,
