@@ -88,3 +88,33 @@ fn a_lag_that_is_too_low_is_marked_as_partial() {
         assert!(too_low > 0);
     });
 }
+
+#[test]
+fn a_scrape_omits_the_lag_while_a_partition_opens() {
+    simulate(seeds(1), async || {
+        let (cluster, brokers) = Cluster::start().await;
+        cluster.create("q", 1, &[]).await;
+        Producer::new(&cluster, "q", &SharedHistory::default(), 0, 0).put_with_retries().await;
+        let move_to = |broker| {
+            cluster.call::<rpc::MovePartition>(rpc::MovePartitionArgs {
+                queue_name: "q".into(),
+                partition: 0,
+                broker: name(broker),
+            })
+        };
+        move_to(0).await;
+        sleep(Duration::from_secs(1)).await;
+        let mut lags = Vec::new();
+        let watch = async {
+            while lags.last() != Some(&Some(1)) {
+                let scrape = brokers[1].metrics().await;
+                let series = scrape.lines().find(|line| line.contains("_lag_messages{"));
+                lags.push(series.map(|line| line.rsplit(' ').next().unwrap().parse::<u8>().unwrap()));
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::join!(move_to(1), watch);
+        lags.dedup();
+        assert_eq!(lags, [Some(0), None, Some(1)], "before the claim, while the partition opens, and afterwards");
+    });
+}
