@@ -43,7 +43,7 @@ pub use notifications::{Notification, Notifications, Outage};
 pub use option_table::{OPTION_NAMES, OPTIONS, OptionError, OptionSpec};
 pub use options::{OnPoison, Ordering, ProtocolChoice, SubscriptionOptions, TransportChoice};
 pub use passed::{FormerTopics, PassedMessages};
-pub use progress::{Discards, KeyBacklog, Progress, Replayed};
+pub use progress::{Discards, KeyBacklog, Progress, Replayed, StoredEpoch};
 pub use queue::{FormerPartitions, FormerTtl, FullPolicy, QueueRecord, QueueState, Retention, check_dedup_window};
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;

@@ -44,6 +44,26 @@ pub struct Progress {
     pub former_calls: Option<u64>,
     /// Which of the unread messages the filter selects.
     pub selected: Option<Selection>,
+    /// Which results of workers count for this progress. Only [`from_node`](Self::from_node) sets it.
+    pub epoch: Option<StoredEpoch>,
+    /// The unfinished messages up to this one may have run without a known result.
+    pub started_to: Option<MessageId>,
+}
+
+/// The epoch of the pushes to workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredEpoch {
+    pub token: u64,
+    /// Set once its owner has gone: the newest id that the log had when the next one started.
+    pub last: Option<MessageId>,
+}
+
+impl StoredEpoch {
+    #[must_use]
+    pub const fn new(token: u64, last: Option<MessageId>) -> Self {
+        Self { token, last }
+    }
 }
 
 /// The messages that a subscriber has passed in a partition without finishing them.
@@ -113,6 +133,19 @@ struct Fields {
     calls: Option<Record>,
     #[serde(skip_serializing_if = "Option::is_none")]
     selected: Option<Selection>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch: Option<Record>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch_to: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_to: Option<String>,
+}
+
+impl Fields {
+    fn epoch_at(&self, checkpoint: Checkpoint) -> Option<StoredEpoch> {
+        let last = self.epoch_to.as_deref().map(str::parse).transpose().ok()?;
+        Some(StoredEpoch::new(self.epoch.as_ref()?.token_at(checkpoint)?, last))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -167,6 +200,9 @@ impl Progress {
                 discarded: Some(self.discards).filter(|discards| *discards != Discards::default()),
                 replayed: self.replayed,
                 selected: self.selected.clone(),
+                epoch: self.epoch.map(|epoch| Record::new(epoch.token, checkpoint)),
+                epoch_to: self.epoch.and_then(|epoch| epoch.last).map(|id| id.to_string()),
+                started_to: self.started_to.map(|id| id.to_string()),
                 finished: self.first(ranges, checkpoint.id),
             };
             let payload = checkpoint.to_payload_with(fields);
@@ -189,6 +225,7 @@ impl Progress {
             discards: fields.discarded.unwrap_or_default(),
             replayed: fields.replayed,
             selected: fields.selected.filter(Selection::is_valid),
+            started_to: fields.started_to.and_then(|id| id.parse().ok()),
             ..progress
         }
     }
@@ -197,9 +234,11 @@ impl Progress {
     #[must_use]
     pub fn from_node(payload: &[u8], checkpoint: Checkpoint) -> Self {
         let fields: Fields = from_json(payload).unwrap_or_default();
+        let epoch = fields.epoch_at(checkpoint);
         let has_record = fields.record.is_some();
         let record = fields.record.filter(|record| record.version == checkpoint.version);
         Self {
+            epoch,
             has_void_record: has_record && record.is_none(),
             record: record.and_then(|record| record.token_at(checkpoint)),
             former_calls: fields.calls.map(|calls| calls.token_at(checkpoint).unwrap_or(0)),
@@ -315,6 +354,19 @@ mod tests {
         let (payload, _) = Progress { former_calls: Some(0xabc), ..Progress::default() }.to_payload(at(6), 1000);
         assert!(payload.ends_with(br#""calls":{"token":"abc","version":7}}"#));
         assert_eq!([7, 8].map(|version| Progress::from_node(&payload, at(version)).former_calls), [Some(0xabc), Some(0)]);
+    }
+
+    #[test]
+    fn an_epoch_counts_only_at_the_version_of_its_write_and_with_a_valid_limit() {
+        let at = |version| Checkpoint { version, ..Checkpoint::at(id(0)) };
+        let epoch = Some(StoredEpoch::new(0xabc, Some(id(5))));
+        let progress = Progress { epoch, started_to: Some(id(4)), ..Progress::default() };
+        let payload = String::from_utf8(progress.to_payload(at(6), 1000).0).unwrap();
+        let expected = r#""epoch":{"token":"abc","version":7},"epoch_to":"1700000000005:7","started_to":"1700000000004:7"}"#;
+        assert!(payload.ends_with(expected), "{payload}");
+        assert_eq!(Progress::from_node(payload.as_bytes(), at(7)), progress);
+        assert_eq!(Progress::from_node(payload.as_bytes(), at(8)).epoch, None);
+        assert_eq!(Progress::from_node(payload.replace("5:7", "5:x").as_bytes(), at(7)).epoch, None);
     }
 
     #[test]

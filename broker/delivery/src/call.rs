@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
+use crate::epoch::Epoch;
 use crate::topic_runs::TopicRuns;
 
 pub type CallId = u64;
@@ -106,4 +107,10 @@ pub struct Request {
     pub gaps: Vec<RangeInclusive<MessageId>>,
     /// Its messages are finished already, and are sent again by command.
     pub is_redelivery: bool,
+    /// Its job is ahead of unfinished messages, which the call holds back. The job's result does not count.
+    pub is_ahead: bool,
+    /// One of its messages may have been started before. This errs towards true.
+    pub may_have_run: bool,
+    /// Set if a worker should remember its results.
+    pub epoch: Option<Epoch>,
 }

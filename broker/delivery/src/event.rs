@@ -16,13 +16,17 @@ use crate::endpoints::EndpointIds;
 use crate::fail::Letter;
 use crate::lanes::Parallelism;
 use crate::record::{Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
+use crate::takeover::{ClaimEvent, HoldEvent, Recovery};
 use crate::tasks::{Recipient, Roster, Stale, TaskPolicy};
+use crate::upkeep::Rows;
 
 /// Where delivery begins.
 #[derive(Clone, Debug)]
 pub struct Start {
     pub checkpoint: Checkpoint,
     pub progress: Progress,
+    /// The newest id of the log, if there are messages after the checkpoint.
+    pub last: Option<MessageId>,
     /// The fingerprint of the filter.
     pub filter: u64,
     /// The time of the latest `resume`, or 0. A record with an earlier one has missed it.
@@ -106,6 +110,10 @@ pub enum Event<'a> {
     /// A message was consumed, on any broker, after a call of this partition had failed.
     Recovered,
 
+    /// Something has changed about the jobs that can outlast a call.
+    Hold(HoldEvent<'a>),
+    Claim(ClaimEvent<'a>),
+
     /// The result of one query of [`Action::Scan`].
     Scanned {
         query: &'a Query,
@@ -181,13 +189,12 @@ pub enum Demand<'a> {
     /// Use a free connection. This gives [`Action::Send`], or one of the steps before it: [`Action::Read`], [`Action::Reload`],
     /// [`Action::Search`], [`Action::Skipped`] or [`Action::Again`].
     Call { capacity: Capacity, can_read: bool, recipient: Recipient<'a> },
-    /// Make a call of a job that a worker is already running. This gives [`Action::Read`], [`Action::Scan`] or [`Action::Fetch`] until
-    /// the job is found, and then [`Action::Refuse`] or an [`Action::Send`] without bodies. `fetched` is the latest fetch's result.
-    Adoption { ids: &'a [MessageId], fetched: Option<&'a StoredSlice>, can_read: bool },
-    /// The same for the message of a dead letter, which the partition's previous owner has redriven. It needs no read or scan.
-    LetterAdoption(&'a StoredSlice),
-    /// Read up to a message of a running job, as far as an adoption would. This gives [`Action::Read`].
-    ReadTo { id: MessageId, can_read: bool },
+    /// Continue the open claim. This gives [`Action::Read`], [`Action::Scan`], [`Action::Fetch`], [`Action::FindLetter`],
+    /// [`Action::Applied`] or [`Action::Again`] until it ends. A job ends in an [`Action::Send`] without bodies, and results end without
+    /// an action. Either can end in [`Action::Refuse`].
+    Claim { can_read: bool },
+    /// End the hold. This gives [`Action::Recover`].
+    Recovery,
     /// Read without a connection. This gives [`Action::Read`] or [`Action::Regroup`].
     ReadAhead { can_read: bool },
     /// Read the messages that have been given up unread. This gives [`Action::Read`].
@@ -202,22 +209,6 @@ pub enum Demand<'a> {
     Removals,
 }
 
-/// Which rows of the record to load.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum Rows<'a> {
-    /// Those that delivery needs, with the lookups first.
-    Needed,
-    /// The lanes that begin with these ids, and the one that this message has joined.
-    Of {
-        ids: &'a [MessageId],
-        message: Option<&'a StoredMessage<'a>>,
-    },
-    Key(KeyPage<'a>),
-    /// The lanes of this many messages that are due next for another attempt, unless memory is full.
-    Due(usize),
-}
-
 /// A reason to make a [`Demand`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -229,6 +220,7 @@ pub enum Need {
         can_read: bool,
     },
     GivenUp,
+    Recovery,
     /// A scan of [`Rows::Needed`].
     Scan,
     /// The same, and new messages wait for it.
@@ -250,8 +242,13 @@ pub enum Action {
     Reload(RangeInclusive<MessageId>, usize),
     /// Read earlier messages again for their keys.
     Regroup(RangeInclusive<MessageId>),
-    /// Read this one message, and load its lane with [`Rows::Of`].
+    /// Read this one message.
     Fetch(MessageId),
+    /// Find out whether this message has a dead letter.
+    FindLetter(MessageId),
+    /// A claimed result has been applied with this reply. Repeat the demand.
+    Applied(Reply),
+    Recover(Recovery),
     /// Read some messages from this id on, to find later occurrences of schedules.
     Search(MessageId),
     /// Count these jobs, which were finished without running, and repeat the demand.
@@ -260,7 +257,7 @@ pub enum Action {
         count: u64,
         why: Stale,
     },
-    /// Repeat the demand. A message has begun to wait for another worker, or for the end of its topic's pause.
+    /// Repeat the demand. A message has begun to wait for another worker or for the end of its topic's pause, or a claim has had its turn.
     Again,
     Send(Request),
     Refuse(Unadopted),

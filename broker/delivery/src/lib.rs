@@ -61,6 +61,8 @@
 //! | Module | Owns |
 //! |---|---|
 //! | `machine`, `event` | Events in, actions out |
+//! | `takeover` | Jobs and results from elsewhere, and the wait for them |
+//! | `upkeep` | When the record is scanned, written and evicted |
 //! | `report` | What the broker and its operators are told |
 //! | `redrive` | Messages that are sent again by command |
 //! | `choose` | The next call and the next read |
@@ -68,12 +70,13 @@
 //! | `fail` | Replies, backoff and poison |
 //! | `record` | Loading, writing, eviction and the format |
 //! | `lanes` | What waits, and what is in a call |
-//! | `call`, `chunk`, `ids`, `phase`, `tasks` | Types that several of these share |
+//! | `call`, `chunk`, `epoch`, `ids`, `phase`, `tasks` | Types that several of these share |
 
 mod call;
 mod choose;
 mod chunk;
 mod endpoints;
+mod epoch;
 mod event;
 mod fail;
 mod ids;
@@ -84,16 +87,19 @@ mod read;
 mod record;
 mod redrive;
 mod report;
+mod takeover;
 mod tasks;
 #[cfg(test)]
 mod tests;
 mod topic_runs;
+mod upkeep;
 
 pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
 pub use choose::adoption::Unadopted;
 pub use chunk::{Chunk, Position};
 pub use endpoints::EndpointIds;
-pub use event::{Action, Demand, Event, Losses, Need, Rows, Start};
+pub use epoch::Epoch;
+pub use event::{Action, Demand, Event, Losses, Need, Start};
 pub use fail::{Letter, MAX_OUTAGE_DELAY};
 pub use lanes::{LANE_BYTES, Parallelism};
 pub use machine::Delivery;
@@ -106,5 +112,7 @@ pub use report::{
     Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
     Whereabouts, Workload,
 };
+pub use takeover::{Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
 pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
 pub use topic_runs::TopicRuns;
+pub use upkeep::Rows;

@@ -2,27 +2,26 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Ordering, SubscriptionOptions};
-use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
 use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
 
 use crate::call::{CallId, Capacity, Request};
-use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::chunk::Position;
 use crate::endpoints::KnownEndpoints;
-use crate::event::{Action, Demand, Event, Losses, Need, Rows, Start};
+use crate::event::{Action, Demand, Event, Losses, Need, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison, single};
-use crate::ids::{id_of, ordinal};
-use crate::lanes::{Bodies, Calls, Cause, Class, Classes, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
+use crate::ids::ordinal;
+use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
 use crate::phase::{Change, Phase};
 use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
-use crate::record::{self, Damaged, Extent, Head, HeadContext, Loader, Occasion, Query, Record, Recorder, Token};
+use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
+use crate::takeover::{Found, Hold, OpenClaim, Scope};
 use crate::tasks::{Recipient, Wanted};
+use crate::upkeep::{self, Upkeep};
 
 /// A write of the record visits every lane in memory, so a larger cache would hold up delivery for longer than it saves.
 const MAX_ALLOWANCE: usize = 16 << 20;
@@ -35,6 +34,8 @@ pub struct Delivery {
     lanes: Lanes,
     bodies: Bodies,
     calls: Calls,
+    hold: Hold,
+    claim: Option<Box<OpenClaim>>,
     cursor: Cursor,
     floor: Floor,
     selector: Selector,
@@ -54,7 +55,7 @@ pub struct Delivery {
 
 impl Delivery {
     pub fn new(options: &SubscriptionOptions, start: Start, now: Instant) -> Self {
-        let Start { checkpoint, progress, filter, last_resume, can_dead_letter, parallelism, endpoints, seed } = start;
+        let Start { checkpoint, progress, last, filter, last_resume, can_dead_letter, parallelism, endpoints, seed } = start;
         let policy = Policy::new(options, parallelism);
         let mut random = fastrand::Rng::with_seed(seed);
         let rules = Rules {
@@ -72,6 +73,7 @@ impl Delivery {
         };
         let floor = Floor::new(checkpoint);
         let phase = progress.record.map_or(Phase::Running, |token| Phase::Opening { token, change: None });
+        let hold = Hold::new(&progress, last, fastrand::Rng::with_seed(!seed));
         let restored = if progress.topics == filter { Restored::new(progress) } else { None };
         Self {
             phase,
@@ -80,6 +82,8 @@ impl Delivery {
             lanes: Lanes::new(rules, floor.mark()),
             bodies: Bodies::default(),
             calls: Calls::default(),
+            hold,
+            claim: None,
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
             floor,
             selector: Selector::default(),
@@ -130,7 +134,8 @@ impl Delivery {
             }
 
             Event::Completed { call, reply, error, time_left, task } => {
-                self.replies(call).apply(call, reply, error, time_left, &task)
+                self.hold.on_reply(&self.calls, call, reply);
+                self.replies(call).apply(call, reply, error, time_left, &task);
             }
             Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
             Event::Kept { call, count } => self.replies(call).keep(call, count),
@@ -149,12 +154,21 @@ impl Delivery {
             Event::Rerouted => self.wake(Cause::Reroute),
             Event::Recovered => self.wake(Cause::Recovery),
 
+            Event::Hold(event) => {
+                let obsolete_to = self.report().obsolete_to;
+                self.hold.handle(event, &mut self.calls, obsolete_to, now);
+            }
+            Event::Claim(event) => OpenClaim::handle(&mut self.claim, event),
+
             Event::Scanned { query, rows, wall_ms } if query.is_head() => match self.open(query.token, rows, wall_ms) {
                 Ok(is_found) => losses.is_record_missing = !is_found,
                 Err(damage) => losses.damage = Some(damage),
             },
             Event::Scanned { query, rows, .. } => losses.damage = self.load(query, rows).err(),
-            Event::Written { token, occasion, is_stored } => self.end_write(token, occasion, is_stored),
+            Event::Written { token, occasion, is_stored } => {
+                self.hold.end_write(is_stored);
+                self.upkeep().end_write(token, occasion, is_stored);
+            }
             Event::RecordLost => match self.usable_record() {
                 Some(record) if record.is_in_memory(&self.lanes) => self.recorder.forget(&mut self.lanes),
                 Some(_) => self.phase = Phase::Abandoning,
@@ -201,7 +215,7 @@ impl Delivery {
             Event::Replay(to) => self.replay(to),
             Event::Rescan { filter, may_exclude } => {
                 self.cursor.set_next_filter(filter);
-                self.phase = self.phase.with(if may_exclude { Change::Regroup } else { Change::Rewind });
+                self.begin(if may_exclude { Change::Regroup } else { Change::Rewind });
             }
             Event::Reconfigured(options, parallelism) => self.reconfigure(options, parallelism),
             Event::KeyInterval(interval) => self.limit_keys(interval),
@@ -210,11 +224,15 @@ impl Delivery {
                 self.wake(Cause::Resume);
             }
             Event::ResumeKey(page) => {
+                self.hold.void();
                 for id in page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after).0 {
                     self.lanes.update(id, |lane| fail::wake(lane, Cause::Resume, &mut self.retry, self.poison, now));
                 }
             }
-            Event::ResumeMessage(id) => single::resume(&mut self.lanes, ordinal(id)),
+            Event::ResumeMessage(id) => {
+                self.hold.void();
+                single::resume(&mut self.lanes, ordinal(id));
+            }
             Event::Skip(id) => poison::skip(&mut self.lanes, id),
             Event::SkipKey(page) => {
                 let (ids, _) = page.lanes(&self.lanes, self.recorder.record(), self.cursor.mark().after);
@@ -244,29 +262,23 @@ impl Delivery {
         self.advance(now);
         match demand {
             Demand::Call { capacity, can_read, recipient } => self.next_call(capacity, can_read, recipient),
-            Demand::Adoption { ids, fetched, can_read } => {
-                Some(self.adopt(ids, fetched, can_read).unwrap_or_else(Action::Refuse))
-            }
-            Demand::LetterAdoption(_) if !self.phase.sends() => Some(Action::Refuse(Unadopted::NotYet)),
-            Demand::LetterAdoption(slice) => {
-                let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
-                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
-                Some(redrives.adopt(slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send))
-            }
-            Demand::ReadTo { id, can_read: true } if self.phase.reads() && ordinal(id) > self.cursor.mark().after => {
-                adoption::next_read(self.room(), 0).map(Action::Read)
-            }
-            Demand::ReadTo { .. } => None,
+            Demand::Claim { can_read } => self.continue_claim(can_read),
+            Demand::Recovery => self.hold.next_step(now).map(Action::Recover),
             Demand::ReadAhead { can_read } => match self.wanted_ahead(can_read) {
                 0 => regroup::range(&self.lanes, self.recorder.record(), self.regroup_depth()?).map(Action::Regroup),
                 messages => Some(Action::Read(messages)),
             },
             Demand::GivenUp => self.needs(Need::GivenUp).then(|| Action::Read(self.room().wanted_to_give_up())),
             Demand::Scan(rows) => {
-                let queries = self.queries(rows);
+                let queries = upkeep::queries(self.phase, self.room(), rows);
                 (!queries.is_empty()).then_some(Action::Scan(queries))
             }
-            Demand::Write { occasion, subscriber, wall_ms } => self.begin_write(occasion, subscriber, wall_ms),
+            Demand::Write { .. } if !self.phase.uses_record() => None,
+            Demand::Write { occasion, subscriber, wall_ms } => {
+                let write = self.upkeep().begin_write(occasion, subscriber, wall_ms)?;
+                self.hold.begin_write();
+                Some(Action::Write(write))
+            }
             Demand::Letters(limit) => {
                 self.needs(Need::Letters).then(|| Action::StoreLetters(poison::letters(&self.lanes, limit)))
             }
@@ -284,6 +296,7 @@ impl Delivery {
             Need::Call { can_read } => self.wanted(can_read).is_some(),
             Need::ReadAhead { can_read } => self.wanted_ahead(can_read) > 0 || self.regroup_depth().is_some(),
             Need::GivenUp => self.phase.reads() && self.room().wanted_to_give_up() > 0,
+            Need::Recovery => self.hold.has_step(),
             Need::Scan => match self.usable_record() {
                 Some(record) => record::queries(record, &self.lanes, self.allowance, !self.room().is_cramped()).next().is_some(),
                 None => matches!(self.phase, Phase::Opening { .. }),
@@ -299,7 +312,7 @@ impl Delivery {
     /// The endpoints for which a [`Demand::Call`] is worth making, if there are any.
     #[inline]
     pub fn wanted(&self, can_read: bool) -> Option<Wanted> {
-        if !self.can_call() {
+        if !self.can_call() || self.is_held() {
             return None;
         } else if choose::is_ready(&self.lanes, &self.retry)
             || (can_read && self.phase.reads() && self.room().wanted(None, Capacity::SMALLEST, 0) > 0)
@@ -356,6 +369,33 @@ impl Delivery {
     #[inline]
     pub fn details(&self) -> Details<'_> {
         Details::new(self.room(), &self.floor, &self.retry, self.pacer.as_deref(), self.redrives.as_deref())
+    }
+
+    /// What to store with the checkpoint.
+    pub fn progress(&self) -> Progress {
+        let mut progress = self.details().progress();
+        progress.record = self.report().stored_token;
+        self.hold.describe(&self.calls, self.floor.checkpoint().id, &mut progress);
+        progress
+    }
+
+    pub const fn hold(&self) -> &Hold {
+        &self.hold
+    }
+
+    /// Whether nothing is sent, because messages may be running or finished elsewhere.
+    #[inline]
+    pub fn is_held(&self) -> bool {
+        self.hold.is_active() || self.has_claim()
+    }
+
+    pub const fn has_claim(&self) -> bool {
+        self.claim.is_some()
+    }
+
+    /// Whether a worker has held one of the calls for a while.
+    pub fn has_running_jobs(&self) -> bool {
+        self.calls.jobs().next().is_some()
     }
 
     /// The messages of a target that are in calls.
@@ -465,6 +505,12 @@ impl Delivery {
                 self.restart(replay::position(pending));
             }
         }
+        self.hold.settle(&mut self.calls);
+        // The checkpoint alone has their results.
+        if self.hold.awaits_write() && !self.needs(Need::Write) {
+            self.hold.begin_write();
+            self.hold.end_write(true);
+        }
         if self.floor.oldest().is_none() {
             self.retry.reset();
         }
@@ -476,7 +522,7 @@ impl Delivery {
     // Calls and reads.
 
     fn next_call(&mut self, capacity: Capacity, can_read: bool, recipient: Recipient<'_>) -> Option<Action> {
-        if !self.can_call() {
+        if !self.hold.admit_call(self.lanes.rules().now) || self.has_claim() || !self.can_call() {
             return None;
         }
         self.call_bytes = capacity.bytes;
@@ -522,8 +568,11 @@ impl Delivery {
         action
     }
 
-    /// Charges a parallel key for the call that has just begun.
-    fn send(&mut self, request: Request) -> Action {
+    /// Completes the request of a call that has just begun, and charges a parallel key for it.
+    fn send(&mut self, mut request: Request) -> Action {
+        if let Some(first) = request.slices.first().map(|slice| slice.first) {
+            self.hold.stamp(&mut request, first);
+        }
         if let Some(pacer) = &mut self.pacer
             && let Some(call) = self.calls.get_mut(request.call)
             && let Some(group) = call.groups.first().filter(|group| group.is_key())
@@ -533,28 +582,40 @@ impl Delivery {
         Action::Send(request)
     }
 
-    fn adopt(&mut self, ids: &[MessageId], fetched: Option<&StoredSlice>, can_read: bool) -> Result<Action, Unadopted> {
-        if !self.phase.sends() {
-            return Err(Unadopted::NotYet);
-        }
-        let max_bytes = self.room().max_detached_bytes();
-        match adoption::adopt(&mut self.lanes, &mut self.calls, ids, self.cursor.mark().after, false) {
-            Ok(Adoption::Done(request)) => Ok(Action::Send(request)),
-            Ok(Adoption::Load) => Ok(Action::Scan(self.queries(Rows::Needed))),
-            Ok(Adoption::Hidden(id)) => match fetched.filter(|slice| ordinal(slice.first) == id) {
-                Some(message) => match adoption::uncover(&mut self.lanes, message, max_bytes) {
-                    Ok(()) => Ok(Action::Scan(self.queries(Rows::Needed))),
-                    Err(why) => Err(if self.phase.reads() { why } else { Unadopted::NotYet }),
-                },
-                None => Ok(Action::Fetch(id_of(id))),
-            },
-            _ if !self.phase.reads() => Err(Unadopted::NotYet),
-            Ok(Adoption::Unread(found)) if can_read => {
-                adoption::next_read(self.room(), found).map(Action::Read).ok_or(Unadopted::Never)
+    fn continue_claim(&mut self, can_read: bool) -> Option<Action> {
+        let scope = Scope {
+            hold: &mut self.hold,
+            lanes: &mut self.lanes,
+            calls: &mut self.calls,
+            policy: &self.policy,
+            record: self.recorder.record(),
+            cursor: &self.cursor,
+            phase: self.phase,
+            poison: self.poison,
+            checkpoint: self.floor.mark(),
+            allowance: self.allowance,
+            can_read,
+        };
+        Some(match self.claim.as_mut()?.next(scope) {
+            Found::NeedsRead(messages) => Action::Read(messages),
+            Found::NeedsScan(queries) => Action::Scan(queries),
+            Found::NeedsMessage(id) => Action::Fetch(id),
+            Found::NeedsLetter(id) => Action::FindLetter(id),
+            Found::NeedsPause => Action::Again,
+            Found::Job(request) => Action::Send(*request),
+            Found::Redrive(slice) => {
+                let intake = Intake { lanes: &mut self.lanes, record: self.recorder.record(), pacer: self.pacer.as_deref() };
+                let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
+                redrives.adopt(&slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send)
             }
-            Ok(Adoption::Unread(_)) => Err(Unadopted::Never),
-            Err(why) => Err(why),
-        }
+            Found::Result { call, reply, task, source } => {
+                self.replies(call).apply(call, reply, &source.error, Duration::MAX, &task);
+                self.settle();
+                Action::Applied(reply)
+            }
+            Found::End => return None,
+            Found::Refused(why) => Action::Refuse(why),
+        })
     }
 
     /// How many messages are worth reading while every connection is busy, to find the keys that should go next.
@@ -582,6 +643,7 @@ impl Delivery {
     fn wake(&mut self, cause: Cause) {
         if cause == Cause::Resume {
             self.floor.forget_attempts();
+            self.hold.void();
         }
         fail::wake_all(&mut self.lanes, cause, &mut self.retry, self.poison);
         if let Some(record) = self.recorder.record_mut() {
@@ -594,18 +656,16 @@ impl Delivery {
 
     // The record.
 
-    fn queries(&self, rows: Rows<'_>) -> Vec<Query> {
-        if let Phase::Opening { token, .. } = self.phase {
-            return vec![Query::head(token)];
-        }
-        let Some(record) = self.usable_record() else { return Vec::new() };
-        let has_room = !self.room().is_cramped();
-        match rows {
-            Rows::Needed => record::queries(record, &self.lanes, self.allowance, has_room).collect(),
-            Rows::Key(page) => page.queries(record, &self.lanes),
-            Rows::Of { ids, message } => record::queries_for(record, &self.lanes, ids, self.lanes.rules().lane_of(message)),
-            Rows::Due(count) if has_room => record::queries_for_first(record, &self.lanes, Classes::SET_BACK, count),
-            Rows::Due(_) => Vec::new(),
+    fn upkeep(&mut self) -> Upkeep<'_> {
+        Upkeep {
+            extent: self.extent(),
+            recorder: &mut self.recorder,
+            lanes: &mut self.lanes,
+            policy: &self.policy,
+            cursor: &self.cursor,
+            endpoints: &self.endpoints,
+            last_resume: self.last_resume,
+            allowance: self.allowance,
         }
     }
 
@@ -624,7 +684,7 @@ impl Delivery {
         let (record, rules) = opened.ok_or(Damaged("its head is invalid"))?;
         self.phase = self.phase.opened();
         if self.policy.regroups(&rules) || head.filter != self.cursor.filter().next {
-            self.phase = self.phase.with(Change::Regroup);
+            self.begin(Change::Regroup);
         }
         self.lanes = self.lanes.emptied(Rules { finished_below: self.floor.mark().next(), ..rules }, record.end());
         self.cursor.open(&head);
@@ -651,52 +711,15 @@ impl Delivery {
 
     fn load(&mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
         let now = self.lanes.rules().now;
+        if let Some(claim) = &mut self.claim {
+            claim.observe(query, rows);
+        }
         match self.recorder.record_mut() {
             Some(record) if record.token() == query.token && self.phase.uses_record() => {
                 let catch_up = |lane: &mut _, cause| fail::wake(lane, cause, &mut self.retry, self.poison, now);
                 Loader { record, lanes: &mut self.lanes, allowance: self.allowance, catch_up }.apply(query, rows)
             }
             _ => Ok(()),
-        }
-    }
-
-    fn begin_write(&mut self, occasion: Occasion, subscriber: &str, wall_ms: i64) -> Option<Action> {
-        if !self.phase.uses_record() {
-            return None;
-        }
-        if occasion == Occasion::Memory {
-            record::park(&mut self.lanes, self.allowance);
-        }
-        let extent = self.extent();
-        let context = HeadContext {
-            subscriber,
-            wall_ms,
-            checkpoint_offset: extent.checkpoint.offset,
-            filter: self.cursor.filter().fingerprint,
-            filter_offset: self.cursor.filter().since,
-            endpoints: &self.endpoints,
-            last_resume: self.last_resume,
-            replay: self.cursor.replay(),
-        };
-        let number_at = |end| self.cursor.position_at(end).number;
-        let write = self.recorder.begin_write(occasion, &mut self.lanes, extent, context, number_at);
-        if write.is_none() && occasion == Occasion::Memory {
-            self.evict(true);
-        }
-        write.map(Action::Write)
-    }
-
-    fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) {
-        let is_current = self.recorder.end_write(token, is_stored, &mut self.lanes);
-        if is_current && occasion == Occasion::Memory {
-            self.evict(false);
-        }
-    }
-
-    fn evict(&mut self, is_complete: bool) {
-        let classes = self.room().evictable();
-        if let Some(record) = self.recorder.record_mut() {
-            record::evict(record, &mut self.lanes, classes, self.allowance, is_complete);
         }
     }
 
@@ -733,12 +756,17 @@ impl Delivery {
     fn reconfigure(&mut self, options: &SubscriptionOptions, parallelism: Parallelism) {
         self.policy = Policy::new(options, parallelism);
         if self.policy.regroups(self.lanes.rules()) {
-            self.phase = self.phase.with(Change::Regroup);
+            self.begin(Change::Regroup);
         }
         self.lanes.set_limit(self.policy.parallelism.per_key);
         self.poison.reconfigure(options);
         self.retry.reconfigure(options);
         self.wake(Cause::NewOptions);
+    }
+
+    fn begin(&mut self, change: Change) {
+        self.phase = self.phase.with(change);
+        self.hold.void();
     }
 
     fn apply(&mut self, change: Change) {
@@ -759,6 +787,7 @@ impl Delivery {
     }
 
     fn replay(&mut self, to: Checkpoint) {
+        self.hold.reposition(self.cursor.mark().after);
         if to.id <= self.floor.checkpoint().id {
             self.restart(to);
         } else if replay::begin(to, &mut self.lanes, self.recorder.record_mut(), &mut self.cursor) {
@@ -767,6 +796,7 @@ impl Delivery {
     }
 
     fn restart(&mut self, to: Checkpoint) {
+        self.hold.reposition(self.cursor.mark().after);
         let rules =
             Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
         self.phase = Phase::Running;

@@ -137,7 +137,7 @@ table! {
     Footprint: lasting(4).pool("footprint");
     /// Registered and attached consumers. Further consumers of a subscriber are rejected.
     Consumers: lasting(2).share(ThreeQuarters).pool("consumers");
-    /// Jobs that reconnecting workers say they are running. Further ones may run again.
+    /// Jobs that reconnecting workers say they are running or have finished. Further ones may run again.
     NamedJobs: elastic(0, 16).share(ThreeQuarters).pool("named_jobs");
     /// Idempotency keys. Puts with a new key get `BUSY`.
     Deduplication: firm(8).share(ThreeQuarters).pool("deduplication");

@@ -6,9 +6,6 @@ pub use hqueue_delivery::{MAX_OUTAGE_DELAY, Unaccepted};
 
 use crate::time::Moment;
 
-/// How long a responsive worker needs to name its running jobs, after its stream broke or their partition got a new owner.
-pub const JOB_GRACE: Duration = Duration::from_secs(3);
-
 /// How many redriven dead letters were consumed, counted from the first.
 pub type Redelivered = Result<u32, Unaccepted>;
 
@@ -69,6 +66,16 @@ pub struct Exchange {
 
 impl Outcome {
     pub const BUSY: Self = Self::Busy { reason: None, wait: None };
+
+    /// The handler of a stream has failed for this reason.
+    pub fn failed(reason: Option<String>) -> Self {
+        Self::Failed(reason.unwrap_or_else(|| "the subscriber failed, and gave no reason".to_owned()))
+    }
+
+    /// The handler of a stream has rejected a message for this reason.
+    pub fn rejected(reason: Option<&str>) -> Self {
+        Self::Rejected(format!("rejected: {}", reason.unwrap_or("no reason given")))
+    }
 
     /// Whether the endpoint or the messages may be in trouble.
     pub const fn is_failure(&self) -> bool {

@@ -1,19 +1,19 @@
 //! The lifecycle of a running subscription: its workers, endpoints and options.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hqueue_delivery::{EndpointIds, Event};
+use hqueue_delivery::{EndpointIds, Event, HoldEvent};
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::checkpoint::Checkpointed;
 use super::digest::DigestCell;
-use super::endpoint::{Endpoint, EndpointGroup, EndpointSet};
+use super::endpoint::{Endpoint, EndpointGroup, EndpointSet, Source};
 use super::gate::Gate;
 use super::health::Evidence;
 use super::letter::LetterCounts;
@@ -363,16 +363,41 @@ impl Subscription {
         if link.tasks().is_some() {
             self.reporter().tasks.enable(&self.task_rows);
         }
+        let mut awaiting = BTreeSet::new();
+        for (partition, at) in link.reported_partitions() {
+            if let Some(worker) = self.staying_worker(partition).filter(|worker| worker.awaits_results()) {
+                worker.handle(Event::Hold(HoldEvent::Reported(at)));
+                awaiting.insert(partition);
+            }
+        }
         let mut jobs = link.named();
         // The result of an earlier job of its key may make a running one the next in its order.
         jobs.sort_by_key(|job| job.ids.first().copied());
         for job in jobs {
-            if let Some(worker) = self.worker(job.partition)
-                && !self.gate().is_leaving(job.partition)
-            {
+            if awaiting.contains(&job.partition) {
+                link.postpone(job.id);
+            } else if let Some(worker) = self.staying_worker(job.partition) {
                 self.endpoints.adopt(spec.clone(), link, worker, job).await;
             }
         }
+    }
+
+    /// Whether a partition here has yet to take over the jobs or the results that a consumer has named, which end with its stream.
+    pub fn needs_reports_of(&self, link: &Link) -> bool {
+        let mut reported = link.reported_partitions().into_keys().filter_map(|partition| self.staying_worker(partition));
+        reported.any(|worker| worker.awaits_results())
+            || link.named().iter().any(|job| self.staying_worker(job.partition).is_some())
+    }
+
+    /// Keeps the results of later pushes from counting for a copy of the present checkpoints.
+    pub fn void_epochs(&self) {
+        for worker in self.workers().iter().filter(|worker| !worker.is_resting()) {
+            worker.handle(Event::Hold(HoldEvent::Void));
+        }
+    }
+
+    fn staying_worker(&self, partition: i16) -> Option<Arc<SubscriptionWorker>> {
+        self.worker(partition).filter(|_| !self.gate().is_leaving(partition))
     }
 
     /// Reacts to a change in how many pushes a consumer takes.

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::room::Room;
 use crate::call::Request;
 use crate::ids::{Ordinal, Run, id_of, ordinal};
-use crate::lanes::{Calls, Class, Group, Kind, Lane, LaneId, Lanes, OpenCall, detach};
+use crate::lanes::{CallState, Calls, Class, Group, Kind, Lane, LaneId, Lanes, OpenCall, detach};
 use crate::read::regroup::MAX_LINKED_BYTES;
 use crate::record;
 
@@ -26,6 +26,8 @@ pub enum Unadopted {
     Never,
     /// Another call is in the way, which may be about to end.
     NotYet,
+    /// It depends on results that are still awaited, or the store has failed. Nothing is sent before the next `Recovery::Collect`.
+    Later,
 }
 
 /// The next step of an adoption.
@@ -148,6 +150,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
     let parts = taken.iter().map(|(_, message)| (message.first, message.end())).collect();
     let call = OpenCall {
         id,
+        state: CallState::Sent,
         began: lanes.rules().now,
         parts,
         lanes: ends.into_iter().collect(),

@@ -11,7 +11,9 @@ use super::selector::Leader;
 use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, Pool, RANK_GAP};
+use crate::lanes::{
+    Bodies, CallState, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, Pool, RANK_GAP,
+};
 use crate::tasks::{Recipient, TaskPolicy};
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
@@ -102,6 +104,7 @@ pub fn gather(
     let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
     let mut call = OpenCall {
         id,
+        state: CallState::Sent,
         began: lanes.rules().now,
         parts: SmallVec::new(),
         lanes: SmallVec::new(),

@@ -44,6 +44,10 @@ impl Poison {
         task.attempts.map_or(self, |max_attempts| Self { max_attempts, on_poison: OnPoison::DeadLetter, ..self })
     }
 
+    pub const fn is_last(self, attempt: u32) -> bool {
+        attempt >= self.max_attempts
+    }
+
     pub fn blocks(self) -> bool {
         !self.can_dead_letter || self.on_poison == OnPoison::Block
     }
@@ -124,6 +128,13 @@ pub fn set_aside(lanes: &mut Lanes) {
     for id in ordered.map(|(id, _)| id).collect::<Vec<_>>() {
         let dead_to = lanes.get(id).and_then(|lane| lane.setback.as_ref()).map_or(0, |setback| setback.dead_to);
         move_aside(lanes, id, dead_to, |_| ());
+    }
+}
+
+/// The same for this one message, if it waits for its dead letter.
+pub fn set_one_aside(lanes: &mut Lanes, message: Ordinal) {
+    if let Some((id, _)) = lanes.at(message).filter(|(_, lane)| lane.class == Class::DEAD && !lane.kind.is_loose()) {
+        move_aside(lanes, id, message + 1, |_| ());
     }
 }
 

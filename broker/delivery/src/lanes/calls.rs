@@ -1,5 +1,6 @@
 //! The calls in flight.
 
+use hqueue_protocol::id::MessageId;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -11,10 +12,29 @@ use super::set::Lanes;
 use crate::call::CallId;
 use crate::ids::Ordinal;
 
+/// A job that can outlast its call, so that the checkpoint has to list it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Job {
+    /// `None` for a batch.
+    pub message: Option<MessageId>,
+    pub worker: u64,
+}
+
+#[derive(Debug)]
+pub enum CallState {
+    /// The next owner does not wait for it beyond the grace period.
+    Sent,
+    /// A worker has held it for a while, or is awaited with it.
+    Running(Job),
+    /// A worker runs these messages, which are ahead of the stored progress. The call's own messages only wait for that job to end.
+    Ahead { ids: Box<[MessageId]>, job: Option<Job> },
+}
+
 /// A call with unfinished messages.
 #[derive(Debug)]
 pub struct OpenCall {
     pub id: CallId,
+    pub state: CallState,
     pub began: Instant,
     /// The ids of its messages, as ascending ranges.
     pub parts: SmallVec<[(Ordinal, Ordinal); 1]>,
@@ -39,6 +59,18 @@ pub struct Calls {
     /// The calls up to this one began before a seek, and no longer affect the checkpoint.
     untracked_to: CallId,
     untracked: u32,
+    untracked_jobs: Vec<(CallId, Job)>,
+    has_job_change: bool,
+}
+
+impl CallState {
+    pub const fn job(&self) -> Option<Job> {
+        match *self {
+            Self::Sent => None,
+            Self::Running(job) => Some(job),
+            Self::Ahead { job, .. } => job,
+        }
+    }
 }
 
 impl OpenCall {
@@ -159,11 +191,43 @@ impl Calls {
         self.tracked.iter_mut().find(|call| call.id == id)
     }
 
+    pub fn jobs(&self) -> impl Iterator<Item = (CallId, Job)> {
+        self.tracked.iter().filter_map(|call| Some((call.id, call.state.job()?))).chain(self.untracked_jobs.iter().copied())
+    }
+
+    pub fn job_of(&self, id: CallId) -> Option<Job> {
+        self.jobs().find(|(call, _)| *call == id).map(|(_, job)| job)
+    }
+
+    /// Says which worker has a call in flight. Redriven messages are finished, so their jobs are not listed.
+    pub fn set_job(&mut self, id: CallId, next: Option<Job>) {
+        let former = self.job_of(id);
+        match self.get_mut(id) {
+            Some(call) if call.is_redelivery => return,
+            Some(OpenCall { state: CallState::Ahead { job, .. }, .. }) => *job = next,
+            Some(call) => call.state = next.map_or(CallState::Sent, CallState::Running),
+            None => {
+                self.untracked_jobs.retain(|(call, _)| *call != id);
+                self.untracked_jobs.extend(next.map(|job| (id, job)));
+            }
+        }
+        self.has_job_change |= former != next;
+    }
+
+    /// Whether the [jobs](Self::jobs) have changed since this was last asked.
+    pub fn take_job_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_job_change)
+    }
+
     pub fn end(&mut self, id: CallId) -> Option<OpenCall> {
         self.count -= 1;
-        self.untracked -= u32::from(id <= self.untracked_to);
+        if id <= self.untracked_to {
+            self.untracked -= 1;
+            self.set_job(id, None);
+        }
         let index = self.tracked.iter().position(|call| call.id == id)?;
         let call = self.tracked.swap_remove(index);
+        self.has_job_change |= call.state.job().is_some();
         if self.tracked.capacity() > 4 * self.tracked.len().max(1) {
             self.tracked.shrink_to(2 * self.tracked.len());
         }
@@ -171,6 +235,7 @@ impl Calls {
     }
 
     pub fn untrack_all(&mut self) {
+        self.untracked_jobs = self.jobs().collect();
         self.tracked.retain(|call| call.is_redelivery);
         self.untracked_to = self.last;
         self.untracked = self.count;

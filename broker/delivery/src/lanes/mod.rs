@@ -38,7 +38,7 @@ mod wait_end;
 
 pub use backlog::{Backlog, RUN_BYTES};
 pub use bodies::Bodies;
-pub use calls::{Calls, OpenCall};
+pub use calls::{CallState, Calls, Job, OpenCall};
 pub use class::{Class, Classes, RANK_GAP, Rules, Timeline};
 pub use groups::{GroupEvent, Groups};
 #[cfg(test)]

@@ -104,6 +104,13 @@ impl Query {
         Self { token, keys, limit, purpose: Purpose::Inspect }
     }
 
+    /// The places at which no lane is absent once these rows of a scan by place have been loaded.
+    pub(crate) fn inspected(&self, rows: &[Row]) -> Option<Range<Ordinal>> {
+        let (from, _) = Index::Age.cursor_of(&self.keys.start).filter(|_| self.purpose == Purpose::Inspect)?;
+        let to = if rows.len() < self.limit { Ordinal::MAX } else { Index::Age.cursor_of(&rows.last()?.0)?.0 };
+        Some(from..to)
+    }
+
     /// The next scan for the count of the absent lanes that are due at this time.
     pub(crate) fn count(record: &Record, time: u64) -> Option<Self> {
         let (class, from, to) = record.due.uncounted(&record.absent, time)?;

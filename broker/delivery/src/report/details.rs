@@ -71,8 +71,8 @@ impl<'a> Details<'a> {
         Self { room, floor, retry, pacer, redrives }
     }
 
-    /// What to store with the checkpoint, apart from the record's token.
-    pub fn progress(&self) -> Progress {
+    /// The progress that a release before the record has stored, as far as the checkpoint has not passed it.
+    pub(crate) fn progress(&self) -> Progress {
         let restored = self.room.cursor.restored();
         let mut progress = restored.map(|restored| restored.after(self.floor.checkpoint().id)).unwrap_or_default();
         progress.topics = self.room.cursor.filter().fingerprint;
@@ -161,24 +161,6 @@ impl<'a> Details<'a> {
             Some((_, lane)) => Some(MessageState::of(lane)),
             None => self.room.record?.may_reach(ordinal(id)).then_some(MessageState::Backoff),
         }
-    }
-
-    /// The oldest unfinished message that this one is ordered after, or else its own id. `None` if its ordered lane has passed it.
-    /// That lane must have been loaded.
-    pub fn first_in_order(&self, message: &StoredMessage<'_>) -> Option<MessageId> {
-        let lanes = self.room.lanes;
-        match lanes.rules().lane_of(Some(message)) {
-            Some(lane) if Group::of_parallel(lane).is_none() => {
-                let first = lanes.get(lane)?.first();
-                (first <= ordinal(message.id)).then(|| id_of(first))
-            }
-            _ => Some(message.id),
-        }
-    }
-
-    /// The attempts that a message has used, if its lane is in memory.
-    pub fn attempts_of(&self, id: MessageId) -> u32 {
-        self.room.lanes.at(ordinal(id)).and_then(|(_, lane)| lane.trouble()).map_or(0, |trouble| trouble.attempts)
     }
 
     /// `is_loaded` means that the lanes of the message and its key are in memory if they exist. A doubt counts as "unfinished".

@@ -7,7 +7,7 @@ use super::details::Details;
 use crate::call::CallId;
 use crate::fail::single::{self, Reach};
 use crate::ids::{Ordinal, ordinal};
-use crate::lanes::{Calls, Group, Lane, LaneId, Lanes, OpenCall};
+use crate::lanes::{CallState, Calls, Group, Lane, LaneId, Lanes, OpenCall};
 use crate::record::KeyPage;
 
 /// The messages that a command applies to.
@@ -43,13 +43,6 @@ pub struct Running {
     pub is_condemned: bool,
     /// The record has its present state, or need not have it because the message is redriven.
     pub is_stored: bool,
-}
-
-impl Running {
-    /// A condemned message that a worker runs under this call, although the call holds other messages.
-    pub const fn outside(call: CallId) -> Self {
-        Self { call, position: 0, is_condemned: true, is_stored: true }
-    }
 }
 
 impl Target<'_> {
@@ -96,6 +89,12 @@ impl Details<'_> {
     pub(crate) fn running(&self, calls: &Calls, target: Target<'_>) -> Vec<Running> {
         let mut running = Vec::new();
         for call in calls.iter() {
+            // The messages that a job has overtaken are in its call, but only wait there.
+            if let (CallState::Ahead { ids, .. }, Target::Message(id)) = (&call.state, target) {
+                let outside = Running { call: call.id, position: 0, is_condemned: true, is_stored: true };
+                running.extend(ids.contains(&id).then_some(outside));
+                continue;
+            }
             let lanes = match self.redrives {
                 Some(redrives) if call.is_redelivery => redrives.lanes(),
                 _ => self.room.lanes,

@@ -7,6 +7,7 @@ use hqueue_storage::delayed::{Change, Row, Value};
 
 use super::*;
 
+#[derive(Clone)]
 pub(super) struct Disk {
     pub(super) node: Vec<u8>,
     version: i32,
@@ -20,6 +21,11 @@ pub(super) struct Disk {
     pub(super) scans: usize,
     pub(super) parallelism: Parallelism,
     pub(super) endpoints: EndpointIds,
+    /// The newest id of the log.
+    pub(super) last: Option<MessageId>,
+    pub(super) letter: Option<MessageId>,
+    /// After this many reads of claims, one fails.
+    pub(super) reads_until_failure: Option<usize>,
 }
 
 impl Disk {
@@ -37,6 +43,9 @@ impl Disk {
             scans: 0,
             parallelism: Parallelism::NONE,
             endpoints: EndpointIds::default(),
+            last: None,
+            letter: None,
+            reads_until_failure: None,
         }
     }
 
@@ -54,6 +63,7 @@ impl Disk {
             Start {
                 checkpoint,
                 progress,
+                last: self.last.filter(|last| *last > checkpoint.id),
                 filter,
                 last_resume: 0,
                 can_dead_letter: true,
@@ -67,9 +77,7 @@ impl Disk {
 
     pub(super) fn store_node(&mut self, delivery: &mut Checked, now: Instant) {
         let checkpoint = Checkpoint { version: self.version, ..delivery.report().checkpoint };
-        let mut progress = delivery.details().progress();
-        progress.record = delivery.report().stored_token;
-        self.node = progress.to_payload(checkpoint, 60_000).0;
+        self.node = delivery.progress().to_payload(checkpoint, 60_000).0;
         self.version += 1;
         delivery.handle(Event::CheckpointStored(checkpoint.id), now);
     }
@@ -135,7 +143,7 @@ impl Disk {
         panic!("the upkeep does not end: {:?}", delivery.queries(Rows::Needed, now));
     }
 
-    /// Adopts a running job as the broker does. `read` returns up to that many messages from that id on.
+    /// Adopts a running job, unless it has overtaken other messages.
     pub(super) fn adopt(
         &mut self,
         delivery: &mut Checked,
@@ -144,26 +152,58 @@ impl Disk {
         read: impl Fn(MessageId, u32) -> Chunk,
         now: Instant,
     ) -> Result<CallId, Unadopted> {
-        let ids = &*ids.leak();
-        let mut queries = delivery.queries(Rows::Of { ids, message: None }, now);
-        let mut fetched: Option<&'static StoredSlice> = None;
-        for _ in 0..100_000 {
-            self.scan(delivery, std::mem::take(&mut queries), now).unwrap();
+        let Request { call, is_ahead, .. } =
+            self.claim(delivery, Claim::Running { ids: ids.leak(), attempt: 0 }, last, read, now)?.unwrap();
+        if is_ahead {
+            let reply = Reply::Inconclusive;
+            delivery
+                .handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX, task: TaskPolicy::default() }, now);
+            return Err(Unadopted::Never);
+        }
+        Ok(call)
+    }
+
+    /// Makes a claim as the broker does. `read` returns up to that many messages from that id on.
+    pub(super) fn claim(
+        &mut self,
+        delivery: &mut Checked,
+        claim: Claim<'static>,
+        last: MessageId,
+        read: impl Fn(MessageId, u32) -> Chunk,
+        now: Instant,
+    ) -> Result<Option<Request>, Unadopted> {
+        delivery.handle(Event::Claim(ClaimEvent::Opened(claim)), now);
+        let mut steps = 0..100_000;
+        let outcome = loop {
+            steps.next().expect("the claim does not end");
             let at = delivery.report().read_position.id;
-            match delivery.poll(Demand::Adoption { ids, fetched, can_read: at < last }, now).unwrap() {
-                Action::Read(count) => _ = delivery.handle(Event::Read(read(at.successor(), count)), now),
-                Action::Fetch(id) => {
-                    let slice = read(id, 1).slices.leak().first().filter(|slice| slice.first == id).ok_or(Unadopted::Never)?;
-                    let message = slice.messages().flatten().collect::<Vec<_>>().leak().first();
-                    fetched = Some(slice);
-                    queries = delivery.queries(Rows::Of { ids: &[], message }, now);
+            let Some(action) = delivery.poll(Demand::Claim { can_read: at < last }, now) else { break Ok(None) };
+            match action {
+                Action::Send(request) => break Ok(Some(request)),
+                Action::Refuse(why) => break Err(why),
+                Action::Applied(_) => {}
+                Action::Again => self.keep(delivery, now),
+                Action::Scan(queries) if queries.is_empty() => {}
+                Action::FindLetter(id) => {
+                    _ = delivery.handle(Event::Claim(ClaimEvent::HasLetter(Some(self.letter == Some(id)))), now)
                 }
-                Action::Scan(needed) => queries = needed,
-                Action::Send(request) => return Ok(request.call),
-                Action::Refuse(why) => return Err(why),
+                _ if self.fails_read() => _ = delivery.handle(Event::Claim(ClaimEvent::StoreFailed), now),
+                Action::Read(count) => _ = delivery.handle(Event::Read(read(at.successor(), count)), now),
+                Action::Scan(queries) => self.scan(delivery, queries, now).unwrap(),
+                Action::Fetch(id) => {
+                    let slice = read(id, 1).slices.pop().filter(|slice| slice.first == id);
+                    delivery.handle(Event::Claim(ClaimEvent::Fetched(id, slice)), now);
+                }
                 other => panic!("{other:?}"),
             }
-        }
-        panic!("the adoption does not end");
+        };
+        delivery.handle(Event::Claim(ClaimEvent::Closed), now);
+        outcome
+    }
+
+    fn fails_read(&mut self) -> bool {
+        let left = self.reads_until_failure;
+        self.reads_until_failure = left.and_then(|left| left.checked_sub(1));
+        left == Some(0)
     }
 }

@@ -7,10 +7,12 @@ mod leaving;
 mod log;
 mod model;
 mod overflow;
+mod owners;
 mod parallel;
 mod random;
 mod record;
 mod redrives;
+mod takeover;
 mod tasks;
 mod workers;
 mod workload;
@@ -104,7 +106,7 @@ impl Fixture {
             let capacity =
                 Capacity { messages: 1000, brief_messages: 1000, bytes: 1 << 20, connections: 4, ..Capacity::SMALLEST };
             let action = self.delivery.poll(Demand::Call { capacity, can_read, recipient: Recipient::default() }, self.now);
-            assert_eq!(action.is_some(), has_work);
+            assert_eq!(action.is_some(), has_work && !self.delivery.is_held());
             match action? {
                 Action::Read(count) => {
                     let chunk = self.chunk(at.successor(), at.timestamp + i64::from(count));
@@ -409,9 +411,18 @@ fn nothing_shortens_the_wait_that_a_handler_has_chosen() {
 }
 
 impl Fixture {
-    fn adopt(&mut self, numbers: &[i64]) -> Result<CallId, Unadopted> {
+    fn reader(&self) -> impl Fn(MessageId, u32) -> Chunk + use<> {
         let log = Self::new(self.options.ordering, *self.stored.end(), self.keys);
-        let read = |from: MessageId, count| log.chunk(from, from.predecessor().timestamp + i64::from(count));
+        move |from, count| log.chunk(from, from.predecessor().timestamp + i64::from(count))
+    }
+
+    fn claim(&mut self, claim: Claim<'static>) -> Result<Option<Request>, Unadopted> {
+        let read = self.reader();
+        self.disk.claim(&mut self.delivery, claim, id(*self.stored.end()), read, self.now)
+    }
+
+    fn adopt(&mut self, numbers: &[i64]) -> Result<CallId, Unadopted> {
+        let read = self.reader();
         self.disk.adopt(&mut self.delivery, numbers.iter().copied().map(id).collect(), id(*self.stored.end()), read, self.now)
     }
 }

@@ -59,7 +59,7 @@ fn recover(model: &mut Model) {
     model.drain();
 }
 
-fn seeds(count: u32) -> impl Iterator<Item = u32> {
+pub(super) fn seeds(count: u32) -> impl Iterator<Item = u32> {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse().unwrap());
     one.map_or(0..count * scale(), |seed| seed..seed + 1).inspect(|seed| println!("HQUEUE_SEED={seed}"))
 }

@@ -145,11 +145,11 @@ fn an_adopted_letter_holds_its_key_and_is_removed_only_if_it_succeeds() {
     for reply in [Reply::All, Reply::Inconclusive, FAILED] {
         let mut fixture = Fixture::new(Ordering::Key, 8, 1);
         fixture.drain(|_| Reply::All);
-        let slice = &fixture.chunk(id(3), 3).slices.leak()[0];
-        let Some(Action::Send(request)) = fixture.delivery.poll(Demand::LetterAdoption(slice), fixture.now) else { panic!() };
+        fixture.disk.letter = Some(id(3));
+        let call = fixture.adopt(&[3]).unwrap();
         fixture.stored = 1..=9;
         assert_eq!(fixture.next_call(), None);
-        fixture.complete(request.call, reply);
+        fixture.complete(call, reply);
         assert_eq!(fixture.next_call().unwrap().1, [id(9)], "{reply:?}");
         assert_eq!(fixture.delivery.needs(Need::Removals), reply == Reply::All);
         assert_eq!(fixture.results()[2], (reply == Reply::All).then_some(true));

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{CallId, Request, Suspicion, TaskList, TaskPolicy, TopicId};
+use hqueue_delivery::{CallId, Epoch, Request, Suspicion, TaskList, TaskPolicy, TopicId};
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
@@ -25,6 +25,12 @@ pub struct Batch {
     pub is_redelivery: bool,
     /// Its job is ahead of unfinished messages, which the call holds back. The job's results do not count, so it runs again after them.
     pub has_overtaken: bool,
+    /// Its job began under another call, and perhaps in an earlier epoch.
+    pub is_adopted: bool,
+    /// Its worker has given no result that counts, although the messages may have run.
+    pub is_in_doubt: bool,
+    pub epoch: Option<Epoch>,
+    pub may_have_run: bool,
     /// The policy of all its messages, if its worker has named its tasks.
     pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
@@ -37,7 +43,7 @@ pub struct Batch {
 
 impl Batch {
     pub fn new(request: Request, mut memory: TransitPermit) -> Self {
-        let Request { call, slices, topics, attempts, suspicion, is_redelivery, .. } = request;
+        let Request { call, slices, topics, attempts, suspicion, is_redelivery, epoch, may_have_run, .. } = request;
         let messages = slices.iter().map(|slice| slice.count).sum();
         let bytes = slices.iter().map(|slice| slice.bytes.len()).sum();
         let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
@@ -52,6 +58,10 @@ impl Batch {
             suspicion,
             is_redelivery,
             has_overtaken: false,
+            is_adopted: false,
+            is_in_doubt: false,
+            epoch,
+            may_have_run,
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::new(topics),
@@ -63,7 +73,7 @@ impl Batch {
 
     /// The batch of a job that is already running.
     pub fn adopted(request: &Request, ids: &[MessageId]) -> Self {
-        let Request { call, attempts, suspicion, is_redelivery, .. } = *request;
+        let Request { call, attempts, suspicion, is_redelivery, is_ahead, epoch, .. } = *request;
         let messages = ids.len().try_into().unwrap_or(u32::MAX);
         let first = ids.first().copied().unwrap_or(MessageId::MIN);
         Self {
@@ -74,7 +84,11 @@ impl Batch {
             attempts,
             suspicion,
             is_redelivery,
-            has_overtaken: false,
+            has_overtaken: is_ahead,
+            is_adopted: true,
+            is_in_doubt: false,
+            epoch,
+            may_have_run: true,
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::default(),

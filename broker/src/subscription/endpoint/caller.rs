@@ -59,6 +59,8 @@ impl<'a, 'f> Caller<'a, 'f> {
             messages: batch.messages,
             attempt: batch.attempts.saturating_add(1),
             is_last_attempt: batch.task.map(|_| batch.is_redelivery || batch.is_last_attempt(&self.flight.context.options())),
+            epoch: batch.epoch,
+            may_have_run: batch.may_have_run,
             may_continue: &may_continue,
             may_free: false.into(),
             acknowledged: 0.into(),

@@ -24,6 +24,7 @@ mod dispatcher;
 mod flight;
 mod group;
 mod inquiry;
+mod lost_push;
 mod pause;
 mod policy;
 mod quarantine;
@@ -39,8 +40,8 @@ mod source;
 mod spread;
 mod stream_task;
 mod supervisor;
+mod worker_reports;
 
-pub use adoption::await_workers;
 pub use batch::Batch;
 #[cfg(test)]
 pub use conclusion::ADDS_AN_ATTEMPT;
@@ -54,3 +55,4 @@ pub use set::EndpointSet;
 #[cfg(test)]
 pub use sharing::{IGNORES_TASKS, IGNORES_WORKERS};
 pub use source::Source;
+pub use worker_reports::WorkerReports;

@@ -38,8 +38,8 @@ pub trait Source: Debug + Send + Sync {
     /// Takes back a batch that has to wait for the quarantine. The caller keeps the turn.
     fn keep_apart(self: Arc<Self>, batch: Batch);
 
-    /// Records which worker the partition's next owner has to wait for, if it finds this call unfinished.
-    fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>);
+    /// Whether it is waiting for the results that workers remember, which have to be applied before their running jobs.
+    fn awaits_results(&self) -> bool;
 
     /// Finishes the first `count` messages of a call that has more, and removes them from the batch.
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32);

@@ -3,22 +3,25 @@
 //! | Event | The job |
 //! |---|---|
 //! | The worker reports progress | continues with the messages that the worker keeps |
-//! | The worker's connection closes | continues on its next stream, or is lost after [`JOB_GRACE`] |
+//! | The worker's connection closes | continues or ends as its next stream says, or is lost after [`JOB_GRACE`] |
 //! | The worker is silent or out of reach | is lost after `--worker-timeout`, or when `--max-run-time` has passed |
 //! | The worker leaves before the job has ended | is given back |
 //! | The partition leaves or is repositioned | is released, and the worker names it to whoever owns the partition then |
 //! | `--max-run-time` or its task's timeout passes | is cancelled |
 //! | An operator interrupts it | is cancelled and given back, which is no failure |
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_delivery::{Event, HoldEvent, JOB_GRACE};
 use hqueue_protocol::duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::SenderContext;
 use super::flight::Flight;
-use crate::subscription::outcome::{JOB_GRACE, Outcome};
-use crate::subscription::transport::{Ending, Job, Lost, Report};
+use super::lost_push::{Trace, trace};
+use crate::subscription::outcome::Outcome;
+use crate::subscription::transport::{Ending, Job, Link, Lost, Report};
 
 /// How often a job is checked against its time limit and its partition. It bounds how late either is noticed.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,9 +37,27 @@ pub const INTERRUPT_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Supervisor<'a>(pub Flight<'a>);
 
+/// A job whose stream has ended, as its worker's next stream has it.
+enum Found {
+    /// With its age by the worker's count.
+    Running(Job, Duration),
+    Ended(Outcome, u32),
+}
+
 impl Supervisor<'_> {
     /// Returns the outcome, and how many of the batch's remaining messages were acknowledged before it. The job has run for `age`.
-    pub async fn follow(mut self, mut job: Job, mut age: Duration) -> (Outcome, u32) {
+    pub async fn follow(mut self, job: Job, age: Duration) -> (Outcome, u32) {
+        let outcome = match self.await_result(job, age).await {
+            Ok(result) if !self.0.batch.has_overtaken => return result,
+            Err(outcome) if !self.0.batch.has_overtaken || outcome == Outcome::Moved => outcome,
+            _ => Outcome::GivenBack,
+        };
+        self.0.batch.is_in_doubt = true;
+        (outcome, 0)
+    }
+
+    /// Fails with the outcome of a job whose worker has given no result.
+    async fn await_result(&mut self, mut job: Job, mut age: Duration) -> Result<(Outcome, u32), Outcome> {
         let Flight { context, endpoint, .. } = self.0;
         let mut since = Instant::now();
         let mut dispatched = since;
@@ -48,7 +69,7 @@ impl Supervisor<'_> {
             match timeout(CHECK_INTERVAL, job.report(self.0.batch.messages)).await {
                 Ok(Ok(Report::Ended { outcome, acknowledged, trace })) => {
                     self.0.batch.exchange.trace = trace;
-                    break (outcome, acknowledged);
+                    break Ok((outcome, acknowledged));
                 }
                 Ok(Ok(Report::Kept { consumed, kept })) => {
                     if consumed > 0 {
@@ -58,19 +79,19 @@ impl Supervisor<'_> {
                     self.0.keep(consumed, kept);
                     self.note(&job);
                 }
-                Ok(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await {
-                    Ok((found, named_age)) => {
+                Ok(Err(lost)) => match self.find_again(&job, &lost, age.saturating_add(since.elapsed())).await? {
+                    Found::Running(found, named_age) => {
                         job = found;
                         self.look_up_task(&job);
                         age = age.max(named_age.saturating_sub(since.elapsed()));
                     }
-                    Err(outcome) => break (outcome, 0),
+                    Found::Ended(outcome, acknowledged) => break Ok((outcome, acknowledged)),
                 },
                 Err(_) => {}
             }
             if (self.0.batch.messages == 1 || since.elapsed() >= INTERRUPT_AFTER) && self.0.source.is_interrupted(self.0.batch) {
                 job.handle.cancel(HUNG_AFTER).await;
-                break (Outcome::GivenBack, 0);
+                break Err(Outcome::GivenBack);
             }
             let (limit, setting) = self.time_limit();
             if age.saturating_add(since.elapsed()) >= limit {
@@ -78,7 +99,7 @@ impl Supervisor<'_> {
                     job.handle.cancel(HUNG_AFTER).await;
                 }
                 let limit = duration::format(limit);
-                break (Outcome::Overrun(format!("{} did not finish within {limit} ({setting})", endpoint.address)), 0);
+                break Err(Outcome::Overrun(format!("{} did not finish within {limit} ({setting})", endpoint.address)));
             }
             if !self.is_unwanted() {
                 unwanted_since = None;
@@ -87,7 +108,7 @@ impl Supervisor<'_> {
             }
             if unwanted_since.is_some_and(|at| at.elapsed() >= RELEASE_AFTER) || context.scope.abort.is_cancelled() {
                 job.handle.release();
-                break (Outcome::Moved, 0);
+                break Err(Outcome::Moved);
             }
             if endpoint.scheduler().flow.check_late(&mut self.0.active.measured) || dispatched.elapsed() >= DISPATCH_INTERVAL {
                 dispatched = Instant::now();
@@ -114,22 +135,47 @@ impl Supervisor<'_> {
     }
 
     fn note(&self, job: &Job) {
-        self.0.source.clone().note_job(self.0.batch, job.handle.link().worker().map(|worker| worker.id));
+        self.note_worker(job.handle.link().worker().map(|worker| worker.id));
+    }
+
+    fn note_worker(&self, worker: Option<u64>) {
+        let batch = &*self.0.batch;
+        let message = (batch.messages == 1).then_some(batch.first);
+        self.0.source.clone().notify(Event::Hold(HoldEvent::Running { call: batch.call, worker, message }));
     }
 
     fn is_unwanted(&self) -> bool {
         self.0.context.gate.is_leaving(self.0.source.partition()) || self.0.source.is_obsolete(self.0.batch)
     }
 
-    /// Waits for the worker to name the job on a new stream. It has run for `age`. Also returns that time by the worker's count.
-    async fn find_again(&mut self, job: &Job, lost: &Lost, age: Duration) -> Result<(Job, Duration), Outcome> {
+    fn find_on(&mut self, link: &Arc<Link>) -> Option<Found> {
+        match trace(link, self.0.source.partition(), self.0.batch) {
+            Trace::Running { job, position, is_proven } => {
+                let kept = u32::try_from(job.ids.len()).ok()?;
+                let handle = link.take_named(job.id)?;
+                if !is_proven {
+                    self.0.keep(0, position + kept);
+                    self.0.batch.has_overtaken = true;
+                    self.0.source.clone().notify(Event::Hold(HoldEvent::Ahead { call: self.0.batch.call, ids: &job.ids }));
+                }
+                Some(Found::Running(Job { handle, unread: Some(Report::Kept { consumed: position, kept }) }, job.age))
+            }
+            Trace::Ended(outcome, acknowledged) => Some(Found::Ended(outcome, acknowledged)),
+            Trace::Consumed(count) => {
+                self.0.keep(count, self.0.batch.messages - count);
+                None
+            }
+        }
+    }
+
+    /// Waits for the worker to name the job or its result on a new stream. It has run for `age`.
+    async fn find_again(&mut self, job: &Job, lost: &Lost, age: Duration) -> Result<Found, Outcome> {
         let SenderContext { attached, reporter, scope, .. } = self.0.context;
-        let partition = self.0.source.partition();
         let worker = job.handle.link().worker().map_or(0, |worker| worker.id);
         let mut deadline = match lost.ending {
             Ending::Closed | Ending::Left => {
                 // The next owner must not wait longer for this worker than we would.
-                self.0.source.clone().note_job(self.0.batch, None);
+                self.note_worker(None);
                 Instant::now() + JOB_GRACE
             }
             Ending::OutOfReach { since } => {
@@ -141,12 +187,8 @@ impl Supervisor<'_> {
         loop {
             let mut is_back = false;
             for link in attached.of_worker(worker, &reporter.queue, &reporter.name) {
-                let ids = self.0.batch.free_bodies();
-                if let Some(named) = link.named().iter().find(|named| named.partition == partition && ids.starts_with(&named.ids))
-                    && let Ok(kept) = u32::try_from(named.ids.len())
-                    && let Some(handle) = link.take_named(named.id)
-                {
-                    return Ok((Job { handle, unread: Some(Report::Kept { consumed: 0, kept }) }, named.age));
+                if let Some(found) = self.find_on(&link) {
+                    return Ok(found);
                 }
                 is_back |= link.is_responsive();
             }

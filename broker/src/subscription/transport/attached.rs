@@ -44,12 +44,23 @@ impl AttachedConsumers {
         self.0.lock().get(&registration).filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link))
     }
 
+    /// The open streams of a subscriber.
+    pub fn of_subscriber(&self, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
+        self.open_links(|name, _| name.belongs_to(queue, subscriber))
+    }
+
     /// The open streams of a worker.
     pub fn of_worker(&self, id: u64, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
+        self.open_links(|name, link| link.worker().is_some_and(|worker| worker.id == id) && name.belongs_to(queue, subscriber))
+    }
+
+    fn open_links(&self, is_wanted: impl Fn(&ConsumerName, &Link) -> bool) -> Vec<Arc<Link>> {
         let links = self.0.lock();
-        let is_own = |link: &Link| link.worker().is_some_and(|worker| worker.id == id);
-        let own = links.values().filter(|(name, link)| is_own(link) && name.belongs_to(queue, subscriber));
-        own.map(|(_, link)| link).filter(|link| !link.is_closed()).cloned().collect()
+        links
+            .values()
+            .filter(|(name, link)| is_wanted(name, link) && !link.is_closed())
+            .map(|(_, link)| Arc::clone(link))
+            .collect()
     }
 
     /// Closes the streams of a subscriber that is being deleted.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
+use hqueue_delivery::Epoch;
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::tls::WriteProgress;
 use parking_lot::Mutex;
@@ -34,6 +35,9 @@ pub struct Outgoing<'a> {
     pub attempt: u32,
     /// Set for a worker that has named its tasks.
     pub is_last_attempt: Option<bool>,
+    /// Only a worker is told these two.
+    pub epoch: Option<Epoch>,
+    pub may_have_run: bool,
     /// Whether a sequential transport may start another request.
     pub may_continue: &'a (dyn Fn() -> bool + Sync),
     /// Set by the transport once it has written the bodies, or holds a reservation for those that it has not.

@@ -133,6 +133,8 @@ impl WebhookForwarder {
                 messages,
                 attempt,
                 is_last_attempt: None,
+                epoch: None,
+                may_have_run: attempt > 1,
                 may_continue: &|| true,
                 may_free,
                 acknowledged,

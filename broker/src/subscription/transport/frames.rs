@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{HQueueError, TRunningJob};
+use hqueue_delivery::Epoch;
+use hqueue_protocol::generated::{HQueueError, TFinishedJobs, TRunningJob};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::wire::binary::{self, Binary};
@@ -28,6 +29,9 @@ pub struct Push {
     pub attempt: u32,
     /// `None` unless the worker has named its tasks.
     pub is_last_attempt: Option<bool>,
+    pub epoch: Option<Epoch>,
+    /// `None` unless the consumer is a worker.
+    pub may_have_run: Option<bool>,
     /// `None` for a health check.
     pub bodies: Option<Arc<Bodies>>,
 }
@@ -55,6 +59,12 @@ impl PushResult {
     pub fn is_last(&self) -> bool {
         self.kept.is_none_or(|kept| kept <= 0)
     }
+
+    /// It only says how far the worker has come in a push of this many messages, and gives none of them back.
+    pub(super) fn is_progress_of(&self, messages: u32) -> bool {
+        let accounted = i64::from(self.consumed) + i64::from(self.kept.unwrap_or(0));
+        self.consumed > 0 && !self.is_last() && accounted == i64::from(messages)
+    }
 }
 
 /// A `TRunningJob`.
@@ -68,11 +78,24 @@ pub struct NamedJob {
     pub age: Duration,
     /// As in its push, or 0 if that is not known.
     pub attempt: u32,
+    /// When its result arrived.
+    pub ended_at: Option<Instant>,
+    /// When its partition last put off its adoption.
+    pub postponed_at: Option<Instant>,
 }
 
 impl NamedJob {
-    pub(super) fn empty() -> Self {
-        Self { id: 0, partition: 0, ids: Arc::default(), named_at: Instant::now(), age: Duration::ZERO, attempt: 0 }
+    pub fn empty() -> Self {
+        Self {
+            id: 0,
+            partition: 0,
+            ids: Arc::default(),
+            named_at: Instant::now(),
+            age: Duration::ZERO,
+            attempt: 0,
+            ended_at: None,
+            postponed_at: None,
+        }
     }
 
     pub(super) fn from_wire(job: TRunningJob) -> Self {
@@ -81,9 +104,9 @@ impl NamedJob {
             id: job.push_i_d.unwrap_or(0),
             partition: job.partition_i_d.unwrap_or(0),
             ids: ids.map(|id| MessageId::new(id.timestamp.unwrap_or(0), id.sequence_i_d.unwrap_or(0))).collect(),
-            named_at: Instant::now(),
             age: Duration::from_millis(job.running_ms.unwrap_or(0).max(0).unsigned_abs()),
             attempt: job.attempt.unwrap_or(0).max(0).unsigned_abs(),
+            ..Self::empty()
         }
     }
 
@@ -97,6 +120,7 @@ impl NamedJob {
 pub enum Announcement {
     Result(PushResult),
     Running(NamedJob),
+    Finished(TFinishedJobs),
     Slots(u32),
     Detach,
 }
@@ -122,7 +146,7 @@ impl BrokerFrame {
     }
 
     pub fn encode(&self) -> Vec<Bytes> {
-        let mut out = Vec::with_capacity(16 + 80 * self.pushes.len());
+        let mut out = Vec::with_capacity(16 + 96 * self.pushes.len());
         let mut cuts = SmallVec::<[usize; 2]>::with_capacity(self.pushes.len());
         if !self.pushes.is_empty() {
             list(&mut out, 1, Kind::Struct, self.pushes.len());
@@ -137,6 +161,12 @@ impl BrokerFrame {
             cuts.push(out.len());
             if let Some(is_last) = push.is_last_attempt {
                 Binary::write_bool_field(&mut out, is_last, 7, 6);
+            }
+            if let Some(epoch) = push.epoch {
+                number(&mut out, 8, Kind::I64, epoch.to_bits().cast_signed());
+            }
+            if let Some(may_have_run) = push.may_have_run {
+                Binary::write_bool_field(&mut out, may_have_run, 9, 0);
             }
             Binary::write_end(&mut out);
         }
@@ -195,6 +225,7 @@ pub fn read_consumer_frame(frame: &[u8], mut on_notice: impl FnMut(Announcement)
             (2, Kind::Bool) => detach = Binary::bool(frame, at)?,
             (3, Kind::List) => read_structs(frame, at, read_job, |job| on_notice(Announcement::Running(job)))?,
             (4, Kind::I32) => on_notice(Announcement::Slots(binary::read_i32(frame, at)?.max(0).unsigned_abs())),
+            (5, Kind::List) => read_structs(frame, at, read_finished, |jobs| on_notice(Announcement::Finished(jobs)))?,
             (_, kind) => skip::<Binary>(frame, at, kind, 1)?,
         }
     }
@@ -236,6 +267,24 @@ fn read_job(frame: &[u8], at: &mut usize) -> Result<NamedJob, WireError> {
     Ok(NamedJob { ids: ids.into(), ..job })
 }
 
+fn read_finished(frame: &[u8], at: &mut usize) -> Result<TFinishedJobs, WireError> {
+    let mut jobs = TFinishedJobs::new(None, None, None, None, None, None);
+    while let Some(field) = Binary::field(frame, at, 0)? {
+        match (field.id, field.kind) {
+            (1, Kind::I16) => jobs.partition_i_d = Some(binary::read_i16(frame, at)?),
+            (2, Kind::I64) => jobs.epoch = Some(binary::read_i64(frame, at)?),
+            (3, Kind::String) => jobs.runs = Some(Binary::string(frame, at)?.to_vec()),
+            (4, Kind::I32) => jobs.failure = Some(binary::read_i32(frame, at)?),
+            // Skipping it would turn a failure into a success.
+            (4, kind) => return Err(WireError::BadType(kind.binary_code())),
+            (5, Kind::I32) => jobs.attempt = Some(binary::read_i32(frame, at)?),
+            (6, Kind::String) => jobs.reason = Some(one_line(Binary::string(frame, at)?)),
+            (_, kind) => skip::<Binary>(frame, at, kind, 3)?,
+        }
+    }
+    Ok(jobs)
+}
+
 fn read_id(frame: &[u8], at: &mut usize) -> Result<Option<MessageId>, WireError> {
     let mut timestamp = None;
     let mut sequence = 0;
@@ -267,7 +316,7 @@ fn read_result(frame: &[u8], at: &mut usize) -> Result<PushResult, WireError> {
 }
 
 /// A reason ends up in logs and terminals, so it loses its line breaks and other control characters.
-fn one_line(reason: &[u8]) -> String {
+pub(super) fn one_line(reason: &[u8]) -> String {
     let text = String::from_utf8_lossy(reason.get(..MAX_REASON_BYTES).unwrap_or(reason));
     text.replace(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}'), " ").trim().to_owned()
 }
@@ -315,12 +364,13 @@ mod tests {
     async fn a_frame_from_stock_thrift_is_read_and_no_prefix_of_it_is() {
         let reason = format!("a\nb\u{1b}{}", "c".repeat(5000));
         let job = TRunningJob::new(-1, 2, vec![crate::wire::wire_id(MessageId::new(3, 4))], 5, 6);
+        let finished = TFinishedJobs::new(2, 3, vec![4; 12], 1, 5, "why".to_owned());
         let frame = TConsumerFrame::new(
             vec![TPushResult::new(7, 2, 3, reason, 8, 1, "a\r\n\tb\u{1b}\n".to_owned())],
             true,
             vec![job.clone()],
             9,
-            None,
+            vec![finished.clone()],
         );
         let mut bytes = Vec::new();
         frame.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true)).unwrap();
@@ -341,6 +391,7 @@ mod tests {
             [
                 Announcement::Running(NamedJob::from_wire(job)),
                 Announcement::Slots(9),
+                Announcement::Finished(finished),
                 Announcement::Result(result),
                 Announcement::Detach
             ]

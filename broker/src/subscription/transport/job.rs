@@ -38,10 +38,8 @@ impl Report {
                 Outcome::Deferred { reason, after: Duration::from_millis(ms.max(0).unsigned_abs()) }
             }
             (None, TPushFailure::BUSY, None) => Outcome::Busy { reason, wait: None },
-            (None, TPushFailure::REJECTED, _) => {
-                Outcome::Rejected(format!("rejected: {}", reason.as_deref().unwrap_or("no reason given")))
-            }
-            (None, ..) => Outcome::Failed(reason.unwrap_or_else(|| "the subscriber failed, and gave no reason".to_owned())),
+            (None, TPushFailure::REJECTED, _) => Outcome::rejected(reason.as_deref()),
+            (None, ..) => Outcome::failed(reason),
         };
         let trace = if matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)) { trace } else { None };
         Self::Ended { outcome, acknowledged: consumed, trace }

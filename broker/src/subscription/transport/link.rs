@@ -1,6 +1,6 @@
 //! One stream to a consumer. It carries many pushes at a time, and matches each result with its push.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use hqueue_delivery::{TaskList, Topic};
+use hqueue_delivery::{Finished, TaskList, Topic};
 use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
-use hqueue_protocol::generated::TRunningJob;
+use hqueue_protocol::generated::{TFinishedJobs, TRunningJob};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -98,13 +98,16 @@ struct State {
 
 impl Link {
     /// The jobs that the worker names are charged to `memory`.
-    pub fn for_worker(worker: Worker, running: Vec<TRunningJob>, memory: Reservation) -> Self {
+    pub fn for_worker(worker: Worker, running: Vec<TRunningJob>, finished: Vec<TFinishedJobs>, memory: Reservation) -> Self {
         let link = Self { worker: Some(worker), slots: u32::MAX.into(), ..Self::default() };
         link.state.lock().results = Results::charged_to(memory);
         link.state.lock().last_heard = Some(Instant::now());
         link.state.lock().turnover.note();
         for job in running {
             link.apply(Announcement::Running(NamedJob::from_wire(job)));
+        }
+        for jobs in finished {
+            link.apply(Announcement::Finished(jobs));
         }
         link
     }
@@ -139,6 +142,26 @@ impl Link {
     /// The jobs that the worker has named, and that nobody has taken.
     pub fn named(&self) -> Vec<NamedJob> {
         self.state.lock().results.named()
+    }
+
+    /// Notes that the partition of a named job cannot decide about it yet.
+    pub fn postpone(&self, id: i64) {
+        self.state.lock().results.postpone(id);
+    }
+
+    /// Ends the wait for [`news`](Self::news), because a partition can now decide about its named jobs.
+    pub fn review_named(&self) {
+        self.has_news.notify_one();
+    }
+
+    /// The results that the worker has brought from its earlier streams.
+    pub fn finished(&self, partition: i16) -> Vec<Arc<Finished>> {
+        self.state.lock().results.reported().of(partition)
+    }
+
+    /// The partitions of those results, each with the time of the latest report.
+    pub fn reported_partitions(&self) -> BTreeMap<i16, Instant> {
+        self.state.lock().results.reported().partitions()
     }
 
     /// Whether anyone is waiting for a result.
@@ -306,7 +329,11 @@ impl Link {
                 self.state.lock().turnover.note();
                 self.has_news.notify_one();
             }
-            Announcement::Running(_) => {}
+            Announcement::Finished(jobs) if is_worker => {
+                self.state.lock().results.report(&jobs, self.tasks());
+                self.has_news.notify_one();
+            }
+            Announcement::Running(_) | Announcement::Finished(_) => {}
             Announcement::Slots(slots) => {
                 let mut state = self.state.lock();
                 let former = self.slots.swap(slots, Relaxed);
@@ -408,9 +435,14 @@ impl PushHandle {
 
     /// Waits for the next result. This is cancel safe.
     pub async fn result(&mut self) -> Result<PushResult, Lost> {
+        self.result_beyond_progress(None).await
+    }
+
+    /// The same, but progress within a push of this many messages only adds up, and is part of the next result that is read.
+    pub(super) async fn result_beyond_progress(&mut self, messages: Option<u32>) -> Result<PushResult, Lost> {
         poll_fn(|context| {
             let mut state = self.link.state.lock();
-            let Poll::Ready(result) = state.results.poll(self.id, context.waker()) else {
+            let Poll::Ready(result) = state.results.poll(self.id, messages, context.waker()) else {
                 let lost = |(reason, ending)| Poll::Ready(Err(Lost { reason, ending, was_sent: self.id <= state.last_sent }));
                 return state.end.clone().map_or(Poll::Pending, lost);
             };

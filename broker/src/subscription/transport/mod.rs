@@ -14,6 +14,7 @@ mod frames;
 mod job;
 mod link;
 mod network;
+mod reported;
 mod results;
 mod spec;
 mod stream;

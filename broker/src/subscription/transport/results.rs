@@ -1,13 +1,16 @@
-//! The results that a stream is waiting for, and the jobs that its worker has named.
+//! The results that a stream is waiting for, and the running and finished jobs that its worker has named.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
-use std::time::Duration;
 
+use hqueue_delivery::TaskList;
+use hqueue_protocol::generated::TFinishedJobs;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::frames::{NamedJob, PushResult};
+use super::reported::{KEEP_RESULTS, Reported};
 use crate::memory::Reservation;
 
 /// Further names are ignored, so those jobs may run again.
@@ -15,21 +18,28 @@ const MAX_NAMED_JOBS: usize = 1024;
 const MAX_NAMED_IDS: usize = 32_768;
 /// The entries of a named job in both tables, apart from its ids.
 const NAMED_JOB_BYTES: usize = 256;
-/// How long the result of a named job is kept, in case this broker takes over its partition.
-const KEEP_RESULT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
 struct Awaited {
     result: Option<PushResult>,
     waker: Option<Waker>,
+    /// The number of messages in the push, if its reader does not want to be woken for mere progress.
+    quiet: Option<u32>,
+}
+
+impl Awaited {
+    fn has_news(&self) -> bool {
+        self.result.as_ref().is_some_and(|result| !self.quiet.is_some_and(|messages| result.is_progress_of(messages)))
+    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Results {
     awaited: BTreeMap<i64, Awaited>,
-    /// The named jobs that nobody has taken, each with the time of its result.
-    named: Vec<(NamedJob, Option<Instant>)>,
-    /// What `named` is charged to.
+    /// The named jobs that nobody has taken.
+    named: Vec<NamedJob>,
+    reported: Reported,
+    /// What `named` and `reported` are charged to.
     memory: Option<Reservation>,
 }
 
@@ -56,19 +66,23 @@ impl Results {
             None => {}
         }
         if result.id < 0 && result.is_last() {
-            for (_, ended) in self.named.iter_mut().filter(|(job, _)| job.id == result.id) {
-                *ended = Some(Instant::now());
+            for job in self.named.iter_mut().filter(|job| job.id == result.id) {
+                job.ended_at = Some(Instant::now());
             }
         }
         awaited.result = Some(result);
-        if let Some(waker) = awaited.waker.take() {
+        if awaited.has_news()
+            && let Some(waker) = awaited.waker.take()
+        {
             waker.wake();
         }
     }
 
-    pub(super) fn poll(&mut self, id: i64, waker: &Waker) -> Poll<PushResult> {
+    pub(super) fn poll(&mut self, id: i64, quiet: Option<u32>, waker: &Waker) -> Poll<PushResult> {
         let Some(awaited) = self.awaited.get_mut(&id) else { return Poll::Pending };
-        let Some(result) = awaited.result.take() else {
+        awaited.quiet = quiet;
+        let has_news = awaited.has_news();
+        let Some(result) = awaited.result.take_if(|_| has_news) else {
             awaited.waker = Some(waker.clone());
             return Poll::Pending;
         };
@@ -99,34 +113,54 @@ impl Results {
         let ids = self.named_ids() + job.ids.len();
         if jobs <= MAX_NAMED_JOBS && ids <= MAX_NAMED_IDS && !self.awaited.contains_key(&job.id) && self.charge(jobs, ids) {
             self.expect(job.id);
-            self.named.push((job, None));
+            self.named.push(job);
         }
     }
 
     /// The named jobs that nobody has taken.
     pub(super) fn named(&mut self) -> Vec<NamedJob> {
-        for (job, _) in self.named.extract_if(.., |(_, ended)| ended.is_some_and(|at| at.elapsed() >= KEEP_RESULT)) {
+        self.reported.expire();
+        for job in self.named.extract_if(.., |job| job.ended_at.is_some_and(|at| at.elapsed() >= KEEP_RESULTS)) {
             self.awaited.remove(&job.id);
         }
         self.charge(self.named.len(), self.named_ids());
-        self.named.iter().map(|(job, _)| job.clone()).collect()
+        self.named.clone()
+    }
+
+    pub(super) fn postpone(&mut self, id: i64) {
+        for job in self.named.iter_mut().filter(|job| job.id == id) {
+            job.postponed_at = Some(Instant::now());
+        }
+    }
+
+    pub(super) fn report(&mut self, jobs: &TFinishedJobs, tasks: Option<&Arc<TaskList>>) {
+        let named = named_bytes(self.named.len(), self.named_ids());
+        self.reported.add(jobs, tasks, |bytes| self.memory.as_mut().is_none_or(|memory| memory.try_set(named + bytes)));
+    }
+
+    pub(super) const fn reported(&self) -> &Reported {
+        &self.reported
     }
 
     /// Returns false if the job was taken already.
     pub(super) fn take_named(&mut self, id: i64) -> bool {
-        let is_taken = self.named.extract_if(.., |(job, _)| job.id == id).count() > 0;
+        let is_taken = self.named.extract_if(.., |job| job.id == id).count() > 0;
         self.charge(self.named.len(), self.named_ids());
         is_taken
     }
 
     fn named_ids(&self) -> usize {
-        self.named.iter().map(|(job, _)| job.ids.len()).sum()
+        self.named.iter().map(|job| job.ids.len()).sum()
     }
 
     /// Returns false if there is no memory for that many named jobs and ids.
     fn charge(&mut self, jobs: usize, ids: usize) -> bool {
-        self.memory.as_mut().is_none_or(|memory| memory.try_set(jobs * NAMED_JOB_BYTES + ids * size_of::<MessageId>()))
+        self.memory.as_mut().is_none_or(|memory| memory.try_set(named_bytes(jobs, ids) + self.reported.bytes()))
     }
+}
+
+const fn named_bytes(jobs: usize, ids: usize) -> usize {
+    jobs * NAMED_JOB_BYTES + ids * size_of::<MessageId>()
 }
 
 #[cfg(test)]
@@ -140,7 +174,7 @@ mod tests {
         for &(consumed, kept) in results {
             table.deliver(PushResult { id: 1, consumed, kept, ..PushResult::default() });
         }
-        table.poll(1, Waker::noop()).map(|result| (result.consumed, result.kept))
+        table.poll(1, None, Waker::noop()).map(|result| (result.consumed, result.kept))
     }
 
     #[test]
@@ -149,6 +183,17 @@ mod tests {
         assert_eq!(merged(&[(3, Some(1)), (0, None)]), Poll::Ready((3, None)));
         assert_eq!(merged(&[(3, Some(1)), (2, None)]), Poll::Ready((-1, None)));
         assert_eq!(merged(&[(3, None), (2, None)]), Poll::Ready((3, None)));
+    }
+
+    #[test]
+    fn a_quiet_reader_gets_progress_only_with_the_next_result() {
+        let mut table = Results::default();
+        table.expect(1);
+        let mut deliver = |consumed, kept| {
+            table.deliver(PushResult { id: 1, consumed, kept: Some(kept), ..PushResult::default() });
+            table.poll(1, Some(10), Waker::noop()).map(|result| (result.consumed, result.kept))
+        };
+        assert_eq!([deliver(2, 8), deliver(3, 5), deliver(1, 1)], [Poll::Pending, Poll::Pending, Poll::Ready((6, Some(1)))]);
     }
 
     #[test]
@@ -171,7 +216,7 @@ mod tests {
         }
         table.deliver(PushResult { id: -2000, consumed: 1, ..PushResult::default() });
         assert_eq!(table.named().len(), MAX_NAMED_JOBS);
-        tokio::time::advance(KEEP_RESULT).await;
+        tokio::time::advance(KEEP_RESULTS).await;
         assert_eq!((table.named().len(), table.awaited.len()), (MAX_NAMED_JOBS - 1, MAX_NAMED_JOBS - 1));
     }
 }

@@ -136,13 +136,18 @@ impl Pusher {
             Outcome::Doubtful { reason, doubt }
         };
         let is_last_attempt = call.and_then(|call| call.is_last_attempt);
-        let mut handle = link.push(Push { queue: Arc::clone(queue), ordering, partition, attempt, is_last_attempt, bodies });
-        let is_job = call.is_some() && link.worker().is_some();
+        let job = call.filter(|_| link.worker().is_some());
+        let epoch = job.and_then(|job| job.epoch);
+        let may_have_run = job.map(|job| job.may_have_run);
+        let queue = Arc::clone(queue);
+        let mut handle = link.push(Push { queue, ordering, partition, attempt, is_last_attempt, epoch, may_have_run, bodies });
+        let is_job = job.is_some();
         let mut left = *call_timeout;
         let unread = loop {
             let wait = if is_job { JOB_AFTER } else { left };
             left = left.saturating_sub(wait);
-            match self.deadline.within(wait, handle.result()).await {
+            // Progress matters only if the push is lost or slow. Otherwise it would cost a wakeup for each job.
+            match self.deadline.within(wait, handle.result_beyond_progress(job.map(|job| job.messages))).await {
                 Some(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
                     Report::Ended { outcome, acknowledged, trace } => {
                         if trace.is_some()

@@ -51,7 +51,7 @@ fn has_step(worker: &Arc<impl Host>, state: &WorkerState, may_read: bool, now: I
 fn can_read(worker: &Arc<impl Host>, state: &WorkerState, now: Instant) -> bool {
     state.can_read(now)
         && state.turn != Turn::Running
-        && !state.hold.is_active(now)
+        && !state.delivery.is_held()
         && worker.context().gate.is_open(worker.partition())
 }
 
@@ -115,7 +115,7 @@ async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) ->
             } else if report.is_span_full {
                 return Err(Unread::SpanIsFull);
             }
-            let is_free = report.phase.reads() && !state.reading.is_reading && state.hold.adoptions == 0;
+            let is_free = report.phase.reads() && !state.reading.is_reading && !state.delivery.has_claim();
             Ok((Some(if is_free { state.delivery.details().room_left() } else { 0 }), state.reading.epoch))
         })?;
         let Some(messages) = messages else { return Ok(()) };

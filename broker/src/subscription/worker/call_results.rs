@@ -6,19 +6,28 @@
 //!
 //! A run is the distance from the previous run's timestamp, the first sequence number, and a count.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::MAX_PAYLOAD_BYTES;
-use hqueue_delivery::{Failure, Reply};
+use hqueue_delivery::{Failure, Finished, IdRun, Proof, Reply};
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use crate::subscription::report::Attempt;
 
 /// As much of an error as the list of attempts shows.
 const MAX_ERROR_CHARS: usize = 300;
-/// Far more than a call has. It bounds the memory that an edited node can take.
-const MAX_MESSAGES: usize = 1 << 20;
+
+/// The calls that were in flight on this broker at a handover.
+#[derive(Debug)]
+pub(super) struct Outlasting {
+    pub(super) results: CallResults,
+    pub(super) call_ended: Arc<Notify>,
+    /// The node for which the next owner waits has been created.
+    pub(super) is_announced: bool,
+}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CallResults {
@@ -34,10 +43,10 @@ pub(super) struct CallResults {
 pub(super) struct CallEnd {
     runs: Vec<(i64, i16, u16)>,
     /// The number of a failed attempt, so that it is counted only once. Otherwise 0.
-    pub(super) attempt: u32,
+    attempt: u32,
     end: End,
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(super) error: String,
+    error: String,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -95,6 +104,10 @@ impl CallResults {
         }
     }
 
+    pub(super) fn finished(&self) -> Vec<Arc<Finished>> {
+        self.calls.iter().filter_map(|call| call.finished(self.token)).map(Arc::new).collect()
+    }
+
     /// An invalid node has no results.
     pub(super) fn from_payload(payload: &[u8]) -> Self {
         serde_json::from_slice(payload).unwrap_or_default()
@@ -102,18 +115,18 @@ impl CallResults {
 }
 
 impl CallEnd {
-    pub(super) fn ids(&self) -> Vec<MessageId> {
-        let mut ids = Vec::new();
+    /// Returns `None` if the node was edited, and has ids that cannot exist.
+    fn finished(&self, token: u64) -> Option<Finished> {
+        let mut runs = Vec::new();
         let mut timestamp = 0_i64;
         for &(distance, first, count) in &self.runs {
-            timestamp = timestamp.saturating_add(distance).max(0);
-            let count = usize::from(count).min(MAX_MESSAGES - ids.len());
-            ids.extend((first.max(0)..=i16::MAX).take(count).map(|sequence| MessageId::new(timestamp, sequence)));
+            timestamp = timestamp.checked_add(distance)?;
+            runs.push(IdRun::new(timestamp, first, count)?);
         }
-        ids
+        Some(Finished::new(Proof::Token(token), runs, hqueue_delivery::End::Reply(self.reply()), self.attempt, &self.error))
     }
 
-    pub(super) const fn reply(&self) -> Reply {
+    const fn reply(&self) -> Reply {
         match self.end {
             End::Consumed => Reply::All,
             End::Rejected => Reply::Rejected,
@@ -138,7 +151,8 @@ mod tests {
         results.add(&ids, 2, Reply::Inconclusive, "");
         let payload = String::from_utf8(results.into_payload()).unwrap();
         assert_eq!(payload, r#"{"token":7,"calls":[{"runs":[[100,3,2],[0,6,1],[5,7,1]],"attempt":0,"end":"consumed"}]}"#);
-        assert_eq!(CallResults::from_payload(payload.as_bytes()).calls[0].ids(), ids[..4]);
+        let finished = CallResults::from_payload(payload.as_bytes()).finished().remove(0);
+        assert_eq!((ids.map(|id| finished.contains(id)), finished.messages()), ([true, true, true, true, false], 4));
     }
 
     #[test]
@@ -147,8 +161,8 @@ mod tests {
         for time in 0..5000 {
             results.add(&[MessageId::new(time, 0)], 0, Reply::All, "");
         }
-        let calls = CallResults::from_payload(&results.into_payload()).calls;
+        let calls = CallResults::from_payload(&results.into_payload()).finished();
         assert!((1000..5000).contains(&calls.len()));
-        assert!(calls.iter().zip(0..).all(|(call, time)| call.ids() == [MessageId::new(time, 0)]));
+        assert!(calls.iter().zip(0..).all(|(call, time)| call.messages() == 1 && call.contains(MessageId::new(time, 0))));
     }
 }

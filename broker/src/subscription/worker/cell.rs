@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use hqueue_delivery::{Delivery, Event, Start};
 use hqueue_metadata::{Checkpoint, Progress};
+use hqueue_protocol::id::MessageId;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::context::WorkerContext;
-use super::hold::Hold;
 use super::state::WorkerState;
 use crate::memory::{Charge, Size};
 use crate::subscription::checkpoint::{CheckpointState, Past};
@@ -68,10 +68,10 @@ impl StateCell {
         context: Arc<WorkerContext>,
         checkpoint: Checkpoint,
         progress: Progress,
-        hold: Hold,
+        last: Option<MessageId>,
         last_resume: i64,
     ) -> Self {
-        let awake = Some(awaken(&context, checkpoint, progress, hold, last_resume));
+        let awake = Some(awaken(&context, checkpoint, progress, last, last_resume));
         let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume };
         Self { context, slot: Mutex::new(Slot { awake, resting, woken: None }) }
     }
@@ -80,8 +80,7 @@ impl StateCell {
         let mut slot = self.slot.lock();
         let awake = slot.awake.take().unwrap_or_else(|| {
             let resting = &mut slot.resting;
-            let mut awake =
-                awaken(&self.context, resting.checkpoint.current(), Progress::default(), Hold::default(), resting.last_resume);
+            let mut awake = awaken(&self.context, resting.checkpoint.current(), Progress::default(), None, resting.last_resume);
             std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
             awake.state.is_closed = resting.is_closed;
             awake.state.reading.epoch = resting.epoch;
@@ -103,7 +102,13 @@ impl StateCell {
     }
 }
 
-fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, hold: Hold, last_resume: i64) -> Box<Awake> {
+fn awaken(
+    context: &WorkerContext,
+    checkpoint: Checkpoint,
+    progress: Progress,
+    last: Option<MessageId>,
+    last_resume: i64,
+) -> Box<Awake> {
     let filter = context.filter();
     let can_dead_letter = context.can_dead_letter();
     let mut past = Past { discards: progress.discards, replayed: progress.replayed };
@@ -112,6 +117,7 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
     let start = Start {
         checkpoint,
         progress,
+        last,
         filter: filter.fingerprint(),
         last_resume,
         can_dead_letter,
@@ -129,7 +135,7 @@ fn awaken(context: &WorkerContext, checkpoint: Checkpoint, progress: Progress, h
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
-    let mut state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)), hold);
+    let mut state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)));
     state.checkpoint.set_past(past);
     Box::new(Awake { state, is_busy: false, _memory: memory })
 }

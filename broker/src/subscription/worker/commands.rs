@@ -251,7 +251,7 @@ impl Commands<'_> {
             let refusal = refusal.or(state.is_stopped().then_some("its record of waiting messages is damaged"));
             let refusal = refusal.or(withdraws.then_some(NO_ANSWER));
             // The former owner may be delivering these very letters. The command offers those that remain again.
-            if refusal.is_some() || !state.hold.awaits_former_owner() {
+            if refusal.is_some() || !state.awaits_former_owner() {
                 state.handle(Event::Offered { slice, are_letters, refusal });
             }
         });
@@ -262,7 +262,7 @@ impl Commands<'_> {
     }
 
     fn is_moving(&self) -> bool {
-        if self.0.state.lock().hold.awaits_former_owner() {
+        if self.0.state.lock().awaits_former_owner() {
             return true;
         }
         let endpoint = self.0.context.group().route(self.0.partition());

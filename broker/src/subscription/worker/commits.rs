@@ -58,7 +58,7 @@ fn skip_unwanted(worker: &Arc<SubscriptionWorker>, Unwanted { after, last, next_
     }
     worker.update(|state| {
         let position = state.delivery.report().read_position.id;
-        let is_idle = state.turn == Turn::Idle && !state.reading.has_unread && state.hold.adoptions == 0;
+        let is_idle = state.turn == Turn::Idle && !state.reading.has_unread && !state.delivery.has_claim();
         if !is_idle || state.is_closed || !state.delivery.report().phase.reads() || !(after..last).contains(&position) {
             return position >= last;
         }

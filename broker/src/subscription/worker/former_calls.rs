@@ -16,14 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Node, NodeKind, Purpose, claim};
-use hqueue_delivery::{Event, Reply, TaskPolicy, Unadopted};
+use hqueue_delivery::{Event, HoldEvent};
 use hqueue_metadata::paths;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::adoption::start_call;
-use super::call_results::{CallEnd, CallResults};
-use super::hold::{FormerCalls, Outlasting};
+use super::call_results::{CallResults, Outlasting};
+use super::claims::claim_results;
 use super::host::Host;
 use super::removal;
 use super::subscription_worker::SubscriptionWorker;
@@ -52,22 +51,23 @@ impl SubscriptionWorker {
 
     /// Whether it has calls that may be jobs, which their workers take to the next owner themselves.
     pub fn has_jobs(&self) -> bool {
-        self.has_calls() && self.lock().hold.is_stored()
+        self.has_calls() && self.lock().delivery.hold().may_have_jobs()
     }
 
     /// Returns true if the next owner is going to wait for the calls in flight, once the checkpoint is stored.
     pub async fn leave_calls(self: &Arc<Self>) -> bool {
         let (announce, announced) = oneshot::channel();
-        let known = self.update(|state| match &state.hold.former {
+        let known = self.update(|state| match &state.outlasting {
             _ if state.calls.is_empty() => Some(true),
-            Some(former) => Some(former.own.as_ref().is_some_and(|own| own.is_announced)),
+            Some(own) => Some(own.is_announced),
+            None if state.awaits_former_owner() => Some(false),
             None => {
                 let token = fastrand::u64(1..);
                 let call_ended = Arc::new(Notify::new());
                 let results = CallResults { token, ..CallResults::default() };
                 let own = Outlasting { results, call_ended: Arc::clone(&call_ended), is_announced: false };
-                state.hold.former = Some(Box::new(FormerCalls { token, own: Some(own) }));
-                state.checkpoint.touch();
+                state.outlasting = Some(Box::new(own));
+                state.handle(Event::Hold(HoldEvent::FormerCalls(Some(token))));
                 self.context.scope.spawn(outlast(Arc::clone(self), token, call_ended, announce));
                 None
             }
@@ -80,7 +80,7 @@ impl SubscriptionWorker {
 
     /// Starts the wait for the calls that the checkpoint names, if there are any.
     pub fn await_former_calls(self: &Arc<Self>) {
-        if !self.is_resting() && self.lock().hold.former.is_some() {
+        if !self.is_resting() && self.lock().delivery.hold().awaits_former_calls() {
             self.context.scope.spawn_until_stop(take_over(Arc::clone(self)));
         }
     }
@@ -104,7 +104,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
         let mark = format!("{token:x}").into_bytes();
         let quota = worker.coordinator().ephemeral_quota().reserve([path.clone()], Purpose::Registration);
         let is_announced = quota.is_ok() && worker.coordinator().create(&path, &mark, NodeKind::Ephemeral).await.is_ok();
-        if let Some(own) = worker.lock().hold.outlasting() {
+        if let Some(own) = &mut worker.lock().outlasting {
             own.is_announced = is_announced;
         }
         // The handover may have been cancelled.
@@ -119,7 +119,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
                 }
             }
         }
-        let own = worker.lock().hold.former.as_mut().and_then(|former| former.own.take());
+        let own = worker.lock().outlasting.take();
         let mut results = own.map(|own| own.results).unwrap_or_default();
         results.failures = failures_since(&worker, began);
         let results = (!results.calls.is_empty() || !results.failures.is_empty()).then(|| results.into_payload());
@@ -209,12 +209,15 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     let path = paths::former_results(&worker.checkpoint_path());
     let node = worker.coordinator().get(&path).await.ok()?;
     let results = node.as_ref().map(|node| CallResults::from_payload(&node.payload)).unwrap_or_default();
-    let mut tries = 0;
-    for call in &results.calls {
-        while apply(worker, results.token, call).await == Err(Unadopted::NotYet) && tries < MAX_TRIES {
-            tries += 1;
-            sleep(RETRY_DELAY).await;
+    let finished = results.finished();
+    for _ in 0..MAX_TRIES {
+        if claim_results(worker, &finished, &[]).await.1.is_none() {
+            break;
         }
+        sleep(RETRY_DELAY).await;
+    }
+    if let Some(failure) = finished.iter().rfind(|result| !result.error.is_empty()) {
+        context.reporter.note_error(&failure.error);
     }
     if context.gate.is_leaving(worker.partition()) {
         return None;
@@ -223,8 +226,7 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
         context.reporter.calls.add_copy(attempt);
     }
     worker.update(|state| {
-        state.hold.former = None;
-        state.checkpoint.touch();
+        state.handle(Event::Hold(HoldEvent::FormerCalls(None)));
         state.timers.review_give_up();
     });
     if let Some(node) = node
@@ -235,22 +237,4 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
         let _ = worker.coordinator().delete(&path, Some(node.version)).await;
     }
     Some(())
-}
-
-async fn apply(worker: &Arc<SubscriptionWorker>, token: u64, end: &CallEnd) -> Result<(), Unadopted> {
-    if !worker.lock().hold.expects_results(token) {
-        return Err(Unadopted::Never);
-    }
-    let batch = start_call(worker, &end.ids(), end.attempt, "the former owner".into(), Moment::now()).await?;
-    let time_left = worker.context.retention.time_left(batch.first);
-    worker.update(|state| {
-        // A seek may have come during the search for the messages.
-        let reply = if state.hold.expects_results(token) { end.reply() } else { Reply::Inconclusive };
-        state.end_call(batch.call);
-        state.handle(Event::Completed { call: batch.call, reply, error: &end.error, time_left, task: TaskPolicy::default() });
-    });
-    if !end.error.is_empty() {
-        worker.context.reporter.note_error(&end.error);
-    }
-    Ok(())
 }

@@ -84,12 +84,8 @@ fn can_read(state: &WorkerState, now: Instant) -> bool {
 fn cutoff(worker: &impl Host, state: &WorkerState) -> MessageId {
     let context = worker.context();
     // A job that is still running since before a restart may finish first, so its worker gets time to name it.
-    let may_be_named = state.hold.awaits_jobs() && state.timers.created.elapsed() < context.options().worker_timeout();
-    if may_be_named
-        || state.hold.is_active(Instant::now())
-        || is_suspended(context)
-        || context.gate.is_leaving(worker.partition())
-    {
+    let may_be_named = state.delivery.hold().awaits_jobs() && state.timers.created.elapsed() < context.options().worker_timeout();
+    if may_be_named || state.delivery.is_held() || is_suspended(context) || context.gate.is_leaving(worker.partition()) {
         return MessageId::MIN;
     }
     MessageId::new(age_limit(context, state).map_or(0, |limit| limit.cutoff_ms(&context.store.now())), 0)

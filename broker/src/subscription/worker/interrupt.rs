@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Event, Rows, Running, Target, Whereabouts};
+use hqueue_delivery::{Event, Rows, Target, Whereabouts};
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::stored::StoredMessage;
 use parking_lot::Mutex;
@@ -83,7 +83,7 @@ impl Commands<'_> {
     }
 
     fn preview(&self, target: Target<'_>, messages: u64) -> Interrupted {
-        let running = running(&self.0.lock(), target).len() as u64;
+        let running = self.0.lock().delivery.running(target).len() as u64;
         Interrupted { messages, running: running.min(messages), remaining: messages }
     }
 
@@ -186,20 +186,6 @@ fn try_condemn(
         return Ok((found, Arc::default()));
     }
     state.handle(Event::Interrupt(message));
-    let running = running(state, Target::Message(message.id));
+    let running = state.delivery.running(Target::Message(message.id));
     Ok((found, state.letters.cancellations.begin(running)))
-}
-
-/// The target's messages that consumers have. Those that a job has overtaken are in its call, but only wait there.
-fn running(state: &WorkerState, target: Target<'_>) -> Vec<Running> {
-    let mut running = state.delivery.running(target);
-    if let Target::Message(id) = target {
-        for (call, job) in &state.hold.overtaking {
-            running.retain(|message| message.call != *call);
-            if job.contains(&id) {
-                running.push(Running::outside(*call));
-            }
-        }
-    }
-    running
 }

@@ -99,7 +99,7 @@ pub async fn oldest_waiting(
     }
     let unread_from = {
         let state = worker.state.lock();
-        if !state.hold.has_running_jobs() {
+        if !state.delivery.has_running_jobs() {
             return Ok(oldest);
         }
         let report = state.delivery.report();

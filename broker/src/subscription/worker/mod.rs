@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `Read`, `Reload`, `Regroup` | `reader`, in a sender's turn or in the task of `ahead` or `give_up` |
 //! | `Send` | The endpoint's sender, which reports back through `source` |
+//! | `Recover` | `recovery` |
+//! | The reads of a claim | `claims` |
 //! | `Scan`, `Write` | `keeper` |
 //! | `StoreLetters` | `dead_letter` |
 //! | `RemoveLetters` | `removal` |
@@ -16,6 +18,7 @@ mod call_results;
 mod cancellation;
 mod cell;
 mod checkpointed;
+mod claims;
 mod commands;
 mod commits;
 mod context;
@@ -23,7 +26,6 @@ mod dead_letter;
 mod expiry;
 mod former_calls;
 mod give_up;
-mod hold;
 mod host;
 mod interrupt;
 mod jobs;
@@ -32,12 +34,12 @@ mod keeping;
 pub mod lag;
 mod letter_gate;
 mod letters;
-mod overtaken;
 mod pull_cursor;
 mod pulls;
 mod reader;
 mod reading;
 mod record_loss;
+mod recovery;
 mod removal;
 mod selection;
 mod skipped;

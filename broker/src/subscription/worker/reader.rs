@@ -67,8 +67,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
                 let now = Instant::now();
                 state.turn = Turn::Running;
                 state.timers.suspended_until = None;
-                state.hold.begin_if(|| context.is_reachable(partition));
-                if state.is_closed || state.hold.is_active(now) || !context.gate.is_open(partition) {
+                if state.is_closed || !context.gate.is_open(partition) {
                     return None;
                 }
                 state.tick(now);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::Event;
+use hqueue_delivery::{ClaimEvent, Event};
 use hqueue_protocol::id::MessageId;
 
 use super::buffer::ScanBuffer;
@@ -49,6 +49,7 @@ impl Reading {
     pub(super) fn observe(&mut self, event: &Event<'_>) {
         let drops_buffer = match event {
             Event::Seek(_) | Event::Replay(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
+            Event::Claim(ClaimEvent::Opened(_) | ClaimEvent::Closed) => true,
             Event::Evict => self.buffered_bytes() > 0,
             _ => false,
         };

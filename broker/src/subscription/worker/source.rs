@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Failure, MessageState, Need, Reply, TaskList, TaskPolicy, Unadopted};
+use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Need, Reply, TaskList, TaskPolicy, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -59,13 +59,8 @@ impl Source for SubscriptionWorker {
         });
     }
 
-    fn note_job(self: Arc<Self>, batch: &Batch, worker: Option<u64>) {
-        self.update(|state| match worker {
-            Some(worker) if !batch.is_redelivery => {
-                state.hold.note_job(batch.call, worker, (batch.messages == 1).then_some(batch.first))
-            }
-            _ => state.hold.end_call(batch.call, false),
-        });
+    fn awaits_results(&self) -> bool {
+        !self.is_resting() && self.lock().delivery.hold().awaits_results()
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
@@ -128,7 +123,7 @@ impl Source for SubscriptionWorker {
     }
 
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) -> bool {
-        let Batch { first, call, is_redelivery, task, .. } = batch;
+        let Batch { first, call, is_redelivery, is_in_doubt, task, .. } = batch;
         let reporter = &self.context.reporter;
         let partition = self.partition();
         // A worker with tasks stops at the first failure. The rest still become suspects, which an outage throttles, unless the count
@@ -168,10 +163,11 @@ impl Source for SubscriptionWorker {
                 results.add(ids, attempts, reply, error);
             }
             let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
-            let is_released = matches!(outcome, Outcome::Moved);
-            state.hold.is_repositioned |= is_released && call <= state.delivery.report().obsolete_to;
-            state.hold.overtaking.remove(&call);
-            state.hold.end_call(call, is_released);
+            if *outcome == Outcome::Moved {
+                state.handle(Event::Hold(HoldEvent::Released(call)));
+            } else if is_in_doubt {
+                state.handle(Event::Hold(HoldEvent::InDoubt(call)));
+            }
             if let Some(ended) = state.end_call(call) {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
             }

@@ -10,9 +10,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
-use super::call_results::CallResults;
+use super::call_results::{CallResults, Outlasting};
 use super::context::WorkerContext;
-use super::hold::Hold;
 use super::keeping::{Keeping, RecordDamage};
 use super::letters::Letters;
 use super::pulls::Pulls;
@@ -90,7 +89,12 @@ pub(super) struct WorkerState {
     pub(super) queued_for: Wanted,
     pub(super) reading: Reading,
     pub(super) timers: Timers,
-    pub(super) hold: Hold,
+    /// The task that ends the hold is running.
+    pub(super) is_recovering: bool,
+    /// The revision of the hold for which a write of the checkpoint was last asked for.
+    hold_revision: u64,
+    /// Set while calls outlast a handover on this broker.
+    pub(super) outlasting: Option<Box<Outlasting>>,
     pub(super) letters: Letters,
     pub(super) keeping: Keeping,
     pub(super) pulls: Option<Box<Pulls>>,
@@ -105,7 +109,7 @@ pub(super) struct WorkerState {
 }
 
 impl WorkerState {
-    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead, hold: Hold) -> Self {
+    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead) -> Self {
         Self {
             checkpoint: CheckpointState::new(checkpoint, delivery.report().stored_token),
             delivery,
@@ -115,7 +119,9 @@ impl WorkerState {
             reading: Reading::new(filter),
             timers: Timers::new(Instant::now()),
             letters: Letters::default(),
-            hold,
+            is_recovering: false,
+            hold_revision: 0,
+            outlasting: None,
             keeping: Keeping::default(),
             pulls: None,
             calls: Vec::new(),
@@ -132,12 +138,6 @@ impl WorkerState {
             // No read is going to find these now.
             let expired = std::mem::take(&mut self.reading.expired_ahead);
             self.discard(Discard::Expired, expired);
-        }
-        if matches!(event, Event::Seek(_) | Event::Replay(_))
-            && let Some(former) = &mut self.hold.former
-        {
-            former.token = 0;
-            self.checkpoint.touch();
         }
         self.reading.observe(&event);
         self.letters.cancellations.observe(&event);
@@ -199,6 +199,7 @@ impl WorkerState {
     /// Whether a new state at the same checkpoint would behave like this one.
     pub(super) fn can_rest(&self) -> bool {
         let stored = self.checkpoint.current();
+        let hold = self.delivery.hold();
         self.reading.filter.is_selective()
             && self.turn == Turn::Idle
             && self.calls.is_empty()
@@ -209,7 +210,8 @@ impl WorkerState {
             && self.timers.armed.is_none()
             && self.timers.suspended_until.is_none()
             && self.timers.give_up != GiveUpCheck::Running
-            && self.hold.is_empty()
+            && !(hold.may_have_jobs() || self.delivery.is_held() || self.is_recovering)
+            && hold.revision() == self.hold_revision
             && self.keeping.is_idle()
             && !self.letters.is_storing
             && !self.letters.is_removing
@@ -238,7 +240,8 @@ impl WorkerState {
     pub(super) fn record_progress(&mut self) -> Option<Urgency> {
         let report = self.delivery.report();
         self.letters.skip.take_if(|skip| self.delivery.details().state_of(skip.0).is_none());
-        if self.hold.record(!self.calls.is_empty()) {
+        let revision = self.delivery.hold().revision();
+        if std::mem::replace(&mut self.hold_revision, revision) != revision {
             self.checkpoint.touch();
         }
         let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
@@ -246,13 +249,9 @@ impl WorkerState {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let mut progress = self.delivery.details().progress();
-        progress.record = self.delivery.report().stored_token;
+        let mut progress = self.delivery.progress();
         progress.discards = self.checkpoint.past().discards;
         progress.replayed = self.checkpoint.past().replayed;
-        progress.has_workers = self.hold.is_stored();
-        progress.jobs = self.hold.jobs();
-        progress.former_calls = self.hold.former.as_ref().map(|former| former.token);
         progress
     }
 
@@ -297,9 +296,14 @@ impl WorkerState {
             calls_are_full: !report.can_call || message.awaited_job.is_some(),
             pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: self.reading.has_unread && self.is_lingering(now),
-            awaits_former_calls: self.hold.former.is_some(),
+            awaits_former_calls: self.delivery.hold().awaits_former_calls(),
             calls: self.calls.iter().map(|(_, call)| call).filter(is_relevant).cloned().collect(),
         }
+    }
+
+    /// Whether calls may be in flight of which this worker knows nothing.
+    pub(super) const fn awaits_former_owner(&self) -> bool {
+        self.delivery.hold().awaits_former_calls() && self.outlasting.is_none()
     }
 
     /// Whether a damaged record has stopped delivery.
@@ -322,7 +326,7 @@ impl WorkerState {
 
     /// The endpoints that it has work for, if there are any.
     pub(super) fn work(&self, now: Instant) -> Option<Wanted> {
-        let is_suspended = self.hold.is_active(now) || self.timers.suspended_until.is_some_and(|until| until > now);
+        let is_suspended = self.timers.suspended_until.is_some_and(|until| until > now);
         if is_suspended { None } else { self.delivery.wanted(self.can_read(now)) }
     }
 
@@ -335,7 +339,7 @@ impl WorkerState {
     pub(super) fn arm_timer(&mut self, expiry: Option<Instant>, now: Instant) -> Option<Instant> {
         let is_stuck = self.reading.has_unread && self.calls.is_empty() && self.delivery.details().is_cramped();
         let memory = is_stuck.then(|| now + MEMORY_CHECK);
-        self.timers.arm(&[expiry, memory, self.hold.until(), self.delivery.next_deadline()], now)
+        self.timers.arm(&[expiry, memory, self.delivery.next_deadline()], now)
     }
 
     /// Ends the waits that are over, counts the memory of the lanes, and limits it to what the budget allows now.
@@ -346,8 +350,8 @@ impl WorkerState {
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.
     pub(super) fn account_memory(&mut self, cache: &CacheAccount, now: Instant) {
-        // During a turn, a read or an adoption, the reader's permit covers what is read.
-        if self.turn == Turn::Running || self.reading.is_reading || self.hold.adoptions > 0 {
+        // During a turn, a read or a claim, the reader's permit covers what is read.
+        if self.turn == Turn::Running || self.reading.is_reading || self.delivery.has_claim() {
             return;
         }
         let bytes = self.delivery.report().body_bytes + self.reading.buffered_bytes();
@@ -363,6 +367,7 @@ impl WorkerState {
         let last = request.slices.last()?.last;
         let gaps = std::mem::take(&mut request.gaps);
         let began = Moment::now();
+        request.may_have_run |= self.checkpoint.past().replayed.is_some_and(|replayed| first.timestamp <= replayed.at);
         let batch = Batch::new(request, memory);
         let Batch { call, messages, attempts, is_redelivery, .. } = batch;
         self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
@@ -380,14 +385,14 @@ impl WorkerState {
 
     /// Where to note the result of a call, if the partition's next owner has to apply it.
     pub(super) fn results_for(&mut self, call: CallId) -> Option<&mut CallResults> {
-        let own = self.hold.outlasting()?;
+        let own = self.outlasting.as_mut()?;
         let is_delivery = self.calls.iter().any(|(id, flight)| *id == call && !flight.is_redelivery);
         (is_delivery && call > self.delivery.report().obsolete_to).then_some(&mut own.results)
     }
 
     pub(super) fn end_call(&mut self, call: CallId) -> Option<InFlightCall> {
         let index = self.calls.iter().position(|(id, _)| *id == call)?;
-        if let Some(own) = self.hold.outlasting() {
+        if let Some(own) = &self.outlasting {
             own.call_ended.notify_one();
         }
         Some(self.calls.swap_remove(index).1)

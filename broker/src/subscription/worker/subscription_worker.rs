@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Event, Need, Parallelism, Report, Token};
+use hqueue_delivery::{Event, HoldEvent, Need, Parallelism, Report, Token};
 use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress, Selection};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
@@ -10,10 +10,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
-use super::hold::{FormerCalls, Hold};
 use super::host::{Host, Waits};
 use super::state::{Discard, Summary, Turn, WorkerState};
-use super::{adoption, ahead, dead_letter, expiry, give_up, keeper, record_loss, removal, truncation};
+use super::{ahead, dead_letter, expiry, give_up, keeper, record_loss, recovery, removal, truncation};
 use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
 
@@ -81,14 +80,14 @@ impl SubscriptionWorker {
         mut progress: Progress,
         last_resume: i64,
     ) -> Self {
-        let has_unfinished = context.store.committed(partition).map_or(true, |committed| committed.last > Some(checkpoint.id));
-        if progress.has_void_record && has_unfinished {
+        // If the store cannot say, the partition is held as usual.
+        let last = context.store.committed(partition).map_or(Some(checkpoint.id.successor()), |committed| committed.last);
+        let last = last.filter(|last| *last > checkpoint.id);
+        if progress.has_void_record && last.is_some() {
             record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
         }
-        let mut hold = Hold::new(progress.has_workers, &progress.jobs, has_unfinished);
-        hold.former = progress.former_calls.map(|token| Box::new(FormerCalls { token, own: None }));
         let selection = Mutex::new(progress.selected.take().map(Arc::new));
-        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, hold, last_resume);
+        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, last, last_resume);
         Self {
             partition,
             context,
@@ -169,10 +168,7 @@ impl SubscriptionWorker {
         let mut deadline = None;
         let now = Instant::now();
         state.tick(now);
-        state.hold.begin_if(|| self.context.is_reachable(self.partition));
-        if let Some(jobs) = state.hold.begin_search() {
-            self.context.scope.spawn_until_stop(adoption::search(Arc::clone(self), jobs));
-        }
+        recovery::schedule(self, &mut state);
         if state.awaits_some_workers()
             && state.work(now).as_ref() != Some(&state.queued_for)
             && self.context.group().withdraw(&(Arc::clone(self) as _))
@@ -284,7 +280,7 @@ impl SubscriptionWorker {
     /// While a consumer is a worker, the checkpoint tells the next owner to wait for running jobs.
     pub fn set_has_workers(self: &Arc<Self>, has_workers: bool) {
         if has_workers || !self.is_resting() {
-            self.update(|state| state.hold.has_workers = has_workers);
+            self.handle(Event::Hold(HoldEvent::HasWorkers(has_workers)));
         }
     }
 
@@ -402,7 +398,6 @@ impl SubscriptionWorker {
         let can_read = last > Some(state.delivery.report().read_position.id) && !state.reading.is_reading;
         let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
             && state.timers.armed.is_none()
-            && state.hold.former.is_none()
             && state.delivery.needs(Need::Call { can_read })
             && self.context.may_call(self.partition);
         std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled

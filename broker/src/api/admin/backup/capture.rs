@@ -62,6 +62,10 @@ pub(super) async fn capture(broker: &Context, when_offline: WhenOffline) -> Resu
 async fn pin_queues(broker: &Context, when_offline: WhenOffline) -> Result<Option<(Vec<PinnedFile>, Skipped)>, Refusal> {
     let (queues, journal) = (shapes(broker).await?, broker.identity.data.join("coordination").join(JOURNAL_NAME));
     let mut files = vec![blocking(move || PinnedFile::journal(&RealDisk, &journal)).await?];
+    // After a restore, everything since the backup runs again, whatever the workers remember.
+    for subscription in broker.registry.queues().iter().flat_map(|queue| queue.subscriptions()) {
+        subscription.void_epochs();
+    }
     if shapes(broker).await? != queues {
         return Ok(None);
     }

@@ -136,10 +136,10 @@ impl Attachment {
     /// Applies what a worker says about its jobs and slots. It never returns.
     async fn follow_worker(&self) {
         loop {
-            if self.link.named().is_empty() {
+            if self.link.named().is_empty() && self.link.reported_partitions().is_empty() {
                 self.link.news().await;
             } else {
-                // The partition of a named job may arrive later.
+                // The partition of a named job or a result may arrive later.
                 let _ = timeout(CHECK_INTERVAL, self.link.news()).await;
             }
             self.adopt_jobs().await;
@@ -202,7 +202,7 @@ impl Attachment {
             endpoint.drained(limit).await;
         }
         // A job that began on another stream, or under other options, belongs to another endpoint.
-        while self.link.has_pushes() {
+        while subscription.needs_reports_of(&self.link) || self.link.has_pushes() {
             sleep(CHECK_INTERVAL).await;
         }
     }

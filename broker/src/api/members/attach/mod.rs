@@ -148,6 +148,7 @@ impl Attachments {
 /// Takes a worker's jobs and tasks out of the request, which is kept for as long as the stream.
 fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory: Reservation) -> Result<Link, Refusal> {
     let running = request.running.take().unwrap_or_default();
+    let finished = request.finished.take().unwrap_or_default();
     let tasks = request.tasks.take();
     let Some(id) = &request.worker_i_d else {
         // The default of some generated code is an empty list.
@@ -163,5 +164,5 @@ fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory
     worker.tasks = tasks.as_deref().map(task_list::parse).transpose()?.map(Arc::new);
     worker.task_names = tasks.iter().flatten().filter_map(|task| task.topic.as_deref()).map(Topic::new).collect();
     worker.task_names.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(Link::for_worker(worker, running, memory))
+    Ok(Link::for_worker(worker, running, finished, memory))
 }

@@ -1,0 +1,424 @@
+//! Keeps a partition from sending messages that may be running or finished elsewhere.
+//!
+//! The checkpoint says whether there were workers, and lists their slow jobs. Once a consumer can reach the next owner, that sends nothing
+//! for [`JOB_GRACE`], which covers the jobs that were too new for the list. After that, only the listed jobs of absent workers wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hqueue_metadata::{Progress, StoredEpoch};
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::carried::Carried;
+use super::finished::Proof;
+use crate::call::{CallId, Reply, Request};
+use crate::choose::adoption::Unadopted;
+use crate::epoch::Epoch;
+use crate::ids::{Ordinal, id_of, ordinal};
+use crate::lanes::{CallState, Calls, Job};
+
+/// How long a responsive worker needs to report, after its stream broke or a partition got a new owner.
+pub const JOB_GRACE: Duration = Duration::from_secs(3);
+/// A large fleet takes longer to return, so the grace period lasts until no worker has reported for this long.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+/// Workers that keep reconnecting must not hold the partition for good.
+const MAX_GRACE: Duration = Duration::from_secs(15);
+/// A claim that has met a store error is made again after this long.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// An error that outlasts this is probably about the claimed messages alone, and no longer holds the others.
+const MAX_FAILING_TIME: Duration = Duration::from_secs(60);
+/// With a worker for each, this many jobs take 42 KB of the checkpoint's 60. Beyond that, only their workers are listed.
+const MAX_LISTED_JOBS: usize = 1000;
+/// A worker alone takes 22 bytes.
+const MAX_LISTED_WORKERS: usize = 2000;
+
+/// The messages that each worker runs. An empty list stands for any message.
+pub type Jobs = BTreeMap<u64, Vec<MessageId>>;
+
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum HoldEvent<'a> {
+    /// Whether any consumer of the subscription is a worker.
+    HasWorkers(bool),
+    /// A consumer can reach this broker.
+    Reachable,
+    /// A worker brought results for this partition at this time.
+    Reported(Instant),
+    /// The next owner has to wait for this worker if it finds the call unfinished. `message` is `None` for a batch.
+    Running { call: CallId, worker: Option<u64>, message: Option<MessageId> },
+    /// The worker runs only these messages of the call, and it is unknown what became of the earlier ones.
+    Ahead { call: CallId, ids: &'a [MessageId] },
+    /// The call is about to complete without a result, although its messages may have run.
+    InDoubt(CallId),
+    /// The same, and its worker goes on and reports to whoever owns the partition next.
+    Released(CallId),
+    /// Whether a former owner has calls in flight, and the token of their results.
+    FormerCalls(Option<u64>),
+    /// The first half of [`Recovery::Collect`] is done.
+    ResultsApplied,
+    /// All of it is done. If the partition `is_leaving`, its next owner has to do it again.
+    Collected { is_leaving: bool },
+    /// [`Recovery::Store`] has ended. If it has failed, the next owner ignores the results of this epoch, which only causes repeats.
+    Stored(Epoch),
+    /// The results so far must not count for the progress that is stored from now on, nor later ones for a copy of the earlier progress.
+    Void,
+}
+
+/// What the caller has to do before messages can be sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Recovery {
+    WaitUntil(Instant),
+    /// Claim the results that workers have reported. Then claim their running jobs, and those of these jobs whose workers are absent.
+    Collect(Jobs),
+    /// Store the record and the checkpoint, which has this new epoch.
+    Store(Epoch),
+}
+
+/// The wait for workers to report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    None,
+    /// It begins when workers can reach the broker.
+    Due,
+    Grace {
+        began: Instant,
+        until: Instant,
+    },
+}
+
+/// How far [`Recovery::Collect`] has come. Another wait can begin meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Collecting {
+    Nothing,
+    Results,
+    Jobs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EpochState {
+    /// No push has had it. An idle partition leaves it to the periodic write.
+    New,
+    /// A push waits for it to be stored.
+    Needed,
+    InUse,
+    /// A former owner has used it for ids up to this one. Later ids may belong to other messages, if the log has lost its end.
+    Inherited(MessageId),
+}
+
+#[derive(Debug)]
+pub struct Hold {
+    wait: Wait,
+    collecting: Collecting,
+    has_workers: bool,
+    /// Set while workers may have jobs or results, which is what the checkpoint tells the next owner.
+    epoch: Option<(Epoch, EpochState)>,
+    /// Jobs without a call, whose workers have yet to report.
+    awaited: BTreeSet<Job>,
+    carried: Carried,
+    /// The token of a former owner's calls. It is 0 once a seek has made their results void.
+    former: Option<u64>,
+    /// The messages up to this one may have run without a known result.
+    started_to: Ordinal,
+    /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
+    is_repositioned: bool,
+    failing_since: Option<Instant>,
+    revision: u64,
+    random: fastrand::Rng,
+}
+
+impl Hold {
+    /// `last` is the newest id of the log, if there are messages after the checkpoint.
+    pub(crate) fn new(progress: &Progress, last: Option<MessageId>, mut random: fastrand::Rng) -> Self {
+        let mut hold = Self {
+            wait: Wait::None,
+            collecting: Collecting::Nothing,
+            has_workers: progress.has_workers,
+            epoch: progress.has_workers.then(|| (Epoch::random(&mut random), EpochState::New)),
+            awaited: BTreeSet::new(),
+            carried: Carried::new(),
+            former: progress.former_calls,
+            started_to: progress.started_to.map_or(0, ordinal),
+            is_repositioned: false,
+            failing_since: None,
+            revision: progress.has_workers.into(),
+            random,
+        };
+        let Some(last) = last.filter(|_| progress.has_workers) else { return hold };
+        hold.wait = Wait::Due;
+        hold.started_to = ordinal(last);
+        for (&worker, ids) in &progress.jobs {
+            hold.awaited.extend(ids.iter().map(|id| Job { worker, message: Some(*id) }));
+            hold.awaited.extend(ids.is_empty().then_some(Job { worker, message: None }));
+        }
+        if let Some(stored) = progress.epoch {
+            let last = stored.last.map_or(last, |earlier| earlier.min(last));
+            hold.epoch = Some((Epoch::from_bits(stored.token), EpochState::Inherited(last)));
+        }
+        hold
+    }
+
+    pub(crate) fn handle(&mut self, event: HoldEvent<'_>, calls: &mut Calls, obsolete_to: CallId, now: Instant) {
+        match event {
+            HoldEvent::HasWorkers(has_workers) => self.has_workers = has_workers,
+            HoldEvent::Reachable => self.begin_grace(now),
+            HoldEvent::Reported(at) => {
+                self.begin_grace(now);
+                if let Wait::Grace { began, until } = &mut self.wait {
+                    *until = (at + QUIET_TIME).min(*began + MAX_GRACE).max(*until);
+                }
+            }
+            HoldEvent::Running { call, worker, message } => calls.set_job(call, worker.map(|worker| Job { worker, message })),
+            HoldEvent::Ahead { call, ids } => self.note_ahead(calls, call, ids),
+            HoldEvent::InDoubt(call) => self.note_doubt(calls, call),
+            HoldEvent::Released(call) => {
+                self.wait = Wait::Due;
+                self.is_repositioned |= call <= obsolete_to;
+                self.awaited.extend(calls.job_of(call));
+                self.note_doubt(calls, call);
+            }
+            HoldEvent::FormerCalls(token) => {
+                self.former = token;
+                self.revision += 1;
+            }
+            HoldEvent::ResultsApplied => self.collecting = Collecting::Jobs,
+            HoldEvent::Collected { is_leaving } => {
+                self.collecting = Collecting::Nothing;
+                if is_leaving {
+                    self.wait = Wait::Due;
+                } else if self.wait == Wait::None {
+                    self.awaited.clear();
+                    self.failing_since = None;
+                    self.replace_epoch(Epoch::next);
+                }
+            }
+            HoldEvent::Stored(epoch) if self.epoch == Some((epoch, EpochState::Needed)) => {
+                self.epoch = Some((epoch, EpochState::InUse));
+                self.carried.set_first_call(calls.next_id());
+            }
+            HoldEvent::Stored(_) => {}
+            HoldEvent::Void => self.void(),
+        }
+    }
+
+    /// Follows every event that can begin or end a job.
+    #[inline]
+    pub(crate) fn settle(&mut self, calls: &mut Calls) {
+        let is_waiting = self.wait != Wait::None || self.collecting != Collecting::Nothing;
+        let may_have_jobs = self.has_workers || is_waiting || (self.epoch.is_some() && calls.count() > 0);
+        if may_have_jobs != self.epoch.is_some() {
+            self.epoch = may_have_jobs.then(|| (Epoch::random(&mut self.random), EpochState::New));
+            self.revision += 1;
+        }
+        self.revision += u64::from(calls.take_job_change());
+    }
+
+    /// A call is about to complete.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, calls: &Calls, call: CallId, reply: Reply) {
+        if self.epoch.is_some() && matches!(reply, Reply::All | Reply::Rejected | Reply::Failed(_)) {
+            self.carried.add(calls, call);
+        }
+    }
+
+    /// Whether jobs are listed only until the next write of the record.
+    pub(crate) const fn awaits_write(&self) -> bool {
+        self.carried.awaits_write()
+    }
+
+    pub(crate) const fn begin_write(&mut self) {
+        self.carried.begin_write();
+    }
+
+    pub(crate) fn end_write(&mut self, is_stored: bool) {
+        self.revision += u64::from(self.carried.end_write(is_stored));
+    }
+
+    pub(crate) fn next_step(&mut self, now: Instant) -> Option<Recovery> {
+        match (self.wait, self.epoch) {
+            (Wait::Grace { until, .. }, _) if now < until => Some(Recovery::WaitUntil(until)),
+            (Wait::Grace { .. }, _) => {
+                self.wait = Wait::None;
+                self.collecting = Collecting::Results;
+                Some(Recovery::Collect(by_worker(&self.awaited, true)))
+            }
+            (_, Some((epoch, EpochState::Needed))) => Some(Recovery::Store(epoch)),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn has_step(&self) -> bool {
+        matches!(self.wait, Wait::Grace { .. }) || matches!(self.epoch, Some((_, EpochState::Needed)))
+    }
+
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.has_step() || self.former.is_some() || self.collecting != Collecting::Nothing
+    }
+
+    /// A consumer is ready for a call. Returns false if the call has to wait.
+    #[inline]
+    pub(crate) fn admit_call(&mut self, now: Instant) -> bool {
+        self.begin_grace(now);
+        if let Some((_, state @ EpochState::New)) = &mut self.epoch {
+            *state = EpochState::Needed;
+        }
+        !self.is_active()
+    }
+
+    /// Adds what a worker is told about a call that begins with this message.
+    pub(crate) fn stamp(&self, request: &mut Request, first: MessageId) {
+        let has_failed = request.attempts > 0 || request.suspicion.failures > 0 || request.suspicion.losses > 0;
+        request.may_have_run |= has_failed || request.is_redelivery || ordinal(first) <= self.started_to;
+        request.epoch = self.epoch.filter(|_| !request.is_redelivery).map(|(epoch, _)| epoch);
+    }
+
+    /// Messages up to this one are going to be delivered again, whatever their results were.
+    pub(crate) fn reposition(&mut self, read_to: Ordinal) {
+        if self.former.is_some() {
+            self.former = Some(0);
+            self.revision += 1;
+        }
+        if self.epoch.is_some() {
+            self.started_to = self.started_to.max(read_to);
+        }
+        self.void();
+    }
+
+    /// Starts a new lineage, so that no result of an earlier push counts.
+    pub(crate) fn void(&mut self) {
+        self.replace_epoch(|_, random| Epoch::random(random));
+    }
+
+    /// The call holds back the messages before these. The job has to run again after them, so its result must never count.
+    pub(super) fn note_ahead(&mut self, calls: &mut Calls, call: CallId, ids: &[MessageId]) {
+        if let Some(call) = calls.get_mut(call) {
+            call.state = CallState::Ahead { ids: ids.into(), job: call.state.job() };
+            self.started_to = self.started_to.max(ids.last().copied().map_or(0, ordinal));
+            self.void();
+        }
+    }
+
+    /// Whether a result for this message is valid.
+    pub(super) fn accepts(&self, proof: Proof, id: MessageId) -> bool {
+        #[cfg(test)]
+        if super::planted::FAULT.get() == Some(super::planted::Fault::AcceptsStaleResults) {
+            return true;
+        }
+        match (proof, self.epoch) {
+            (Proof::Token(token), _) => token != 0 && self.former == Some(token),
+            (Proof::Epoch(_), Some((_, EpochState::Inherited(last)))) if id > last => false,
+            (Proof::Epoch(reported), Some((epoch, _))) => {
+                reported == epoch || (reported.has_lineage_of(epoch) && self.is_awaited(id))
+            }
+            (Proof::Epoch(_), None) => false,
+        }
+    }
+
+    /// A store error says nothing about a claim, so its messages stay held until it has been made again.
+    pub(super) fn on_store_error(&mut self, now: Instant) -> Unadopted {
+        #[cfg(test)]
+        if super::planted::FAULT.get() == Some(super::planted::Fault::TakesErrorAsFinal) {
+            return Unadopted::Never;
+        }
+        if now >= *self.failing_since.get_or_insert(now) + MAX_FAILING_TIME {
+            return Unadopted::NotYet;
+        }
+        if self.wait == Wait::None {
+            self.wait = Wait::Grace { began: now, until: now + RETRY_DELAY };
+        }
+        Unadopted::Later
+    }
+
+    pub(super) const fn is_repositioned(&self) -> bool {
+        self.is_repositioned
+    }
+
+    /// Adds what the next owner has to know to the checkpoint at this id.
+    pub(crate) fn describe(&self, calls: &Calls, checkpoint: MessageId, progress: &mut Progress) {
+        let without_calls = self.awaited.iter().chain(self.carried.jobs()).copied();
+        let jobs: BTreeSet<Job> = calls.jobs().map(|(_, job)| job).chain(without_calls).collect();
+        progress.jobs = by_worker(&jobs, jobs.len() <= MAX_LISTED_JOBS).into_iter().take(MAX_LISTED_WORKERS).collect();
+        progress.has_workers = self.may_have_jobs();
+        progress.former_calls = self.former;
+        progress.started_to = (self.started_to > ordinal(checkpoint)).then(|| id_of(self.started_to));
+        progress.epoch = self.epoch.map(|(epoch, state)| match state {
+            EpochState::Inherited(last) => StoredEpoch::new(epoch.to_bits(), Some(last)),
+            _ => StoredEpoch::new(epoch.to_bits(), None),
+        });
+    }
+
+    /// Rises whenever the checkpoint has to be written although its position is the same. It starts from 0.
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Whether [`HoldEvent::Reachable`] would begin a grace period.
+    pub fn is_due(&self) -> bool {
+        self.wait == Wait::Due
+    }
+
+    /// Whether workers may have valid results, which have yet to be claimed.
+    pub fn awaits_results(&self) -> bool {
+        let has_pushes = matches!(self.epoch, Some((_, EpochState::InUse | EpochState::Inherited(_))));
+        has_pushes && (self.wait != Wait::None || self.collecting == Collecting::Results)
+    }
+
+    pub fn awaits_jobs(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    pub const fn awaits_former_calls(&self) -> bool {
+        self.former.is_some()
+    }
+
+    /// Whether a consumer is a worker, or a job is running or awaited.
+    pub const fn may_have_jobs(&self) -> bool {
+        self.epoch.is_some()
+    }
+
+    pub(super) fn begin_grace(&mut self, now: Instant) {
+        if self.wait == Wait::Due {
+            self.wait = Wait::Grace { began: now, until: now + JOB_GRACE };
+            #[cfg(test)]
+            if super::planted::FAULT.get() == Some(super::planted::Fault::SkipsGrace) {
+                self.wait = Wait::Grace { began: now, until: now };
+            }
+        }
+    }
+
+    fn is_awaited(&self, id: MessageId) -> bool {
+        let message = Some(id);
+        self.awaited.range(Job { message, worker: 0 }..=Job { message, worker: u64::MAX }).next().is_some()
+    }
+
+    fn note_doubt(&mut self, calls: &mut Calls, call: CallId) {
+        let Some(call) = calls.get_mut(call).filter(|call| !call.is_redelivery) else { return };
+        self.started_to = self.started_to.max(call.parts.last().map_or(0, |(_, end)| end - 1));
+        // Repeating a single message takes no key backwards, and a wait ends with a new epoch anyway.
+        if call.messages() > 1 && !self.awaits_results() {
+            self.replace_epoch(Epoch::next);
+        }
+    }
+
+    fn replace_epoch(&mut self, next: fn(Epoch, &mut fastrand::Rng) -> Epoch) {
+        if let Some((epoch, _)) = self.epoch {
+            self.epoch = Some((next(epoch, &mut self.random), EpochState::New));
+            self.carried.set_first_call(CallId::MAX);
+            self.revision += 1;
+        }
+    }
+}
+
+fn by_worker(jobs: &BTreeSet<Job>, with_messages: bool) -> Jobs {
+    let mut listed = Jobs::new();
+    for job in jobs {
+        listed.entry(job.worker).or_default().extend(job.message);
+    }
+    for job in jobs.iter().filter(|job| job.message.is_none() || !with_messages) {
+        listed.insert(job.worker, Vec::new());
+    }
+    listed
+}

@@ -1,0 +1,100 @@
+//! Makes a call of a job that a worker is already running.
+
+use std::collections::BTreeSet;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+
+use super::search::{Found, Scope, Search, Step};
+use crate::choose::adoption::Unadopted;
+use crate::ids::{id_of, ordinal};
+use crate::lanes::{Group, Lanes};
+
+const NEVER: Found = Found::Refused(Unadopted::Never);
+
+/// What the job is taken for. Each is tried if the one before it does not fit.
+#[derive(Debug)]
+enum Guess {
+    /// Its messages are the next of their lanes.
+    Next,
+    /// It is ahead of unfinished messages, whose results were lost. They cannot be taken for finished, because a seek or a restore looks
+    /// the same. They wait in the job's call, and then they and the job run again in order. Cancelling would not stop every handler.
+    Ahead { visited: usize, firsts: BTreeSet<MessageId> },
+    /// It is the redrive of a dead letter, which has to be removed if the job succeeds.
+    Redrive,
+}
+
+#[derive(Debug)]
+pub(super) struct RunningJob {
+    ids: Vec<MessageId>,
+    attempt: u32,
+    guess: Guess,
+    pub(super) has_letter: Option<bool>,
+}
+
+impl RunningJob {
+    pub(super) fn new(ids: &[MessageId], attempt: u32) -> Self {
+        Self { ids: ids.to_vec(), attempt, guess: Guess::Next, has_letter: None }
+    }
+
+    pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
+        let Some(&last) = self.ids.last().filter(|_| self.ids.is_sorted_by(|a, b| a < b)) else { return NEVER };
+        let is_passed = ordinal(last) <= scope.checkpoint.after;
+        loop {
+            let (Ok(found) | Err(found)) = self.try_guess(scope, search, last);
+            self.guess = match self.guess {
+                _ if !matches!(found, Found::Refused(Unadopted::Never)) => return found,
+                // The results of other workers may make it the next of its lanes.
+                Guess::Next if scope.hold.awaits_results() && !is_passed => return Found::Refused(Unadopted::Later),
+                Guess::Next if !scope.hold.is_repositioned() && !is_passed => {
+                    Guess::Ahead { visited: 0, firsts: BTreeSet::new() }
+                }
+                // A job that runs for long is alone in its call.
+                Guess::Next | Guess::Ahead { .. } if self.ids.len() == 1 => Guess::Redrive,
+                _ => return found,
+            };
+        }
+    }
+
+    fn try_guess(&mut self, scope: &mut Scope<'_>, search: &mut Search, last: MessageId) -> Step<Found> {
+        let mut request = match &mut self.guess {
+            // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
+            Guess::Next => search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?,
+            Guess::Ahead { visited, firsts } => {
+                scope.read_to(last)?;
+                while let Some(id) = self.ids.get(*visited) {
+                    firsts.extend(first_in_order(scope.lanes, &search.message_with_lane(scope, *id)?));
+                    *visited += 1;
+                }
+                if firsts.iter().all(|first| self.ids.binary_search(first).is_ok()) {
+                    return Err(NEVER);
+                }
+                let held: Vec<MessageId> = firsts.iter().copied().collect();
+                let mut request = search.begin_call(scope, &held, |_| true)?;
+                scope.hold.note_ahead(scope.calls, request.call, &self.ids);
+                // Reports show the job, and not the messages that wait for it.
+                request.gaps.clear();
+                request.is_ahead = true;
+                request
+            }
+            Guess::Redrive => {
+                let has_letter = self.has_letter.ok_or(Found::NeedsLetter(last))?;
+                return if has_letter { search.message(last).map(Found::Redrive) } else { Err(NEVER) };
+            }
+        };
+        request.may_have_run = true;
+        scope.hold.stamp(&mut request, last);
+        Ok(Found::Job(Box::new(request)))
+    }
+}
+
+/// The oldest unfinished message that this one is ordered after, or else its own id. `None` if its ordered lane has passed it.
+fn first_in_order(lanes: &Lanes, slice: &StoredSlice) -> Option<MessageId> {
+    match lanes.rules().lane_of(slice.messages().flatten().next().as_ref()) {
+        Some(lane) if Group::of_parallel(lane).is_none() => {
+            let first = lanes.get(lane)?.first();
+            (first <= ordinal(slice.first)).then(|| id_of(first))
+        }
+        _ => Some(slice.first),
+    }
+}

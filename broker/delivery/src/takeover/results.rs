@@ -1,0 +1,128 @@
+//! Applies the results of workers or of a former owner, in the order of their ids.
+//!
+//! Each result becomes a call that completes at once. It therefore applies only to the first unfinished message of an ordered lane. If a
+//! result is missing, the later ones of its key are refused, and all those messages run again in order.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use hqueue_protocol::id::MessageId;
+
+use super::finished::{End, Finished};
+use super::search::{Found, Scope, Search, Step};
+use crate::call::{Failure, Reply};
+use crate::choose::adoption::Unadopted;
+use crate::fail::poison;
+use crate::ids::{Ordinal, id_of};
+use crate::tasks::{TaskPolicy, TopicId};
+
+/// This many results hold the state for about a millisecond.
+const RESULTS_PER_TURN: u32 = 256;
+/// How often the claim waits for an eviction without applying anything in between. If the record cannot be written, none comes.
+const MAX_EVICTION_WAITS: u32 = 64;
+/// Far more than a call has. It bounds the memory that an edited node can take.
+const MAX_CALL_MESSAGES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct Results {
+    /// Runs of consumed messages, and the first message of each other result. The next one is last.
+    pending: Vec<(Range<Ordinal>, Arc<Finished>)>,
+    /// A success does not finish these, because the next message of the key would overlap their present run.
+    running: BTreeSet<MessageId>,
+    /// The end of the newest run of consumed messages.
+    consumed_to: Ordinal,
+    in_turn: u32,
+    eviction_waits: u32,
+    /// Some results may fit once the lanes have been regrouped.
+    is_incomplete: bool,
+}
+
+impl Results {
+    pub(super) fn new(results: &[Arc<Finished>], running: &[MessageId]) -> Self {
+        let mut pending = Vec::new();
+        let mut consumed_to = 0;
+        for result in results {
+            if result.is_consumed() {
+                pending.extend(result.runs.iter().map(|run| (run.0.clone(), Arc::clone(result))));
+                consumed_to = consumed_to.max(result.runs.last().map_or(0, |run| run.0.end));
+            } else {
+                pending.extend(result.runs.first().map(|run| (run.0.start..run.0.start + 1, Arc::clone(result))));
+            }
+        }
+        // A success comes before the failures of its message, which then no longer matter.
+        pending.sort_unstable_by_key(|(ids, result)| Reverse((ids.start, !result.is_consumed(), result.attempt)));
+        let running = running.iter().copied().collect();
+        Self { pending, running, consumed_to, in_turn: 0, eviction_waits: 0, is_incomplete: false }
+    }
+
+    pub(super) fn next(&mut self, scope: &mut Scope<'_>, search: &mut Search) -> Found {
+        while let Some((mut ids, result)) = self.pending.pop() {
+            ids.start = ids.start.max(scope.checkpoint.next());
+            if ids.is_empty() {
+                if !result.is_consumed() {
+                    // The former owner went on with the key after the dead letter, which is stored again in case it was lost.
+                    poison::set_one_aside(scope.lanes, ids.end - 1);
+                }
+                continue;
+            }
+            let (Ok(found) | Err(found)) = self.try_result(scope, search, ids.start, &result);
+            match found {
+                Found::Result { .. } => self.eviction_waits = 0,
+                Found::Refused(_) => self.is_incomplete |= !scope.phase.reads(),
+                _ => {
+                    self.pending.push((ids, result));
+                    return found;
+                }
+            }
+            self.in_turn += 1;
+            self.pending.push((ids.start + 1..ids.end, result));
+            if matches!(found, Found::Result { .. }) {
+                return found;
+            }
+        }
+        if self.is_incomplete { Found::Refused(Unadopted::NotYet) } else { Found::End }
+    }
+
+    fn try_result(&mut self, scope: &mut Scope<'_>, search: &mut Search, first: Ordinal, result: &Arc<Finished>) -> Step<Found> {
+        if self.in_turn >= RESULTS_PER_TURN {
+            self.in_turn = 0;
+            return Err(Found::NeedsPause);
+        }
+        let id = id_of(first);
+        if !scope.hold.accepts(result.proof, id) || (result.is_consumed() && self.running.contains(&id)) {
+            return Err(Found::Refused(Unadopted::Never));
+        }
+        let (reply, task) = self.judge(scope, search, first, result)?;
+        let is_next = |used: u32| result.attempt == 0 || result.attempt - 1 == used;
+        let begun = if result.is_consumed() {
+            search.begin_call(scope, &[id], is_next)
+        } else {
+            let ids = result.runs.iter().flat_map(|run| run.0.clone()).take(MAX_CALL_MESSAGES);
+            search.begin_call(scope, &ids.map(id_of).collect::<Vec<_>>(), is_next)
+        };
+        if matches!(begun, Err(Found::Refused(_))) && self.eviction_waits < MAX_EVICTION_WAITS && scope.room().needs_eviction() {
+            self.eviction_waits += 1;
+            return Err(Found::NeedsPause);
+        }
+        Ok(Found::Result { call: begun?.call, reply, task, source: Arc::clone(result) })
+    }
+
+    fn judge(&self, scope: &Scope<'_>, search: &Search, first: Ordinal, result: &Finished) -> Step<(Reply, TaskPolicy)> {
+        let task = match &result.end {
+            End::Reply(reply) => return Ok((*reply, TaskPolicy::default())),
+            End::Failed(None) => None,
+            End::Failed(Some(tasks)) => {
+                let slice = search.message(id_of(first))?;
+                slice.messages().flatten().next().and_then(|message| tasks.get(&TopicId::of(message.topic)).copied())
+            }
+        };
+        // A batch listener may have failed for any message of a first attempt, and an outage must make no dead letters.
+        let is_to_blame = task.is_some() || result.attempt > 1;
+        let has_evidence = self.consumed_to > first;
+        let task = task.unwrap_or_default();
+        let is_attempt = task.attempts.is_some() || !scope.poison.is_last(result.attempt) || (is_to_blame && has_evidence);
+        Ok((Reply::Failed(Failure { is_attempt, has_evidence, is_outage: false, is_crash: false }), task))
+    }
+}

@@ -1,0 +1,198 @@
+//! What a new owner makes of the jobs and results that workers bring.
+
+use std::sync::Arc;
+
+use super::owners::{Owners, result};
+use super::random::seeds;
+use super::*;
+use crate::takeover::planted::{FAULT, Fault};
+
+const CONSUMED: End = End::Reply(Reply::All);
+
+fn models() -> impl Iterator<Item = Owners> {
+    seeds(30).map(Owners::new)
+}
+
+/// Some of the crashes come during the grace period of the one before.
+fn crash_repeatedly(owners: &mut Owners) {
+    for _ in 0..8 {
+        owners.run(fastrand::u32(1..200));
+        owners.crash();
+    }
+}
+
+#[test]
+fn a_change_of_owner_repeats_nothing() {
+    for mut owners in models() {
+        crash_repeatedly(&mut owners);
+        assert_eq!(owners.drain(), 0, "finished jobs ran again");
+    }
+}
+
+#[test]
+fn missing_results_cause_repeats_but_leave_no_key_stale() {
+    let mut repeats = 0;
+    for mut owners in models() {
+        owners.first_released = fastrand::usize(..4);
+        while owners.fixture.checkpoint() < id(300) {
+            crash_repeatedly(&mut owners);
+        }
+        repeats += owners.drain();
+    }
+    assert!(repeats > 0);
+}
+
+#[test]
+fn a_seek_replays_everything_whatever_the_workers_remember() {
+    for mut owners in models() {
+        owners.run(fastrand::u32(50..300));
+        owners.seek();
+        owners.run(fastrand::u32(..3));
+        crash_repeatedly(&mut owners);
+        owners.drain();
+    }
+}
+
+#[test]
+fn workers_make_up_for_lost_commits_of_the_progress() {
+    for mut owners in models() {
+        owners.run(fastrand::u32(10..300));
+        let copy = owners.fixture.disk.clone();
+        owners.run(fastrand::u32(..100));
+        owners.fixture.disk = copy;
+        owners.change_owner();
+        assert_eq!(owners.drain(), 0);
+    }
+}
+
+#[test]
+fn any_read_of_a_takeover_may_fail() {
+    let mut failures = 0;
+    for seed in 0..6 {
+        for failing in 0.. {
+            let mut owners = Owners::new(seed);
+            owners.fixture.delivery.check_every = SPARSE_CHECKS;
+            owners.run(35);
+            owners.crash();
+            owners.fixture.disk.reads_until_failure = Some(failing);
+            assert_eq!(owners.drain(), 0, "seed {seed}: finished jobs ran again after read {failing} failed");
+            if owners.fixture.disk.reads_until_failure.is_some() {
+                break;
+            }
+            failures += 1;
+        }
+    }
+    assert!(failures > 20, "{failures}");
+}
+
+#[test]
+#[should_panic(expected = "overlaps another run")]
+fn a_skipped_grace_period_is_found() {
+    FAULT.set(Some(Fault::SkipsGrace));
+    missing_results_cause_repeats_but_leave_no_key_stale();
+}
+
+#[test]
+#[should_panic(expected = "finished jobs ran again after read")]
+fn a_store_error_that_is_taken_as_final_is_found() {
+    FAULT.set(Some(Fault::TakesErrorAsFinal));
+    any_read_of_a_takeover_may_fail();
+}
+
+#[test]
+#[should_panic(expected = "a job was skipped")]
+fn a_stale_result_that_skips_a_job_is_found() {
+    FAULT.set(Some(Fault::AcceptsStaleResults));
+    a_seek_replays_everything_whatever_the_workers_remember();
+}
+
+/// The new owner of nine messages with three keys, and the epoch of the former one.
+fn after_crash() -> (Fixture, Epoch) {
+    let mut fixture = Fixture::new(Ordering::Key, 9, 3);
+    fixture.hold(HoldEvent::HasWorkers(true));
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    let epoch = fixture.epoch();
+    fixture.crash();
+    (fixture, epoch)
+}
+
+fn apply(fixture: &mut Fixture, results: impl Into<Vec<Arc<Finished>>>) {
+    fixture.claim(Claim::Finished { results: results.into().leak(), running: &[] }).unwrap();
+}
+
+#[test]
+fn a_result_does_not_count_for_an_id_that_the_log_has_used_again() {
+    let (mut fixture, epoch) = after_crash();
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    fixture.stored = 1..=12;
+    fixture.crash();
+    apply(&mut fixture, (1..=12).map(|n| result(epoch, id(n), CONSUMED, 0)).collect::<Vec<_>>());
+    assert_eq!(fixture.checkpoint(), id(9));
+}
+
+#[test]
+fn commands_that_repeat_messages_void_the_results() {
+    let rescan = Event::Rescan { filter: 0, may_exclude: false };
+    let replay = Event::Replay(Checkpoint::at(id(0)));
+    for event in [Event::Resume(1), Event::ResumeMessage(id(1)), rescan, replay, Event::Hold(HoldEvent::Void)] {
+        let (mut fixture, epoch) = after_crash();
+        fixture.delivery.handle(event.clone(), fixture.now);
+        apply(&mut fixture, [result(epoch, id(1), CONSUMED, 0)]);
+        assert_eq!(fixture.checkpoint(), id(0), "{event:?}");
+    }
+}
+
+#[test]
+fn a_failure_counts_once_and_only_as_the_next_attempt() {
+    let (mut fixture, epoch) = after_crash();
+    apply(&mut fixture, [2, 1, 1, 4].map(|attempt| result(epoch, id(1), End::Failed(None), attempt)));
+    assert_eq!(fixture.delivery.report().checkpoint.attempts, 2);
+}
+
+#[test]
+fn a_last_failure_makes_a_dead_letter_unless_it_may_be_an_outage() {
+    for (attempts, has_success, is_dead) in [(Some(1), false, true), (None, true, true), (None, false, false)] {
+        let (mut fixture, epoch) = after_crash();
+        fixture.options.max_attempts = 1;
+        fixture.crash();
+        let tasks = TaskList::from([(TopicId::of(b"t"), TaskPolicy { attempts, ..TaskPolicy::default() })]);
+        let mut results = vec![result(epoch, id(1), End::Failed(Some(Arc::new(tasks))), 1)];
+        results.extend(has_success.then(|| result(epoch, id(2), CONSUMED, 0)));
+        apply(&mut fixture, results);
+        assert_eq!(fixture.delivery.needs(Need::Letters), is_dead, "{attempts:?} {has_success}");
+    }
+}
+
+#[test]
+fn the_grace_period_lasts_while_workers_keep_returning() {
+    let (mut fixture, _) = after_crash();
+    let began = fixture.now;
+    while !matches!(fixture.delivery.poll(Demand::Recovery, fixture.now), Some(Action::Recover(Recovery::Collect(_)))) {
+        fixture.hold(HoldEvent::Reported(fixture.now));
+        fixture.now += Duration::from_millis(500);
+    }
+    assert_eq!(fixture.now - began, Duration::from_secs(15));
+}
+
+#[test]
+fn a_batch_or_too_many_jobs_leave_only_the_worker_in_the_list() {
+    let mut fixture = Fixture::new(Ordering::None, 1100, 1);
+    fixture.delivery.check_every = SPARSE_CHECKS;
+    let run = |fixture: &mut Fixture, n, worker, is_batch: bool| {
+        let call = fixture.adopt(&[n]).unwrap();
+        fixture.hold(HoldEvent::Running { call, worker: Some(worker), message: (!is_batch).then_some(id(n)) });
+        call
+    };
+    let released = run(&mut fixture, 1, 7, false);
+    run(&mut fixture, 2, 8, false);
+    run(&mut fixture, 3, 8, true);
+    fixture.hold(HoldEvent::Released(released));
+    fixture.complete(released, Reply::Inconclusive);
+    fixture.disk.store_node(&mut fixture.delivery, fixture.now);
+    fixture.crash();
+    assert_eq!(fixture.delivery.progress().jobs, [(7, vec![id(1)]), (8, Vec::new())].into());
+    for n in 4..1100 {
+        run(&mut fixture, n, 9, false);
+    }
+    assert_eq!(fixture.delivery.progress().jobs, [7, 8, 9].map(|worker| (worker, Vec::new())).into());
+}

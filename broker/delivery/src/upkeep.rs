@@ -1,0 +1,96 @@
+//! Chooses the scans and writes of the record, and evicts the lanes that a write has stored.
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredMessage;
+
+use crate::choose::{Policy, Room};
+use crate::endpoints::KnownEndpoints;
+use crate::lanes::{Classes, Lanes};
+use crate::phase::Phase;
+use crate::read::Cursor;
+use crate::record::{self, Extent, HeadContext, KeyPage, Occasion, Query, RecordWrite, Recorder, Token};
+
+/// Which rows of the record to load.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Rows<'a> {
+    /// Those that delivery needs, with the lookups first.
+    Needed,
+    /// The lanes that begin with these ids, and the one that this message has joined.
+    Of {
+        ids: &'a [MessageId],
+        message: Option<&'a StoredMessage<'a>>,
+    },
+    Key(KeyPage<'a>),
+    /// The lanes of this many messages that are due next for another attempt, unless memory is full.
+    Due(usize),
+}
+
+/// The parts of the state machine that a write uses.
+#[derive(Debug)]
+pub struct Upkeep<'a> {
+    pub recorder: &'a mut Recorder,
+    pub lanes: &'a mut Lanes,
+    pub policy: &'a Policy,
+    pub cursor: &'a Cursor,
+    pub endpoints: &'a KnownEndpoints,
+    pub extent: Extent,
+    pub last_resume: i64,
+    pub allowance: usize,
+}
+
+/// The scans that load these rows, or the head if the record is not open yet.
+pub fn queries(phase: Phase, room: Room<'_>, rows: Rows<'_>) -> Vec<Query> {
+    if let Phase::Opening { token, .. } = phase {
+        return vec![Query::head(token)];
+    }
+    let Some(record) = room.record.filter(|_| phase.uses_record()) else { return Vec::new() };
+    let has_room = !room.is_cramped();
+    match rows {
+        Rows::Needed => record::queries(record, room.lanes, room.allowance, has_room).collect(),
+        Rows::Key(page) => page.queries(record, room.lanes),
+        Rows::Of { ids, message } => record::queries_for(record, room.lanes, ids, room.lanes.rules().lane_of(message)),
+        Rows::Due(count) if has_room => record::queries_for_first(record, room.lanes, Classes::SET_BACK, count),
+        Rows::Due(_) => Vec::new(),
+    }
+}
+
+impl Upkeep<'_> {
+    pub fn begin_write(&mut self, occasion: Occasion, subscriber: &str, wall_ms: i64) -> Option<RecordWrite> {
+        if occasion == Occasion::Memory {
+            record::park(self.lanes, self.allowance);
+        }
+        let context = HeadContext {
+            subscriber,
+            wall_ms,
+            checkpoint_offset: self.extent.checkpoint.offset,
+            filter: self.cursor.filter().fingerprint,
+            filter_offset: self.cursor.filter().since,
+            endpoints: self.endpoints,
+            last_resume: self.last_resume,
+            replay: self.cursor.replay(),
+        };
+        let number_at = |end| self.cursor.position_at(end).number;
+        let write = self.recorder.begin_write(occasion, self.lanes, self.extent, context, number_at);
+        if write.is_none() && occasion == Occasion::Memory {
+            self.evict(true);
+        }
+        write
+    }
+
+    pub fn end_write(&mut self, token: Token, occasion: Occasion, is_stored: bool) {
+        let is_current = self.recorder.end_write(token, is_stored, self.lanes);
+        if is_current && occasion == Occasion::Memory {
+            self.evict(false);
+        }
+    }
+
+    fn evict(&mut self, is_complete: bool) {
+        let Self { policy, cursor, allowance, .. } = *self;
+        let span = cursor.offset().saturating_sub(self.extent.checkpoint.offset);
+        let classes = Room { policy, lanes: self.lanes, record: self.recorder.record(), cursor, allowance, span }.evictable();
+        if let Some(record) = self.recorder.record_mut() {
+            record::evict(record, self.lanes, classes, allowance, is_complete);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What all workers of a subscription have said about one partition, at the end of its grace period.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_delivery::{Finished, Jobs};
+use hqueue_protocol::id::MessageId;
+use tokio::time::{Instant, sleep};
+
+use super::adoption::adopt;
+use super::context::SenderContext;
+use super::dispatcher::Dispatcher;
+use super::source::Source;
+use super::supervisor::CHECK_INTERVAL;
+use crate::subscription::transport::{EndpointSpec, Link, NamedJob};
+
+/// Delivery waits for the adoptions, most of which take less than this.
+const ADOPTION_CHECK: Duration = Duration::from_millis(20);
+/// A stream that has not dealt with one of its jobs for this long is stuck, and no longer holds the partition.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct WorkerReports<'a> {
+    pub dispatcher: &'a Arc<Dispatcher>,
+    pub source: &'a Arc<dyn Source>,
+    /// The jobs that were running when the partition was last served.
+    pub listed: &'a Jobs,
+    /// When their workers could first have reported.
+    pub since: Instant,
+}
+
+impl WorkerReports<'_> {
+    /// Waits for the workers that may be running any message, until they have reported or `--worker-timeout` has passed.
+    pub async fn await_unlisted(&self) {
+        while self.listed.iter().any(|(worker, ids)| ids.is_empty() && self.is_absent(*worker))
+            && self.since.elapsed() < self.dispatcher.context.options().worker_timeout()
+            && !self.is_leaving()
+        {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    pub fn results(&self) -> Vec<Arc<Finished>> {
+        self.links().iter().flat_map(|link| link.finished(self.source.partition())).collect()
+    }
+
+    /// The messages of the named jobs that have not ended.
+    pub fn running(&self) -> Vec<MessageId> {
+        self.named().iter().filter(|job| job.ended_at.is_none()).flat_map(|job| job.ids.iter().copied()).collect()
+    }
+
+    /// Returns once every named job is adopted or cancelled, and the listed jobs of absent workers are kept for them.
+    pub async fn adopt_jobs(&self) {
+        // Each stream adopts its own jobs.
+        for link in self.links() {
+            link.review_named();
+        }
+        let mut fewest = usize::MAX;
+        let mut progressed = Instant::now();
+        while let left @ 1.. = self.named().len() {
+            if left < fewest {
+                fewest = left;
+                progressed = Instant::now();
+            }
+            if progressed.elapsed() >= ADOPTION_TIMEOUT || self.is_leaving() || self.source.awaits_results() {
+                break;
+            }
+            sleep(ADOPTION_CHECK).await;
+        }
+        self.adopt_absent().await;
+    }
+
+    /// Each job becomes a call on a stream that has ended, so it is found again or lost like any other.
+    async fn adopt_absent(&self) {
+        for (worker, ids) in self.listed.iter().filter(|(worker, _)| self.is_absent(**worker)) {
+            for id in ids {
+                let job = NamedJob { id: -1, partition: self.source.partition(), ids: [*id].into(), ..NamedJob::empty() };
+                let link = Arc::new(Link::absent(*worker, job.clone(), self.since));
+                let endpoint = self.dispatcher.context.endpoint(EndpointSpec::attached(&format!("absent-worker-{worker:x}"), 0));
+                adopt(self.dispatcher, &endpoint, &link, Arc::clone(self.source), job).await;
+            }
+        }
+    }
+
+    fn named(&self) -> Vec<NamedJob> {
+        self.links().iter().flat_map(|link| link.named()).filter(|job| job.partition == self.source.partition()).collect()
+    }
+
+    fn links(&self) -> Vec<Arc<Link>> {
+        let SenderContext { attached, reporter, .. } = &self.dispatcher.context;
+        attached.of_subscriber(&reporter.queue, &reporter.name)
+    }
+
+    fn is_absent(&self, worker: u64) -> bool {
+        let SenderContext { attached, reporter, .. } = &self.dispatcher.context;
+        !attached.of_worker(worker, &reporter.queue, &reporter.name).iter().any(|link| link.is_responsive())
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.dispatcher.context.gate.is_leaving(self.source.partition())
+    }
+}

@@ -1,0 +1,103 @@
+//! The task that ends a partition's hold: it collects what the workers report, and stores each new epoch.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::claims::claim_results;
+use super::host::Host;
+use super::keeper;
+use super::state::WorkerState;
+use crate::subscription::checkpoint::Checkpointed;
+use crate::subscription::endpoint::{Source, WorkerReports};
+
+/// A slow metadata store delays the first push of an epoch by no more than this.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Regrouping may need calls to go on, so results wait for it only this often.
+const REGROUPING_WAITS: [Duration; 3] = [Duration::from_millis(250); 3];
+
+/// Starts the task if the state calls for it.
+pub(super) fn schedule(worker: &Arc<impl Host + Checkpointed>, state: &mut WorkerState) {
+    if state.delivery.hold().is_due() && worker.context().is_reachable(worker.partition()) {
+        state.handle(Event::Hold(HoldEvent::Reachable));
+    }
+    if state.delivery.needs(Need::Recovery) && !state.is_recovering && !state.is_closed {
+        state.is_recovering = true;
+        worker.context().scope.spawn_until_stop(run(Arc::clone(worker)));
+    }
+}
+
+async fn run(worker: Arc<impl Host + Checkpointed>) {
+    let mut since = Instant::now();
+    loop {
+        let action = worker.update(|state| {
+            let action = if state.is_closed { None } else { state.poll(Demand::Recovery) };
+            state.is_recovering = action.is_some();
+            action
+        });
+        match action {
+            Some(Action::Recover(Recovery::WaitUntil(until))) => sleep_until(until).await,
+            Some(Action::Recover(Recovery::Collect(listed))) => {
+                Box::pin(collect(&worker, &listed, since)).await;
+                let is_leaving = worker.context().gate.is_leaving(worker.partition());
+                worker.update(|state| {
+                    state.handle(Event::Hold(HoldEvent::Collected { is_leaving }));
+                    state.timers.review_give_up();
+                });
+                since = Instant::now();
+            }
+            Some(Action::Recover(Recovery::Store(epoch))) => Box::pin(store(&worker, epoch)).await,
+            _ => return,
+        }
+    }
+}
+
+/// The workers of the `listed` jobs have had since this time to report.
+async fn collect(worker: &Arc<impl Host>, listed: &Jobs, since: Instant) {
+    let source: Arc<dyn Source> = Arc::clone(worker) as _;
+    let reports = WorkerReports { dispatcher: &worker.context().dispatcher, source: &source, listed, since };
+    reports.await_unlisted().await;
+    if worker.context().gate.is_leaving(worker.partition()) || apply_results(worker, &reports).await == Some(Unadopted::Later) {
+        return;
+    }
+    worker.update(|state| state.handle(Event::Hold(HoldEvent::ResultsApplied)));
+    reports.adopt_jobs().await;
+    // The next checkpoint makes these results void, so the record has to have them by then.
+    keeper::flush(worker).await;
+}
+
+async fn apply_results(worker: &Arc<impl Host>, reports: &WorkerReports<'_>) -> Option<Unadopted> {
+    let reporter = &worker.context().reporter;
+    let mut waits = REGROUPING_WAITS.into_iter();
+    loop {
+        let (finished, refusal) = claim_results(worker, &reports.results(), &reports.running()).await;
+        reporter.counters.delivered.fetch_add(finished, Relaxed);
+        if finished > 0 {
+            let partition = worker.partition();
+            tracing::info!(
+                queue = reporter.queue,
+                subscriber = reporter.name,
+                partition,
+                finished,
+                "workers reported finished jobs"
+            );
+        }
+        match waits.next() {
+            Some(wait) if refusal == Some(Unadopted::NotYet) => sleep(wait).await,
+            _ => return refusal,
+        }
+    }
+}
+
+async fn store(worker: &Arc<impl Host + Checkpointed>, epoch: Epoch) {
+    let mut write = pin!(worker.context().checkpoints.write_now(worker));
+    let is_written = timeout(STORE_TIMEOUT, &mut write).await.is_ok();
+    worker.update(|state| state.handle(Event::Hold(HoldEvent::Stored(epoch))));
+    if !is_written {
+        write.await;
+    }
+}
