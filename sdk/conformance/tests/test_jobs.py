@@ -64,7 +64,8 @@ def lose_a_result(broker: Broker, worker: Adapter, gates: Path) -> None:
     broker.put("a/until1", "b/until2", "c")
     worker.wait_for("begin")
     data = broker.directory / "data"
-    # A crash loses only the last second. Going back to a copy loses the result of the first job every time.
+    # Going back to a copy loses the result of the first job every time. After a resume, the worker's report of it does not count either.
+    broker.run("resume", "q", "s")
     broker.process.terminate()
     broker.process.wait()
     shutil.copytree(data, gates / "copy")
