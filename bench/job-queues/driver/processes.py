@@ -6,8 +6,9 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -30,6 +31,7 @@ class Process:
     popen: subprocess.Popen[bytes]
     log: Path
     stop_signal: signal.Signals
+    start_again: Callable[[], "Process"]
 
     def send(self, number: signal.Signals) -> None:
         with contextlib.suppress(ProcessLookupError):
@@ -80,6 +82,8 @@ class Processes:
         stop_signal: signal.Signals = signal.SIGKILL,
     ) -> Process:
         log = self.directory / f"{name}.log"
+        if log.exists():
+            log.rename(self.directory / f"{name}.{len(self.started):04}.log")
         # The settings of a real cluster or database must not reach the programs.
         inherited = {key: value for key, value in os.environ.items() if not key.startswith(("HQUEUE_", "PG", "CELERY_"))}
         with log.open("wb") as output:
@@ -93,9 +97,17 @@ class Processes:
                 user=user,
                 start_new_session=True,
             )
-        process = Process(name, popen, log, stop_signal)
+        start_again = partial(self.start, name, command, environment=environment, piped=piped, user=user, stop_signal=stop_signal)
+        process = Process(name, popen, log, stop_signal, start_again)
         self.started.append(process)
         return process
+
+    def run(self, name: str, command: Sequence[str | Path], user: str | None = None) -> str:
+        """Waits for the command to succeed, and returns its output."""
+        process = self.start(name, command, user=user)
+        if process.popen.wait() != 0:
+            raise process.failure("failed")
+        return process.log.read_text()
 
     def __enter__(self) -> Self:
         for number in INTERRUPTS:

@@ -14,6 +14,8 @@ from processes import Process, Processes
 
 # Starting takes a few seconds at most on an idle machine.
 START_SECONDS = 60
+# What a broker, Redis or PostgreSQL logs when it has started.
+READY = "serving on|[Rr]eady to accept"
 POSTGRES_SETTINGS = [
     # The same sizes as in bench/postgres: the data fits into memory, and no checkpoint is forced.
     "shared_buffers=512MB",
@@ -37,11 +39,11 @@ class Servers:
         self._postgres_port: int | None = None
 
     def hqueue(self, name: str) -> str:
-        return self._broker(name, ["standalone"])
+        return self.broker(name, ["standalone"])
 
     def hqueue_on_postgres(self, name: str) -> str:
         database = self.postgres(name)
-        url = self._broker(name, ["broker", "--postgres", database])
+        url = self.broker(name, ["broker", "--postgres", database])
         self.behind[url].extend(self.behind[database])
         return url
 
@@ -57,20 +59,20 @@ class Servers:
         if self._postgres_port is None:
             self._postgres_port = self._start_postgres()
         port = str(self._postgres_port)
-        self._run(f"{name}-createdb", [postgres_program("createdb"), "-h", "127.0.0.1", "-p", port, "-U", "bench", name])
+        self._processes.run(f"{name}-createdb", [postgres_program("createdb"), "-h", "127.0.0.1", "-p", port, "-U", "bench", name])
         return self._served_by("postgres", f"postgres://bench@127.0.0.1:{port}/{name}")
 
     def _served_by(self, name: str, url: str) -> str:
         self.behind[url] = [process for process in self._processes.started if process.name == name]
         return url
 
-    def _broker(self, name: str, arguments: list[str]) -> str:
+    def broker(self, name: str, arguments: list[str]) -> str:
         program = self._broker_program
         self.versions["HQueue"] = version_of(program)
         address = f"127.0.0.1:{free_port()}"
         flags = ["--data", f"{name}-data", "--listen", address, "--http", "127.0.0.1:0", *self._broker_flags]
         broker = self._processes.start(f"{name}-broker", [program, *arguments, *flags])
-        wait_for_line(broker, "serving on")
+        wait_for_line(broker, READY)
         return self._served_by(broker.name, f"hqueue://{address}")
 
     def _redis(self, name: str, settings: list[str]) -> str:
@@ -89,32 +91,34 @@ class Servers:
         port = free_port()
         command = [str(program), "--bind", "127.0.0.1", "--port", str(port), "--dir", name, *settings]
         server = self._processes.start(name, command, environment=environment)
-        wait_for_line(server, "Ready to accept connections")
+        wait_for_line(server, READY)
         self.versions["Redis"] = wait_for_line(server, r"Redis version=([\d.]+)")[1]
         return port
 
     def _start_postgres(self) -> int:
-        data = self._processes.directory / "postgres"
-        data.mkdir()
-        # PostgreSQL refuses to run as root.
-        user = "nobody" if os.geteuid() == 0 else None
-        if user is not None:
-            self._processes.directory.chmod(0o711)
-            shutil.chown(data, user)
-        self._run("initdb", [postgres_program("initdb"), "-D", str(data), "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale"], user)
         port = free_port()
-        command = [postgres_program("postgres"), "-D", str(data), "-h", "127.0.0.1", "-p", str(port), "-k", ""]
-        settings = [f"--{setting}" for setting in POSTGRES_SETTINGS]
-        # After SIGKILL, its children and its shared memory would stay behind.
-        server = self._processes.start("postgres", [*command, *settings], user=user, stop_signal=signal.SIGQUIT)
-        wait_for_line(server, "ready to accept connections")
-        self.versions["PostgreSQL"] = version_of(command[0])
+        initdb = [postgres_program("initdb"), "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale"]
+        start_postgres(self._processes, "postgres", port, initdb)
+        self.versions["PostgreSQL"] = version_of(postgres_program("postgres"))
         return port
 
-    def _run(self, name: str, command: list[str], user: str | None = None) -> None:
-        process = self._processes.start(name, command, user=user)
-        if process.popen.wait() != 0:
-            raise process.failure("failed")
+
+def start_postgres(processes: Processes, name: str, port: int, create: list[str]) -> Process:
+    """`create` is the command that fills the data directory, which is called `name`."""
+    data = processes.directory / name
+    data.mkdir(mode=0o700)
+    # PostgreSQL refuses to run as root.
+    user = "nobody" if os.geteuid() == 0 else None
+    if user is not None:
+        processes.directory.chmod(0o711)
+        shutil.chown(data, user)
+    processes.run(f"{name}-create", [*create, "-D", data], user)
+    command = [postgres_program("postgres"), "-D", str(data), "-h", "127.0.0.1", "-p", str(port), "-k", ""]
+    settings = [f"--{setting}" for setting in POSTGRES_SETTINGS]
+    # After SIGKILL, its children and its shared memory would stay behind.
+    server = processes.start(name, [*command, *settings], user=user, stop_signal=signal.SIGQUIT)
+    wait_for_line(server, READY)
+    return server
 
 
 def postgres_program(name: str) -> str:
