@@ -505,7 +505,7 @@ impl Delivery {
                 self.restart(replay::position(pending));
             }
         }
-        self.hold.settle(&mut self.calls);
+        self.hold.settle(&mut self.calls, self.floor.mark().after);
         // The checkpoint alone has their results.
         if self.hold.awaits_write() && !self.needs(Need::Write) {
             self.hold.begin_write();
@@ -571,7 +571,7 @@ impl Delivery {
     /// Completes the request of a call that has just begun, and charges a parallel key for it.
     fn send(&mut self, mut request: Request) -> Action {
         if let Some(first) = request.slices.first().map(|slice| slice.first) {
-            self.hold.stamp(&mut request, first);
+            self.hold.on_send(&mut request, first);
         }
         if let Some(pacer) = &mut self.pacer
             && let Some(call) = self.calls.get_mut(request.call)

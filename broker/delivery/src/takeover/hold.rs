@@ -121,6 +121,8 @@ pub struct Hold {
     former: Option<u64>,
     /// The messages up to this one may have run without a known result.
     started_to: Ordinal,
+    /// Some of them have been sent again, and the checkpoint has yet to pass the others.
+    is_repeating: bool,
     /// A seek or a new order has released a job, so one that cannot be adopted is no sign of lost results.
     is_repositioned: bool,
     failing_since: Option<Instant>,
@@ -140,6 +142,7 @@ impl Hold {
             carried: Carried::new(),
             former: progress.former_calls,
             started_to: progress.started_to.map_or(0, ordinal),
+            is_repeating: false,
             is_repositioned: false,
             failing_since: None,
             revision: progress.has_workers.into(),
@@ -204,9 +207,9 @@ impl Hold {
 
     /// Follows every event that can begin or end a job.
     #[inline]
-    pub(crate) fn settle(&mut self, calls: &mut Calls) {
-        let is_waiting = self.wait != Wait::None || self.collecting != Collecting::Nothing;
-        let may_have_jobs = self.has_workers || is_waiting || (self.epoch.is_some() && calls.count() > 0);
+    pub(crate) fn settle(&mut self, calls: &mut Calls, checkpoint: Ordinal) {
+        self.is_repeating &= checkpoint < self.started_to;
+        let may_have_jobs = self.has_workers || self.is_waiting() || (self.epoch.is_some() && calls.count() > 0);
         if may_have_jobs != self.epoch.is_some() {
             self.epoch = may_have_jobs.then(|| (Epoch::random(&mut self.random), EpochState::New));
             self.revision += 1;
@@ -268,8 +271,20 @@ impl Hold {
         !self.is_active()
     }
 
+    /// A call that begins with this message is about to be sent.
+    #[inline]
+    pub(crate) fn on_send(&mut self, request: &mut Request, first: MessageId) {
+        self.is_repeating |= !request.is_redelivery && ordinal(first) <= self.started_to;
+        self.stamp(request, first);
+    }
+
+    /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
+    pub(super) fn is_too_late(&self) -> bool {
+        self.is_repeating && !self.is_waiting()
+    }
+
     /// Adds what a worker is told about a call that begins with this message.
-    pub(crate) fn stamp(&self, request: &mut Request, first: MessageId) {
+    pub(super) fn stamp(&self, request: &mut Request, first: MessageId) {
         let has_failed = request.attempts > 0 || request.suspicion.failures > 0 || request.suspicion.losses > 0;
         request.may_have_run |= has_failed || request.is_redelivery || ordinal(first) <= self.started_to;
         request.epoch = self.epoch.filter(|_| !request.is_redelivery).map(|(epoch, _)| epoch);
@@ -387,6 +402,10 @@ impl Hold {
                 self.wait = Wait::Grace { began: now, until: now };
             }
         }
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.wait != Wait::None || self.collecting != Collecting::Nothing
     }
 
     fn is_awaited(&self, id: MessageId) -> bool {

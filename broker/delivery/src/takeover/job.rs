@@ -15,7 +15,7 @@ const NEVER: Found = Found::Refused(Unadopted::Never);
 /// What the job is taken for. Each is tried if the one before it does not fit.
 #[derive(Debug)]
 enum Guess {
-    /// Its messages are the next of their lanes.
+    /// Its messages are the next of their lanes. If that may be the result of repeats, it has to run again like a job that is ahead.
     Next,
     /// It is ahead of unfinished messages, whose results were lost. They cannot be taken for finished, because a seek or a restore looks
     /// the same. They wait in the job's call, and then they and the job run again in order. Cancelling would not stop every handler.
@@ -58,8 +58,16 @@ impl RunningJob {
 
     fn try_guess(&mut self, scope: &mut Scope<'_>, search: &mut Search, last: MessageId) -> Step<Found> {
         let mut request = match &mut self.guess {
-            // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
-            Guess::Next => search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?,
+            Guess::Next => {
+                // A worker repeats a recent result to each new owner, and an earlier owner may have counted that failure.
+                let mut request = search.begin_call(scope, &self.ids, |used| !(1..=used).contains(&self.attempt))?;
+                let is_ordered = |id: &MessageId| scope.lanes.at(ordinal(*id)).is_some_and(|(_, lane)| !lane.kind.is_loose());
+                if scope.hold.is_too_late() && self.ids.iter().any(is_ordered) {
+                    scope.hold.note_ahead(scope.calls, request.call, &self.ids);
+                    request.is_ahead = true;
+                }
+                request
+            }
             Guess::Ahead { visited, firsts } => {
                 scope.read_to(last)?;
                 while let Some(id) = self.ids.get(*visited) {
