@@ -676,6 +676,9 @@ impl Delivery {
         }
         let head = rows.first().map_or(Ok(None), |(_, value)| Head::decode(value))?;
         let is_found = head.is_some();
+        if !is_found {
+            self.hold.lose_record();
+        }
         let Some(head) = head.filter(|head| head.complete_to() > self.floor.mark().after) else {
             self.phase = self.phase.opened();
             return Ok(is_found);

@@ -119,6 +119,8 @@ pub struct Hold {
     carried: Carried,
     /// The token of a former owner's calls. It is 0 once a seek has made their results void.
     former: Option<u64>,
+    /// The newest message that a former owner can have sent, or 0 if the checkpoint had passed it.
+    inherited_to: Ordinal,
     /// The messages up to this one may have run without a known result.
     started_to: Ordinal,
     /// Some of them have been sent again, and the checkpoint has yet to pass the others.
@@ -141,6 +143,7 @@ impl Hold {
             awaited: BTreeSet::new(),
             carried: Carried::new(),
             former: progress.former_calls,
+            inherited_to: last.map_or(0, ordinal),
             started_to: progress.started_to.map_or(0, ordinal),
             is_repeating: false,
             is_repositioned: false,
@@ -148,6 +151,9 @@ impl Hold {
             revision: progress.has_workers.into(),
             random,
         };
+        if progress.has_void_record {
+            hold.lose_record();
+        }
         let Some(last) = last.filter(|_| progress.has_workers) else { return hold };
         hold.wait = Wait::Due;
         hold.started_to = ordinal(last);
@@ -297,9 +303,14 @@ impl Hold {
             self.revision += 1;
         }
         if self.epoch.is_some() {
-            self.started_to = self.started_to.max(read_to);
+            self.started_to = self.started_to.max(read_to).max(self.inherited_to);
         }
         self.void();
+    }
+
+    /// The former owner's record is gone, so the messages that it has finished beyond the checkpoint run again.
+    pub(crate) fn lose_record(&mut self) {
+        self.started_to = self.started_to.max(self.inherited_to);
     }
 
     /// Starts a new lineage, so that no result of an earlier push counts.

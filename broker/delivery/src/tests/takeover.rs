@@ -196,3 +196,16 @@ fn a_batch_or_too_many_jobs_leave_only_the_worker_in_the_list() {
     }
     assert_eq!(fixture.delivery.progress().jobs, [7, 8, 9].map(|worker| (worker, Vec::new())).into());
 }
+
+#[test]
+fn messages_may_have_run_if_the_record_is_missing_after_a_graceful_stop() {
+    let mut fixture = Fixture::new(Ordering::Key, 9, 3);
+    let call = fixture.adopt(&[2]).unwrap();
+    fixture.complete(call, Reply::All);
+    fixture.disk.last = Some(id(9));
+    fixture.restart();
+    assert_eq!(fixture.delivery.progress().started_to, None);
+    fixture.disk.rows.clear();
+    fixture.restart();
+    assert_eq!(fixture.delivery.progress().started_to, Some(id(9)));
+}
