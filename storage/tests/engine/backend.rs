@@ -17,7 +17,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     partitions: Mutex<HashMap<i16, Stored>>,
-    waiting: Arc<TableRows>,
+    pub(crate) waiting: Arc<TableRows>,
     delayed: Arc<TableRows>,
     /// The error of the next write.
     pub(crate) failure: Mutex<Option<StoreError>>,

@@ -8,9 +8,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::client::FrameStream;
 use hqueue_protocol::dial::{DialOptions, Dialer};
-use hqueue_protocol::generated::{
-    TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration, TRunningJob, TTask,
-};
+use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TPushResult, TRegistration};
 use hqueue_protocol::rpc::{Attach, AttachArgs};
 use thrift::protocol::{TBinaryInputProtocol, TBinaryOutputProtocol, TSerializable};
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -47,7 +45,7 @@ impl Consumer {
     async fn stay_attached(&self, broker: u8, dial: &DialOptions, id: &str) {
         let dialer = Dialer::new(address(broker).to_string(), dial.clone());
         loop {
-            if let Ok(Some(stream)) = timeout(PATIENCE, self.attach(&dialer, id, 4, None, None)).await {
+            if let Ok(Some(stream)) = timeout(PATIENCE, self.attach(&dialer, id, registration(4))).await {
                 self.serve(stream).await;
             }
             sleep(millis(100..700)).await;
@@ -88,25 +86,11 @@ impl Consumer {
 }
 
 impl<H> ConsumerWith<H> {
-    /// Only a worker has a list of running jobs.
-    pub(super) async fn attach(
-        &self,
-        dialer: &Dialer,
-        id: &str,
-        threads: u8,
-        running: Option<Vec<TRunningJob>>,
-        tasks: Option<Vec<TTask>>,
-    ) -> Option<FrameStream> {
+    pub(super) async fn attach(&self, dialer: &Dialer, id: &str, registration: TRegistration) -> Option<FrameStream> {
         let mut stream = FrameStream::new(dialer.connect_stream(PATIENCE).await.ok()?.0, dialer.name().to_owned());
         if fastrand::bool() {
             stream = stream.open_channels().await.ok()?.0;
         }
-        // Unlike the default value, an empty struct has no field set.
-        let unset: TRegistration = decode(&[0]);
-        let (subscriber, worker_i_d) = (Some("s".into()), running.is_some().then(|| id.to_owned()));
-        let runs_tasks = tasks.is_some().then_some(true);
-        let registration =
-            TRegistration { subscriber, worker_i_d, running, tasks, runs_tasks, connections: Some(threads.to_string()), ..unset };
         stream
             .call::<Attach>(&AttachArgs { queue_name: self.queue.into(), registration, consumer_id: id.to_owned() })
             .await
@@ -123,6 +107,12 @@ impl<H> ConsumerWith<H> {
         }
         failure.map(|failure| failure.0)
     }
+}
+
+pub(super) fn registration(threads: u8) -> TRegistration {
+    // Unlike the default value, an empty struct has no field set.
+    let unset: TRegistration = decode(&[0]);
+    TRegistration { subscriber: Some("s".into()), connections: Some(threads.to_string()), ..unset }
 }
 
 pub(super) fn decode<T: TSerializable>(bytes: &[u8]) -> T {

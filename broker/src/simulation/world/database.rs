@@ -14,6 +14,7 @@ use hqueue_storage::clock::Clock;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Batching, Chunk, Claim, Engine, EngineOptions, Partitions, View};
 use hqueue_storage::marks::Marks;
+use hqueue_storage::memory::MemoryTable;
 use hqueue_storage::store::{
     CommitListener, Count, MessageStore, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreCounters, StoreError,
 };
@@ -63,6 +64,11 @@ impl Database {
         for faults in self.faults.lock().values().flat_map(|faults| [&faults.delayed, &faults.waiting]) {
             faults.lock().failure = Some(failure(retryable));
         }
+    }
+
+    /// Direct access to each queue's table of waiting messages.
+    pub fn waiting_tables(&self) -> Vec<MemoryTable> {
+        self.tables.lock().values().map(|table| MemoryTable::new(Arc::clone(&table.waiting), |_| Ok(()))).collect()
     }
 
     /// Plants a fault in each queue's table of delayed messages.

@@ -101,6 +101,11 @@ impl Server {
         Ok(version)
     }
 
+    /// Takes a node back to an earlier payload and version, as the promotion of an asynchronous standby does.
+    pub fn roll_back(&mut self, path: &str, earlier: Node) {
+        *self.find(path, None).unwrap() = earlier;
+    }
+
     pub fn delete(&mut self, path: &str, version: Option<i32>) -> Result<(), E> {
         self.find(path, version)?;
         if self.children(path).is_some_and(|children| !children.is_empty()) {

@@ -1,0 +1,225 @@
+//! A consumer that keeps its jobs and their results across streams, as the SDKs do.
+//!
+//! Unlike them, it runs a push even if that conflicts with one of its jobs, so that it hides no fault of a broker.
+
+mod ledger;
+mod state;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hqueue_protocol::client::FrameStream;
+use hqueue_protocol::dial::{DialOptions, Dialer};
+use hqueue_protocol::generated::{TBrokerFrame, TConsumerFrame, TPush, TPushFailure, TRegistration, TRunningJob, TTask};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, interval, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use self::state::{FrameSender, Job, State, result_of};
+use super::consumer::{Consumer, ConsumerWith, PATIENCE, decode, encode, registration};
+use crate::simulation::cluster::{BROKERS, Cluster, address};
+use crate::simulation::history::Label;
+use crate::simulation::world::host::{Host, millis};
+
+const SLOW: Duration = Duration::from_millis(200);
+/// A handler returns this to have its job retried after `DEFERRAL`. It is not a value of the protocol.
+pub const DEFERRED: TPushFailure = TPushFailure(-1);
+pub const DEFERRAL: Duration = Duration::from_secs(3);
+
+/// Like a consumer's `Handler`, and also sees the job's push.
+pub type JobHandler = Box<dyn Fn(Label, &TPush) -> (Duration, Option<TPushFailure>) + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sdk {
+    Current,
+    /// Release 0.1.4, which ignores epochs. It reports neither progress within a push nor finished jobs.
+    Released,
+    /// A planted fault: it reports its results under the epoch of their partition's latest push.
+    ForgesEpochs,
+}
+
+pub struct Worker {
+    sdk: Sdk,
+    consumer: ConsumerWith<JobHandler>,
+    threads: u8,
+    tasks: Option<Vec<TTask>>,
+    state: Mutex<State>,
+}
+
+impl Worker {
+    pub fn new(consumer: ConsumerWith<JobHandler>, threads: u8, tasks: Option<Vec<TTask>>) -> Arc<Self> {
+        Self::with_sdk(Sdk::Current, consumer, threads, tasks)
+    }
+
+    pub fn with_sdk(sdk: Sdk, consumer: ConsumerWith<JobHandler>, threads: u8, tasks: Option<Vec<TTask>>) -> Arc<Self> {
+        Arc::new(Self { sdk, consumer, threads, tasks, state: Mutex::default() })
+    }
+
+    /// Spawns a worker without a list of tasks.
+    pub fn start(consumer: &Consumer, threads: u8, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
+        let Consumer { queue, history, handler } = consumer.clone();
+        let handler: JobHandler = Box::new(move |label, _| handler(label));
+        Self::new(ConsumerWith { queue, history, handler }, threads, None).spawn(cluster, host)
+    }
+
+    /// Runs until the handle is dropped.
+    pub fn spawn(self: &Arc<Self>, cluster: &Cluster, host: &Arc<Host>) -> AbortOnDropHandle<()> {
+        let dial = cluster.switch.dial(host);
+        let id = format!("worker-{}", fastrand::u32(..));
+        let worker = Arc::clone(self);
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            join_all((0..BROKERS).map(|broker| worker.stay_attached(broker, &dial, &id))).await;
+        }))
+    }
+
+    /// Asks the brokers for no more jobs. The running ones continue.
+    pub fn detach(&self) {
+        let mut state = self.state.lock();
+        state.is_leaving = true;
+        state.broadcast(&TConsumerFrame::new(None, true, None, None, None));
+    }
+
+    async fn stay_attached(self: &Arc<Self>, broker: u8, dial: &DialOptions, id: &str) {
+        let dialer = Dialer::new(address(broker).to_string(), dial.clone());
+        let mut handlers = JoinSet::new();
+        while !self.state.lock().is_leaving {
+            let running = self.state.lock().named();
+            let finished = self.state.lock().ledger.unconfirmed();
+            let registration = TRegistration {
+                worker_i_d: Some(id.to_owned()),
+                running: Some(running.clone()),
+                finished: Some(finished.clone()),
+                tasks: self.tasks.clone(),
+                runs_tasks: self.tasks.is_some().then_some(true),
+                ..registration(self.threads)
+            };
+            if let Ok(Some(stream)) = timeout(PATIENCE, self.consumer.attach(&dialer, id, registration)).await {
+                let (to_broker, frames) = mpsc::channel(4096);
+                self.state.lock().begin_stream(broker, to_broker, &running, &finished);
+                self.serve(broker, stream, frames, &mut handlers).await;
+                self.state.lock().end_stream(broker);
+            }
+            sleep(millis(100..250)).await;
+        }
+        handlers.join_all().await;
+    }
+
+    async fn serve(
+        self: &Arc<Self>,
+        broker: u8,
+        stream: FrameStream,
+        mut frames: mpsc::Receiver<TConsumerFrame>,
+        handlers: &mut JoinSet<()>,
+    ) -> Option<()> {
+        let (mut reader, mut writer) = stream.split();
+        let mut heartbeats = interval(Duration::from_secs(1));
+        let mut heard = Instant::now();
+        while heard.elapsed() < PATIENCE {
+            let frame = tokio::select! {
+                frame = reader.read(usize::MAX, PATIENCE) => {
+                    self.receive(broker, decode(&frame.ok()??), handlers)?;
+                    heard = Instant::now();
+                    continue;
+                }
+                frame = frames.recv() => frame?,
+                _ = heartbeats.tick() => TConsumerFrame::new(None, None, None, None, None),
+            };
+            writer.write(vec![encode(&frame).into()], |_| true).await.ok()?;
+        }
+        None
+    }
+
+    /// Returns `None` if the frame ends its stream.
+    fn receive(self: &Arc<Self>, broker: u8, frame: TBrokerFrame, handlers: &mut JoinSet<()>) -> Option<()> {
+        let TBrokerFrame { pushes, cancelled, moved, error, .. } = frame;
+        let cancelled = cancelled.unwrap_or_default();
+        let moved = moved.unwrap_or_default();
+        let lists_push = |ids: &[i64], job: &Job| ids.iter().any(|id| job.origin == Some((broker, *id)));
+        self.cancel(|id, job| cancelled.contains(&id) || lists_push(&cancelled, job));
+        let mut state = self.state.lock();
+        state.withdrawn.extend(cancelled.iter().chain(&moved).map(|id| (broker, *id)));
+        state.name_jobs(|_, job| lists_push(&moved, job));
+        state.name_jobs_to(&[broker], |id, _| moved.contains(&id));
+        if error.is_some() {
+            return None;
+        }
+        state.jobs.retain(|_, job| !(job.result.is_some() && job.is_from(broker)));
+        for push in pushes.into_iter().flatten() {
+            if push.messages.as_ref().is_some_and(|messages| !messages.is_empty()) {
+                let partition = push.partition_i_d;
+                state.jobs.retain(|_, job| !(job.result.is_some() && job.name.partition_i_d == partition));
+                state.ledger.confirm(broker, partition);
+                if self.sdk == Sdk::ForgesEpochs {
+                    state.ledger.forge_epoch(partition, push.epoch);
+                }
+            }
+            handlers.spawn(Arc::clone(self).handle(broker, push, state.streams[&broker].clone()));
+        }
+        Some(())
+    }
+
+    fn cancel(&self, matches: impl Fn(i64, &Job) -> bool) {
+        let mut state = self.state.lock();
+        for (id, job) in state.jobs.iter().filter(|(id, job)| job.result.is_none() && matches(**id, job)) {
+            tracing::info!(label = ?job.label, "a running job is cancelled");
+            self.consumer.history.lock().cancelled.insert((job.label, job.started));
+            state.give_back(*id);
+        }
+        state.jobs.retain(|id, job| !matches(*id, job));
+    }
+
+    async fn handle(self: Arc<Self>, broker: u8, push: TPush, to_broker: FrameSender) {
+        let push_id = push.push_i_d.unwrap();
+        let answer = |consumed: i32, failure: Option<i32>, kept: Option<i32>| {
+            let result = result_of(push_id, consumed, failure, kept);
+            drop(to_broker.try_send(TConsumerFrame::new(vec![result], None, None, kept.filter(|kept| *kept == 0), None)));
+        };
+        let messages = push.messages.as_deref().unwrap_or_default();
+        if messages.is_empty() {
+            return answer(0, None, None);
+        } else if self.state.lock().busy_threads == self.threads {
+            return answer(0, None, Some(0));
+        }
+        self.state.lock().busy_threads += 1;
+        let began = Instant::now();
+        let epoch = push.epoch.filter(|_| self.sdk != Sdk::Released);
+        let mut reported = 0;
+        let mut consumed = 0;
+        let mut failure = None;
+        let mut kept = None;
+        for (position, message) in messages.iter().enumerate() {
+            if to_broker.is_closed() || self.state.lock().withdrawn.contains(&(broker, push_id)) {
+                kept = Some(0);
+                break;
+            }
+            let label = Label::of(message);
+            let (time, outcome) = (self.consumer.handler)(label, &push);
+            // The handler's time is known in advance, so giving messages back needs no timer.
+            let is_slow = began.elapsed() + time >= SLOW;
+            if is_slow || (epoch.is_some() && consumed > 0) {
+                let rest = if is_slow { 1 } else { messages.len() - position };
+                answer(std::mem::take(&mut consumed), None, rest.try_into().ok());
+                reported = position;
+            }
+            let id = fastrand::i64(..0);
+            let ids: Vec<_> = messages[reported..=position].iter().filter_map(|message| message.id.clone()).collect();
+            let attempt = if reported == 0 { push.attempt } else { Some(1) };
+            let name = TRunningJob::new(id, push.partition_i_d, ids, 0, attempt);
+            let job = Job { label, origin: Some((broker, push_id)), epoch, name, started: Instant::now(), result: None };
+            self.state.lock().jobs.insert(id, job);
+            failure = self.consumer.run(label, time, outcome).await;
+            consumed += i32::from(failure.is_none());
+            self.state.lock().end_job(id, consumed, failure, is_slow);
+            if failure.is_some() || is_slow {
+                break;
+            }
+        }
+        answer(consumed, failure, kept);
+        let mut state = self.state.lock();
+        state.busy_threads -= 1;
+        state.broadcast(&TConsumerFrame::new(None, None, None, i32::from(self.threads), None));
+    }
+}
