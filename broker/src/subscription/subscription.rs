@@ -384,8 +384,13 @@ impl Subscription {
 
     /// Whether a partition here has yet to take over the jobs or the results that a consumer has named, which end with its stream.
     pub fn needs_reports_of(&self, link: &Link) -> bool {
-        let mut reported = link.reported_partitions().into_keys().filter_map(|partition| self.staying_worker(partition));
-        reported.any(|worker| worker.awaits_results())
+        /// A push on a lost stream looks for its results twice in this time.
+        const LOOKUP_TIME: Duration = Duration::from_millis(500);
+        let is_needed = |(partition, reported): (i16, Instant)| {
+            let Some(worker) = self.staying_worker(partition) else { return false };
+            worker.awaits_results() || (worker.has_calls() && reported.elapsed() < LOOKUP_TIME)
+        };
+        link.reported_partitions().into_iter().any(is_needed)
             || link.named().iter().any(|job| self.staying_worker(job.partition).is_some())
     }
 

@@ -21,27 +21,40 @@ impl ConsumerName {
     }
 }
 
+#[derive(Debug, Default)]
+struct Links {
+    serving: HashMap<i64, (ConsumerName, Arc<Link>)>,
+    /// These get no further pushes, but the jobs and results that they have named still count.
+    leaving: HashMap<i64, (ConsumerName, Arc<Link>)>,
+}
+
 /// Their links, by registration id.
 #[derive(Debug, Default)]
-pub struct AttachedConsumers(Mutex<HashMap<i64, (ConsumerName, Arc<Link>)>>);
+pub struct AttachedConsumers(Mutex<Links>);
 
 impl AttachedConsumers {
     /// Closes an earlier stream of the same consumer, which has given up on it.
     pub fn insert(&self, registration: i64, name: ConsumerName, link: Arc<Link>) {
         let mut links = self.0.lock();
-        for (_, former) in links.values().filter(|(other, _)| *other == name) {
+        for (_, former) in links.serving.values().filter(|(other, _)| *other == name) {
             former.close(Some(Refusal::not_found(format!("consumer {} has attached again", name.consumer))));
         }
-        links.insert(registration, (name, link));
+        links.serving.insert(registration, (name, link));
     }
 
-    pub fn remove(&self, registration: i64) {
-        self.0.lock().remove(&registration);
+    /// Hides a link from [`get`](Self::get). It is forgotten if it is closed, so call this again when it is.
+    pub fn withdraw(&self, registration: i64) {
+        let mut links = self.0.lock();
+        let entry = links.serving.remove(&registration).or_else(|| links.leaving.remove(&registration));
+        if let Some(open) = entry.filter(|(_, link)| !link.is_closed()) {
+            links.leaving.insert(registration, open);
+        }
     }
 
     /// A registration's id is public, so the link has to be one of this subscriber.
     pub fn get(&self, registration: i64, queue: &str, subscriber: &str) -> Option<Arc<Link>> {
-        self.0.lock().get(&registration).filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link))
+        let links = self.0.lock();
+        links.serving.get(&registration).filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link))
     }
 
     /// The open streams of a subscriber.
@@ -57,7 +70,9 @@ impl AttachedConsumers {
     fn open_links(&self, is_wanted: impl Fn(&ConsumerName, &Link) -> bool) -> Vec<Arc<Link>> {
         let links = self.0.lock();
         links
+            .serving
             .values()
+            .chain(links.leaving.values())
             .filter(|(name, link)| is_wanted(name, link) && !link.is_closed())
             .map(|(_, link)| Arc::clone(link))
             .collect()
@@ -65,7 +80,7 @@ impl AttachedConsumers {
 
     /// Closes the streams of a subscriber that is being deleted.
     pub fn close(&self, queue: &str, subscriber: &str) {
-        for (_, link) in self.0.lock().values().filter(|(name, _)| name.belongs_to(queue, subscriber)) {
+        for (_, link) in self.0.lock().serving.values().filter(|(name, _)| name.belongs_to(queue, subscriber)) {
             link.close(Some(Refusal::not_found(format!("subscriber {subscriber} of queue {queue} was deleted"))));
         }
     }

@@ -209,7 +209,7 @@ impl Attachment {
 
     /// Takes the consumer out of its subscription, without waiting for the znodes.
     fn withdraw(&self) {
-        self.context.consumers.remove(self.id);
+        self.context.consumers.withdraw(self.id);
         self.queue.inbox.waker(Change::Subscriber(self.name.subscriber.as_str().into())).wake();
     }
 
