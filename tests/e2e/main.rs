@@ -38,6 +38,7 @@ mod fair;
 mod fair_keys;
 mod fd_limit;
 mod filters;
+mod finished_jobs;
 mod footprint;
 mod graceful_stop;
 mod groups;
