@@ -59,7 +59,7 @@ pub enum HoldEvent<'a> {
     ResultsApplied,
     /// All of it is done. If the partition `is_leaving`, its next owner has to do it again.
     Collected { is_leaving: bool },
-    /// [`Recovery::Store`] has ended. If it has failed, the next owner ignores the results of this epoch, which only causes repeats.
+    /// [`Recovery::Store`] has ended. If it has failed, delivery goes on. Until a write succeeds, a crash leads back to the previous epoch.
     Stored(Epoch),
     /// The results so far must not count for the progress that is stored from now on, nor later ones for a copy of the earlier progress.
     Void,

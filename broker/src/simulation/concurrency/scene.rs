@@ -20,8 +20,8 @@ use crate::simulation::cluster::{BROKERS, Broker, Cluster, SESSION_TIMEOUT, addr
 use crate::simulation::history::{Label, SharedHistory};
 use crate::simulation::world::host::{Host, millis};
 
-/// With a new owner or a new ordering, a partition gives the workers 3 s to name their jobs.
-const ADOPTION: Duration = Duration::from_secs(3);
+/// With a new owner or a new ordering, a partition gives the workers 3 s to name their jobs, and then stores a new epoch.
+const ADOPTION: Duration = Duration::from_millis(3200);
 /// Before that, a new ordering gives the jobs a second to finish. Its start and its end are each noticed within 250 ms.
 const RELEASE: Duration = Duration::from_millis(1500);
 /// New options have reached every broker after this long, and the batches that were sent before have ended.

@@ -1,6 +1,6 @@
 //! The consumers that are attached to this broker.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -23,9 +23,9 @@ impl ConsumerName {
 
 #[derive(Debug, Default)]
 struct Links {
-    serving: HashMap<i64, (ConsumerName, Arc<Link>)>,
+    serving: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
     /// These get no further pushes, but the jobs and results that they have named still count.
-    leaving: HashMap<i64, (ConsumerName, Arc<Link>)>,
+    leaving: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
 }
 
 /// Their links, by registration id.
