@@ -76,7 +76,7 @@ fn the_waits_of_truncated_messages_do_not_survive_a_kill() {
 }
 
 #[test]
-fn a_new_address_ends_a_backoff_right_after_a_crash() {
+fn a_new_address_ends_a_backoff_that_a_crash_and_a_restart_have_kept() {
     let mut broker = Broker::start();
     let [down, up] = ["503", "200"].map(|code| Receiver::start(move |_, _| status(code)));
     broker.create("q", 1);
@@ -89,6 +89,9 @@ fn a_new_address_ends_a_backoff_right_after_a_crash() {
     broker.kill();
     broker.restart();
     broker.run(&["unpause", "q", "s"]).text();
+    broker.stop();
+    broker.restart();
+    broker.run(&["status", "q"]).text();
     broker.run(&["set_subscriber", "q", "s", "--address", &up.url()]).text();
     up.wait_for(1);
     assert_eq!(down.requests().len(), 1);

@@ -306,7 +306,10 @@ impl Subscription {
             let has_workers = self.has_workers();
             for worker in self.workers() {
                 worker.set_has_workers(has_workers);
-                worker.handle(Event::EndpointsChanged { current: current.clone(), has_removed: removed > 0 });
+                // The endpoints that a shutdown removes are going to return, so that must end no wait.
+                if !self.context.scope.stop.is_cancelled() {
+                    worker.handle(Event::EndpointsChanged { current: current.clone(), has_removed: removed > 0 });
+                }
             }
             self.digest.clear();
         }
