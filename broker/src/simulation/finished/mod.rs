@@ -39,6 +39,11 @@ fn a_failover_repeats_no_job() {
 }
 
 #[test]
+fn a_worker_that_leaves_before_the_failover_repeats_no_job() {
+    check_nothing_repeats(Fault::DrainDuringFailover);
+}
+
+#[test]
 fn two_crashes_in_a_row_repeat_no_job() {
     check_nothing_repeats(TwoCrashes);
 }

@@ -33,6 +33,8 @@ pub(super) enum Fault {
     Crash,
     /// The owner of a partition crashes, and stays down until another broker has taken over.
     Failover,
+    /// The same, and a worker drains and leaves in the meantime.
+    DrainDuringFailover,
     /// The second crash comes before, while or just after the results are applied.
     TwoCrashes,
     LostSession,
@@ -50,7 +52,7 @@ pub(super) enum Fault {
 pub(super) struct Scene {
     cluster: Cluster,
     brokers: Vec<Broker>,
-    workers: Vec<(Arc<Host>, AbortOnDropHandle<()>)>,
+    workers: Vec<(Arc<Host>, Arc<Worker>, AbortOnDropHandle<()>)>,
     jobs: Vec<Label>,
     pub(super) runs: Arc<Mutex<Runs>>,
 }
@@ -79,8 +81,9 @@ impl Scene {
         let tasks = vec![task(b"t", None), task(FAILING_TASK, Some(1))];
         let consumer = ConsumerWith { queue: "q", history: SharedHistory::default(), handler };
         let host = Host::new(number);
-        let running = Worker::with_sdk(sdk, consumer, SLOTS, Some(tasks)).spawn(&self.cluster, &host);
-        self.workers.push((host, running));
+        let worker = Worker::with_sdk(sdk, consumer, SLOTS, Some(tasks));
+        let running = worker.spawn(&self.cluster, &host);
+        self.workers.push((host, worker, running));
     }
 
     /// Adds jobs, and returns while the workers are busy.
@@ -119,6 +122,11 @@ impl Scene {
         match fault {
             Fault::Crash => self.crash().await,
             Fault::Failover => self.fail_over().await,
+            Fault::DrainDuringFailover => {
+                self.workers.rotate_left(1);
+                let worker = Arc::clone(&self.workers[0].1);
+                tokio::join!(self.fail_over(), drain(&worker));
+            }
             Fault::TwoCrashes => {
                 self.crash().await;
                 sleep(if fastrand::bool() { millis(0..5000) } else { millis(3000..3700) }).await;
@@ -133,14 +141,14 @@ impl Scene {
             }
             Fault::LostData => {
                 let count = fastrand::usize(1..=self.workers.len());
-                join_all(self.workers.iter().take(count).map(|(host, _)| lose_data(host))).await;
+                join_all(self.workers.iter().take(count).map(|(host, ..)| lose_data(host))).await;
             }
             Fault::KilledWorker => {
                 self.workers.pop().unwrap().0.crashed.cancel();
                 self.add_worker(Sdk::Current);
             }
             Fault::LateWorker => {
-                let (host, _) = fastrand::choice(&self.workers).unwrap();
+                let (host, ..) = fastrand::choice(&self.workers).unwrap();
                 lose_data(host).await;
                 host.sending.begin(millis(3000..9000));
                 if fastrand::bool() {
@@ -192,6 +200,15 @@ impl Scene {
         self.cluster.drained("q").await;
         self.runs.lock().check(self.jobs.iter().copied())
     }
+}
+
+/// Leaves between two jobs, after the worker has noticed a crash.
+async fn drain(worker: &Worker) {
+    sleep(Duration::from_secs(1)).await;
+    while !worker.is_idle() {
+        sleep(millis(1..10)).await;
+    }
+    worker.detach();
 }
 
 async fn lose_data(host: &Host) {

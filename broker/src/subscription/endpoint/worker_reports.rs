@@ -87,12 +87,17 @@ impl WorkerReports<'_> {
 
     fn links(&self) -> Vec<Arc<Link>> {
         let SenderContext { attached, reporter, .. } = &self.dispatcher.context;
-        attached.of_subscriber(&reporter.queue, &reporter.name)
+        [attached.of_subscriber(&reporter.queue, &reporter.name), attached.departed(&reporter.queue, &reporter.name)].concat()
     }
 
     fn is_absent(&self, worker: u64) -> bool {
         let SenderContext { attached, reporter, .. } = &self.dispatcher.context;
+        // A worker reports results only after it has lost their stream, and then it has named that stream's jobs too.
+        let has_reported = |link: &Arc<Link>| {
+            link.worker().is_some_and(|its| its.id == worker) && link.reported_partitions().contains_key(&self.source.partition())
+        };
         !attached.of_worker(worker, &reporter.queue, &reporter.name).iter().any(|link| link.is_responsive())
+            && !attached.departed(&reporter.queue, &reporter.name).iter().any(has_reported)
     }
 
     fn is_leaving(&self) -> bool {

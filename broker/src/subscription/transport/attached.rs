@@ -26,6 +26,8 @@ struct Links {
     serving: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
     /// These get no further pushes, but the jobs and results that they have named still count.
     leaving: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
+    /// These workers have drained and left, perhaps before their last results had an owner.
+    departed: BTreeMap<i64, (ConsumerName, Arc<Link>)>,
 }
 
 /// Their links, by registration id.
@@ -39,6 +41,8 @@ impl AttachedConsumers {
         for (_, former) in links.serving.values().filter(|(other, _)| *other == name) {
             former.close(Some(Refusal::not_found(format!("consumer {} has attached again", name.consumer))));
         }
+        // The new stream brings the same results again.
+        links.departed.retain(|_, (other, _)| *other != name);
         links.serving.insert(registration, (name, link));
     }
 
@@ -49,6 +53,24 @@ impl AttachedConsumers {
         if let Some(open) = entry.filter(|(_, link)| !link.is_closed()) {
             links.leaving.insert(registration, open);
         }
+    }
+
+    /// Keeps a closed link for its results, until [`forget_departed`](Self::forget_departed) or until its consumer attaches again.
+    pub fn keep_departed(&self, registration: i64, name: ConsumerName, link: Arc<Link>) {
+        self.0.lock().departed.insert(registration, (name, link));
+    }
+
+    pub fn has_departed(&self, registration: i64) -> bool {
+        self.0.lock().departed.contains_key(&registration)
+    }
+
+    pub fn forget_departed(&self, registration: i64) {
+        self.0.lock().departed.remove(&registration);
+    }
+
+    pub fn departed(&self, queue: &str, subscriber: &str) -> Vec<Arc<Link>> {
+        let links = self.0.lock();
+        links.departed.values().filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link)).collect()
     }
 
     /// A registration's id is public, so the link has to be one of this subscriber.
@@ -80,7 +102,9 @@ impl AttachedConsumers {
 
     /// Closes the streams of a subscriber that is being deleted.
     pub fn close(&self, queue: &str, subscriber: &str) {
-        for (_, link) in self.0.lock().serving.values().filter(|(name, _)| name.belongs_to(queue, subscriber)) {
+        let mut links = self.0.lock();
+        links.departed.retain(|_, (name, _)| !name.belongs_to(queue, subscriber));
+        for (_, link) in links.serving.values().filter(|(name, _)| name.belongs_to(queue, subscriber)) {
             link.close(Some(Refusal::not_found(format!("subscriber {subscriber} of queue {queue} was deleted"))));
         }
     }

@@ -164,6 +164,17 @@ impl Link {
         self.state.lock().results.reported().partitions()
     }
 
+    /// Whether it has named jobs or results.
+    pub fn has_reports(&self) -> bool {
+        !self.named().is_empty() || !self.reported_partitions().is_empty()
+    }
+
+    /// Whether the worker has asked to leave, and has answered every job that it has named.
+    pub fn is_drained(&self) -> bool {
+        let is_leaving = self.state.lock().is_leaving;
+        is_leaving && self.named().iter().all(|job| job.ended_at.is_some())
+    }
+
     /// Whether anyone is waiting for a result.
     pub fn has_pushes(&self) -> bool {
         self.state.lock().results.is_awaited()

@@ -72,7 +72,22 @@ impl Attachment {
         }
         self.link.close(None);
         self.withdraw();
-        scope.stop.run_until_cancelled(self.remove_nodes()).await;
+        scope.stop.run_until_cancelled(async { tokio::join!(self.keep_last_results(), self.remove_nodes()) }).await;
+    }
+
+    /// A worker can drain between another broker's crash and the failover. Its results stay until they expire, in case we take over.
+    async fn keep_last_results(&self) {
+        if !self.link.is_drained() {
+            return;
+        }
+        let AttachContext { consumers, registry, .. } = &*self.context;
+        let has_queue = || registry.get(self.name.queue.as_bytes()).is_some_and(|queue| queue.uid == self.queue.uid);
+        consumers.keep_departed(self.id, self.name.clone(), Arc::clone(&self.link));
+        while self.link.has_reports() && consumers.has_departed(self.id) && has_queue() {
+            self.adopt_jobs().await;
+            let _ = timeout(CHECK_INTERVAL, self.link.news()).await;
+        }
+        consumers.forget_departed(self.id);
     }
 
     async fn serve(&self, stream: FrameStream, share: Share, owners: Vec<String>) {
@@ -136,7 +151,7 @@ impl Attachment {
     /// Applies what a worker says about its jobs and slots. It never returns.
     async fn follow_worker(&self) {
         loop {
-            if self.link.named().is_empty() && self.link.reported_partitions().is_empty() {
+            if !self.link.has_reports() {
                 self.link.news().await;
             } else {
                 // The partition of a named job or a result may arrive later.

@@ -75,6 +75,10 @@ impl Worker {
         }))
     }
 
+    pub fn is_idle(&self) -> bool {
+        self.state.lock().busy_threads == 0
+    }
+
     /// Asks the brokers for no more jobs. The running ones continue.
     pub fn detach(&self) {
         let mut state = self.state.lock();
