@@ -243,7 +243,13 @@ impl Link {
     /// Ends the stream after a last frame with this error. Pushes in flight are lost.
     pub fn close(&self, error: Option<Refusal>) {
         let reason = error.as_ref().map_or_else(|| "the consumer has left".to_owned(), ToString::to_string);
-        self.state.lock().farewell.get_or_insert(error);
+        let mut state = self.state.lock();
+        state.farewell.get_or_insert(error);
+        if self.worker.is_some() {
+            // The frame that is being written may have arrived already, so the worker has to be asked about its jobs.
+            state.last_sent = state.last_framed;
+        }
+        drop(state);
         self.end(reason, false);
     }
 
