@@ -54,7 +54,8 @@ fn exported(broker: &Broker) -> Families {
     broker.create("outages", 1);
     broker.run(&["add_subscriber", "q", "absent", "--from", "earliest", "--notify", "outages"]).text();
     let _worker = Stream::worker(broker, "tasks", 1, &["mail"]);
-    wait("the task has a series", PATIENCE, || broker.metrics().samples.keys().any(|key| key.contains("topic=")));
+    let is_task_counter = |key: &String| key.starts_with("hqueue_task_finished_jobs_total") && key.contains("topic=");
+    wait("the task has a series", PATIENCE, || broker.metrics().samples.keys().any(is_task_counter));
     let metrics = broker.metrics();
     let mut families = Families::new();
     for (name, kind) in &metrics.types {
