@@ -54,6 +54,7 @@ async fn nothing_is_built_on_a_write_that_a_failover_has_lost() {
     let port = |server: &Postgres| server.sql("SHOW port").parse().unwrap();
     let queues = Queues::open(&Postgres::url_of(&[port(&primary), port(&standby)]), 1).await;
     let table = filled(&queues, 0, 1).await;
+    standby.wait_until("SELECT to_regclass('hqueue.delayed') IS NOT NULL", "t");
     standby.wait_until("SELECT count(*) FROM hqueue.delayed", "1");
     standby.stop();
     table.write(0, vec![Change::put(key(1), "lost")]).await.unwrap();
