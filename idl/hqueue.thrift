@@ -217,6 +217,29 @@ struct TPublishOutcome {
   3: optional i16 partitionID
 }
 
+/** What has become of a job, or of any other message. Times are in milliseconds since 1970 UTC. */
+struct TJobStatus {
+  1: string jobID,
+  /** scheduled, queued, running, retrying, succeeded, dead, skipped or unknown. */
+  2: string state,
+  /** One word that says more about the state, such as paused, expires or not_found. New values may be added. */
+  3: optional string reason,
+  /** The attempts so far, including one that is running. */
+  4: i32 attempts,
+  /** The error of the last failed attempt, unless the job has succeeded since. It is left out for a caller that may not monitor. */
+  5: optional string error,
+  /** The worker or the URL of the latest attempt. It is left out for a caller that may not monitor. */
+  6: optional string worker,
+  /** When the latest attempt began. */
+  7: optional i64 startedAtMs,
+  /** When the job succeeded, became a dead letter or was skipped. */
+  8: optional i64 finishedAtMs,
+  /** When a scheduled job, or the next attempt, is due. */
+  9: optional i64 dueAtMs,
+  /** The subscriber that this is about, once the job has entered its partition. */
+  10: optional Text subscriber
+}
+
 /** A delayed put that has not entered its partition yet. */
 struct TDelayedPut {
   1: string handle,
@@ -638,7 +661,13 @@ service HQueueService {
   /** The pending put or schedule with this name and key, or an empty list. */
   list<TDelayedPut> findNamed(1: Text queueName, 2: string name, 3: Text key, 4: bool withMessage) throws (1: HQueueError error),
   /** Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both. */
-  list<TDelayedPut> listSchedules(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error)
+  list<TDelayedPut> listSchedules(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error),
+  /**
+   * What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+   * want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
+   * INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
+   */
+  TJobStatus getJobStatus(1: Text queueName, 2: string jobID, 3: Text subscriber) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -736,8 +765,11 @@ struct TCallDetails {
   3: i32 attempt,
   /** The human-readable result for this message. */
   4: string result,
-  /** As in TAttempt. */
-  5: optional string trace
+  /** This and the following fields are as in TAttempt. */
+  5: optional string trace,
+  6: optional i64 durationMs,
+  7: optional string outcome,
+  8: optional i32 status
 }
 
 /** The delivery status of a message for one subscription. */
@@ -776,7 +808,10 @@ struct TMessageStanding {
   /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that listAttempts still has. */
   13: list<TCallDetails> calls,
   /** `text` as it is written for a caller that may not consume: without the key and without a webhook's response. */
-  14: optional string redactedText
+  14: optional string redactedText,
+  /** The state and the reason of TJobStatus. Absent from brokers up to 0.1.4. */
+  15: optional string outcome,
+  16: optional string outcomeReason
 }
 
 /** The storage and delivery status of a message. */
@@ -796,19 +831,25 @@ struct TExplanation {
   /** Sorted by name. */
   7: list<TMessageStanding> subscriptions,
   /** With the state delayed: when the put is due, in milliseconds since 1970. */
-  8: optional i64 deliverAtMs
+  8: optional i64 deliverAtMs,
+  /** As getJobStatus reports them for the same subscriber argument. Absent from brokers up to 0.1.4. */
+  9: optional string jobID,
+  10: optional string outcome,
+  11: optional string outcomeReason
 }
 
 struct TAttemptQuery {
   /** Absent or empty: every outcome. */
   1: optional list<string> outcomes,
   2: optional i16 partition,
-  /** A message id (1700000000000:12), or the webhook-id of a request. */
+  /** A message id (1700000000000:12), a job id, or the webhook-id of a request. */
   3: optional string id,
   /** 1 to 1,000. The default is 100. */
   4: optional i32 limit,
   /** Only the attempts that name this topic. */
-  5: optional binary topic
+  5: optional binary topic,
+  /** The nextCursor of the previous page. The rest of the query should be the same. */
+  6: optional string cursor
 }
 
 /** One call to a subscriber. */
@@ -845,7 +886,9 @@ struct TAttempts {
   /** Older attempts match too. */
   2: bool more,
   /** Brokers whose attempts are missing. */
-  3: list<string> warnings
+  3: list<string> warnings,
+  /** Set with `more`: an opaque text, safe in a URL, that continues the list. A page can have fewer attempts than the limit and still have one. */
+  4: optional string nextCursor
 }
 
 /** A message that a subscriber is working on, or that waits for its next attempt. */

@@ -126,7 +126,16 @@ mod tests {
     #[test]
     fn an_explanation_keeps_its_released_form() {
         let call = |attempt: i32| {
-            TCallDetails::new("2026-03-29T02:30:00.000Z".to_owned(), "a:1".to_owned(), attempt, "no".to_owned(), None)
+            TCallDetails::new(
+                "2026-03-29T02:30:00.000Z".to_owned(),
+                "a:1".to_owned(),
+                attempt,
+                "no".to_owned(),
+                None,
+                None,
+                None,
+                None,
+            )
         };
         let status = TMessageStanding {
             subscriber: Some("s".into()),
@@ -139,6 +148,9 @@ mod tests {
             ..crate::unset()
         };
         let explanation = TExplanation {
+            job_i_d: None,
+            outcome: None,
+            outcome_reason: None,
             queue_name: Some("q".into()),
             partition: Some(3),
             id: Some(TMessageID::new(7, 8)),

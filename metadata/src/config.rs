@@ -56,12 +56,22 @@ pub struct SubscriptionConfig {
     pub(crate) concurrency_per_key: Option<Concurrency>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keyless: Option<Keyless>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
     /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
     #[serde(rename = "exact-rate-messages", skip_serializing_if = "Option::is_none")]
     pub(crate) exact_rate: Option<Rate>,
     /// Older brokers need a number in `calls`. They ignore this flag, so it is void once that number is not the default.
     #[serde(rename = "unlimited-calls", default, skip_serializing_if = "Not::not")]
     pub(crate) has_unlimited_calls: bool,
+}
+
+/// How long the store keeps what became of a subscriber's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum History {
+    Ttl,
+    None,
 }
 
 /// Which unsuccessful calls count towards an outage.
@@ -190,6 +200,12 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn concurrency_per_key(&self) -> u32 {
         self.concurrency_per_key.filter(|_| self.ordering == Ordering::Key).map_or(1, |limit| limit.0)
+    }
+
+    /// Whether the `history` option is `ttl`. Without the option, that depends on the kind of subscriber.
+    #[must_use]
+    pub fn keeps_history(&self) -> Option<bool> {
+        self.history.map(|history| history == History::Ttl)
     }
 
     /// Whether the ordering is `key` and messages without a key run in parallel: the `keyless` option.

@@ -12,6 +12,7 @@ pub mod filter;
 mod future_set;
 pub mod generated;
 pub mod id;
+mod job_id;
 pub mod key;
 pub mod limits;
 #[doc(hidden)]
@@ -31,3 +32,5 @@ mod untrusted;
 #[doc(hidden)]
 pub mod values;
 pub mod wire;
+
+pub use job_id::{InvalidJobId, JobId};

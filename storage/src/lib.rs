@@ -22,6 +22,7 @@ pub mod disk;
 pub mod engine;
 pub mod expiry;
 pub mod file_queue;
+mod history;
 pub mod journal;
 pub mod live_spec;
 pub mod log;
@@ -33,3 +34,6 @@ pub mod per_partition;
 mod round;
 pub mod store;
 pub mod tails;
+
+#[doc(hidden)]
+pub use history::{HistoryRow, HistoryTable};

@@ -199,6 +199,12 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Where subscribers record what became of their messages. Call it once per open queue.
+    #[doc(hidden)]
+    fn history_table(&self) -> Option<Arc<dyn crate::HistoryTable>> {
+        None
+    }
+
     /// Where subscribers record their waiting messages. Call it once per open queue.
     ///
     /// It is independent of the [delayed messages](Self::delay_table), and its calls may overlap. Scans and writes fail with

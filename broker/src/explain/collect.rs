@@ -78,6 +78,9 @@ impl<'a> Explainer<'a> {
             topic: message.map(|message| message.topic.to_vec()),
             subscriptions: Some(standings),
             deliver_at_ms: None,
+            job_i_d: None,
+            outcome: None,
+            outcome_reason: None,
         })
     }
 
@@ -233,7 +236,7 @@ fn carried(events: Vec<LogEntry>, now: &TopicFilter, is_in: impl Fn(&TopicFilter
     let (mut carried, mut was_unwanted) = (is_in(now), false);
     let mut past = Vec::with_capacity(events.len());
     for event in events.into_iter().rev() {
-        if let What::Topics { before } = event.what {
+        if let What::Topics { before, .. } = event.what {
             carried = is_in(&before);
             was_unwanted |= !carried;
             continue;
@@ -270,6 +273,8 @@ mod tests {
     #[test]
     fn a_call_carried_what_was_wanted_at_its_time() {
         let call = What::Call(Call {
+            ids: Default::default(),
+            is_reported: false,
             first: MessageId::new(1, 0),
             last: MessageId::new(9, 0),
             gaps: Vec::new(),
@@ -283,7 +288,7 @@ mod tests {
         });
         let topics =
             |names: &[&str]| TopicFilter::new(names.iter().map(|name| name.as_bytes().to_vec()).collect(), Default::default());
-        let changed = |before: &[&str]| What::Topics { before: topics(before) };
+        let changed = |before: &[&str]| What::Topics { before: topics(before), to: MessageId::MAX };
         let events = [call.clone(), changed(&[]), call.clone(), changed(&["a", "b"]), call];
         let events: Vec<LogEntry> = events.into_iter().map(|what| LogEntry { at: Moment(0), what }).collect();
         let history = |topic: Option<&[u8]>| {

@@ -206,7 +206,7 @@ fn passed(facts: &Facts, past: &Past) -> Option<Verdict> {
         What::Moved { by: Mover::Commit, .. } if facts.gone.is_some() => Some(Verdict::BelowCheckpoint),
         What::Moved { by: Mover::Commit, .. } if facts.wanted == Some(false) => Some(Verdict::Filtered { then: false }),
         What::Moved { by: Mover::Commit, .. } => Some(Verdict::Committed { at }),
-        What::Moved { by, .. } => Some(Verdict::PassedOver { at, by }),
+        What::Moved { by, .. } | What::Skipped { by, .. } => Some(Verdict::PassedOver { at, by }),
         What::Missed { .. } => facts.gone.map(Verdict::Gone),
         What::Call(_) | What::Buried { .. } | What::Topics { .. } => None,
     }

@@ -64,6 +64,8 @@ fn with(facts: Facts, change: impl FnOnce(&mut Facts, &mut Standing)) -> Facts {
 
 fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> Call {
     Call {
+        ids: Default::default(),
+        is_reported: false,
         first: id(first),
         last: id(last),
         gaps: Vec::new(),
@@ -126,7 +128,7 @@ fn what_is_below_the_checkpoint_ended_as_was_noted() {
     let failed = past(What::Call(call(8, 12, None, CallResult::Failed("no".into()))));
     let unwanted = |past: Past| Past { carried: false, ..past };
     let redriven = past(What::Call(Call { is_redelivery: true, ..call(10, 10, Some(10), CallResult::Consumed) }));
-    let buried = past(What::Buried { id: id(10) });
+    let buried = past(What::Buried { id: id(10), attempts: 1, error: "no".into() });
     let missed = past(What::Missed { from: id(5), to: id(15) });
     for (history, wanted) in [
         (vec![], "below_checkpoint"),
@@ -194,7 +196,7 @@ fn a_letter_tells_more_than_the_checkpoint() {
     assert_eq!(state(&dead(20)), "dead_lettered");
     assert_eq!(state(&Facts { standing: None, ..dead(20) }), "dead_lettered", "of one that was deleted");
     assert_eq!(state(&dead(5)), "waiting next", "it was moved back");
-    let buried = Facts { past: vec![past(What::Buried { id: id(10) })], ..facts(20) };
+    let buried = Facts { past: vec![past(What::Buried { id: id(10), attempts: 1, error: "no".into() })], ..facts(20) };
     assert_eq!(state(&buried), "letter_gone");
     assert_eq!(state(&Facts { letters_away: Some("away".to_owned()), ..buried }), "dead_lettered", "nothing else is known");
     let pushed = with(dead(20), |_, s| s.calls = vec![InFlightCall { is_redelivery: true, ..on_its_way(10, 10) }]);
@@ -340,7 +342,7 @@ fn any_past(random: &mut fastrand::Rng) -> Past {
         2 => What::Call(Call { is_redelivery: true, ..call(10, 10, Some(10), CallResult::Consumed) }),
         3 => What::Moved { by: Mover::Seek, from: id(first - 1), to: id(last) },
         4 => What::Moved { by: Mover::Commit, from: id(first - 1), to: id(last) },
-        5 => What::Buried { id: id(10) },
+        5 => What::Buried { id: id(10), attempts: 1, error: "no".into() },
         _ => What::Missed { from: id(first), to: id(last) },
     };
     Past { carried: random.u8(0..4) > 0, ..past(what) }

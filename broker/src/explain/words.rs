@@ -126,6 +126,8 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
         wait_ms: None,
         letter_i_d: facts.letter.as_ref().map(|letter| wire(letter.id)),
         calls: Some(calls(facts)),
+        outcome: None,
+        outcome_reason: None,
         redacted_text: Some(text(facts, verdict, Content::Hidden) + &about_letters(facts, verdict)),
     };
     match verdict {
@@ -192,6 +194,9 @@ fn calls(facts: &Facts) -> Vec<TCallDetails> {
             attempt: Some(count(call.attempt)),
             result: Some(result(facts.id, call)),
             trace: call.trace.clone(),
+            duration_ms: None,
+            outcome: None,
+            status: None,
         }),
         _ => None,
     };

@@ -22,7 +22,7 @@ use super::report::{Calls, Reporter, What};
 use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
-use super::worker::{SubscriptionWorker, WorkerContext, count_excluded};
+use super::worker::{Commands, SubscriptionWorker, WorkerContext, count_excluded};
 use crate::memory::Budget;
 use crate::partition::TopicFilter;
 
@@ -236,8 +236,9 @@ impl Subscription {
             }
             *self.context.filter.lock() = next;
             self.reporter().pull_notice.set(None);
-            self.reporter().calls.note(None, What::Topics { before });
             for worker in &self.workers() {
+                let change = What::Topics { before: before.clone(), to: Commands(worker).passed() };
+                self.reporter().calls.note(Some(worker.partition()), change);
                 worker.rescan(false);
             }
         }

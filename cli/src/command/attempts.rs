@@ -52,8 +52,14 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let query =
-            TAttemptQuery::new(self.outcomes, self.partition, self.id, self.limit, self.topic.map(OsString::into_encoded_bytes));
+        let query = TAttemptQuery::new(
+            self.outcomes,
+            self.partition,
+            self.id,
+            self.limit,
+            self.topic.map(OsString::into_encoded_bytes),
+            None,
+        );
         let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber: self.subscriber.into(), query };
         let found = self.connection.open().await?.admin().call::<ListAttempts>(&args).await?;
         found.warnings.into_iter().flatten().for_each(warn);

@@ -1552,6 +1552,207 @@ impl Default for TPublishOutcome {
 }
 
 //
+// TJobStatus
+//
+
+/// What has become of a job, or of any other message. Times are in milliseconds since 1970 UTC.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TJobStatus {
+  pub job_i_d: Option<String>,
+  /// scheduled, queued, running, retrying, succeeded, dead, skipped or unknown.
+  pub state: Option<String>,
+  /// One word that says more about the state, such as paused, expires or not_found. New values may be added.
+  pub reason: Option<String>,
+  /// The attempts so far, including one that is running.
+  pub attempts: Option<i32>,
+  /// The error of the last failed attempt, unless the job has succeeded since. It is left out for a caller that may not monitor.
+  pub error: Option<String>,
+  /// The worker or the URL of the latest attempt. It is left out for a caller that may not monitor.
+  pub worker: Option<String>,
+  /// When the latest attempt began.
+  pub started_at_ms: Option<i64>,
+  /// When the job succeeded, became a dead letter or was skipped.
+  pub finished_at_ms: Option<i64>,
+  /// When a scheduled job, or the next attempt, is due.
+  pub due_at_ms: Option<i64>,
+  /// The subscriber that this is about, once the job has entered its partition.
+  pub subscriber: Option<Text>,
+}
+
+impl TJobStatus {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(job_i_d: F1, state: F2, reason: F3, attempts: F4, error: F5, worker: F6, started_at_ms: F7, finished_at_ms: F8, due_at_ms: F9, subscriber: F10) -> TJobStatus where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<i64>>, F8: Into<Option<i64>>, F9: Into<Option<i64>>, F10: Into<Option<Text>> {
+    TJobStatus {
+      job_i_d: job_i_d.into(),
+      state: state.into(),
+      reason: reason.into(),
+      attempts: attempts.into(),
+      error: error.into(),
+      worker: worker.into(),
+      started_at_ms: started_at_ms.into(),
+      finished_at_ms: finished_at_ms.into(),
+      due_at_ms: due_at_ms.into(),
+      subscriber: subscriber.into(),
+    }
+  }
+}
+
+impl TSerializable for TJobStatus {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TJobStatus> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<i32> = Some(0);
+    let mut f_5: Option<String> = None;
+    let mut f_6: Option<String> = None;
+    let mut f_7: Option<i64> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<i64> = None;
+    let mut f_10: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_i64()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_bytes()?;
+          f_10 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TJobStatus {
+      job_i_d: f_1,
+      state: f_2,
+      reason: f_3,
+      attempts: f_4,
+      error: f_5,
+      worker: f_6,
+      started_at_ms: f_7,
+      finished_at_ms: f_8,
+      due_at_ms: f_9,
+      subscriber: f_10,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TJobStatus");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.job_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.state {
+      o_prot.write_field_begin(&TFieldIdentifier::new("state", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempts", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 5))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.worker {
+      o_prot.write_field_begin(&TFieldIdentifier::new("worker", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.started_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("startedAtMs", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.finished_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("finishedAtMs", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.due_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dueAtMs", TType::I64, 9))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.subscriber {
+      o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 10))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TJobStatus {
+  fn default() -> Self {
+    TJobStatus{
+      job_i_d: Some("".to_owned()),
+      state: Some("".to_owned()),
+      reason: Some("".to_owned()),
+      attempts: Some(0),
+      error: Some("".to_owned()),
+      worker: Some("".to_owned()),
+      started_at_ms: Some(0),
+      finished_at_ms: Some(0),
+      due_at_ms: Some(0),
+      subscriber: Some(Vec::new()),
+    }
+  }
+}
+
+//
 // TDelayedPut
 //
 
@@ -5288,18 +5489,24 @@ pub struct TCallDetails {
   pub attempt: Option<i32>,
   /// The human-readable result for this message.
   pub result: Option<String>,
-  /// As in TAttempt.
+  /// This and the following fields are as in TAttempt.
   pub trace: Option<String>,
+  pub duration_ms: Option<i64>,
+  pub outcome: Option<String>,
+  pub status: Option<i32>,
 }
 
 impl TCallDetails {
-  pub fn new<F1, F2, F3, F4, F5>(time: F1, endpoint: F2, attempt: F3, result: F4, trace: F5) -> TCallDetails where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(time: F1, endpoint: F2, attempt: F3, result: F4, trace: F5, duration_ms: F6, outcome: F7, status: F8) -> TCallDetails where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<i64>>, F7: Into<Option<String>>, F8: Into<Option<i32>> {
     TCallDetails {
       time: time.into(),
       endpoint: endpoint.into(),
       attempt: attempt.into(),
       result: result.into(),
       trace: trace.into(),
+      duration_ms: duration_ms.into(),
+      outcome: outcome.into(),
+      status: status.into(),
     }
   }
 }
@@ -5312,6 +5519,9 @@ impl TSerializable for TCallDetails {
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<String> = Some("".to_owned());
     let mut f_5: Option<String> = None;
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<String> = None;
+    let mut f_8: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5339,6 +5549,18 @@ impl TSerializable for TCallDetails {
           let val = i_prot.read_string()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i32()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5352,6 +5574,9 @@ impl TSerializable for TCallDetails {
       attempt: f_3,
       result: f_4,
       trace: f_5,
+      duration_ms: f_6,
+      outcome: f_7,
+      status: f_8,
     };
     Ok(ret)
   }
@@ -5383,6 +5608,21 @@ impl TSerializable for TCallDetails {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.duration_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("durationMs", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.outcome {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcome", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.status {
+      o_prot.write_field_begin(&TFieldIdentifier::new("status", TType::I32, 8))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5396,6 +5636,9 @@ impl Default for TCallDetails {
       attempt: Some(0),
       result: Some("".to_owned()),
       trace: Some("".to_owned()),
+      duration_ms: Some(0),
+      outcome: Some("".to_owned()),
+      status: Some(0),
     }
   }
 }
@@ -5438,10 +5681,13 @@ pub struct TMessageStanding {
   pub calls: Option<Vec<TCallDetails>>,
   /// `text` as it is written for a caller that may not consume: without the key and without a webhook's response.
   pub redacted_text: Option<String>,
+  /// The state and the reason of TJobStatus. Absent from brokers up to 0.1.4.
+  pub outcome: Option<String>,
+  pub outcome_reason: Option<String>,
 }
 
 impl TMessageStanding {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14>(subscriber: F1, state: F2, reason: F3, text: F4, time: F5, endpoint: F6, attempts: F7, last_error: F8, behind: F9, ahead: F10, wait_ms: F11, letter_i_d: F12, calls: F13, redacted_text: F14) -> TMessageStanding where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<i32>>, F8: Into<Option<String>>, F9: Into<Option<TMessageID>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<TMessageID>>, F13: Into<Option<Vec<TCallDetails>>>, F14: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(subscriber: F1, state: F2, reason: F3, text: F4, time: F5, endpoint: F6, attempts: F7, last_error: F8, behind: F9, ahead: F10, wait_ms: F11, letter_i_d: F12, calls: F13, redacted_text: F14, outcome: F15, outcome_reason: F16) -> TMessageStanding where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<String>>, F7: Into<Option<i32>>, F8: Into<Option<String>>, F9: Into<Option<TMessageID>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<TMessageID>>, F13: Into<Option<Vec<TCallDetails>>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<String>> {
     TMessageStanding {
       subscriber: subscriber.into(),
       state: state.into(),
@@ -5457,6 +5703,8 @@ impl TMessageStanding {
       letter_i_d: letter_i_d.into(),
       calls: calls.into(),
       redacted_text: redacted_text.into(),
+      outcome: outcome.into(),
+      outcome_reason: outcome_reason.into(),
     }
   }
 }
@@ -5478,6 +5726,8 @@ impl TSerializable for TMessageStanding {
     let mut f_12: Option<TMessageID> = None;
     let mut f_13: Option<Vec<TCallDetails>> = Some(Vec::new());
     let mut f_14: Option<String> = None;
+    let mut f_15: Option<String> = None;
+    let mut f_16: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5547,6 +5797,14 @@ impl TSerializable for TMessageStanding {
           let val = i_prot.read_string()?;
           f_14 = Some(val);
         },
+        15 => {
+          let val = i_prot.read_string()?;
+          f_15 = Some(val);
+        },
+        16 => {
+          let val = i_prot.read_string()?;
+          f_16 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5569,6 +5827,8 @@ impl TSerializable for TMessageStanding {
       letter_i_d: f_12,
       calls: f_13,
       redacted_text: f_14,
+      outcome: f_15,
+      outcome_reason: f_16,
     };
     Ok(ret)
   }
@@ -5649,6 +5909,16 @@ impl TSerializable for TMessageStanding {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.outcome {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcome", TType::String, 15))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.outcome_reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcomeReason", TType::String, 16))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5671,6 +5941,8 @@ impl Default for TMessageStanding {
       letter_i_d: None,
       calls: Some(Vec::new()),
       redacted_text: Some("".to_owned()),
+      outcome: Some("".to_owned()),
+      outcome_reason: Some("".to_owned()),
     }
   }
 }
@@ -5696,10 +5968,14 @@ pub struct TExplanation {
   pub subscriptions: Option<Vec<TMessageStanding>>,
   /// With the state delayed: when the put is due, in milliseconds since 1970.
   pub deliver_at_ms: Option<i64>,
+  /// As getJobStatus reports them for the same subscriber argument. Absent from brokers up to 0.1.4.
+  pub job_i_d: Option<String>,
+  pub outcome: Option<String>,
+  pub outcome_reason: Option<String>,
 }
 
 impl TExplanation {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(queue_name: F1, partition: F2, id: F3, state: F4, text: F5, topic: F6, subscriptions: F7, deliver_at_ms: F8) -> TExplanation where F1: Into<Option<Text>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<Vec<TMessageStanding>>>, F8: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(queue_name: F1, partition: F2, id: F3, state: F4, text: F5, topic: F6, subscriptions: F7, deliver_at_ms: F8, job_i_d: F9, outcome: F10, outcome_reason: F11) -> TExplanation where F1: Into<Option<Text>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<Vec<u8>>>, F7: Into<Option<Vec<TMessageStanding>>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<String>>, F11: Into<Option<String>> {
     TExplanation {
       queue_name: queue_name.into(),
       partition: partition.into(),
@@ -5709,6 +5985,9 @@ impl TExplanation {
       topic: topic.into(),
       subscriptions: subscriptions.into(),
       deliver_at_ms: deliver_at_ms.into(),
+      job_i_d: job_i_d.into(),
+      outcome: outcome.into(),
+      outcome_reason: outcome_reason.into(),
     }
   }
 }
@@ -5724,6 +6003,9 @@ impl TSerializable for TExplanation {
     let mut f_6: Option<Vec<u8>> = None;
     let mut f_7: Option<Vec<TMessageStanding>> = Some(Vec::new());
     let mut f_8: Option<i64> = None;
+    let mut f_9: Option<String> = None;
+    let mut f_10: Option<String> = None;
+    let mut f_11: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5769,6 +6051,18 @@ impl TSerializable for TExplanation {
           let val = i_prot.read_i64()?;
           f_8 = Some(val);
         },
+        9 => {
+          let val = i_prot.read_string()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_string()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5785,6 +6079,9 @@ impl TSerializable for TExplanation {
       topic: f_6,
       subscriptions: f_7,
       deliver_at_ms: f_8,
+      job_i_d: f_9,
+      outcome: f_10,
+      outcome_reason: f_11,
     };
     Ok(ret)
   }
@@ -5835,6 +6132,21 @@ impl TSerializable for TExplanation {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.job_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 9))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.outcome {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcome", TType::String, 10))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.outcome_reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcomeReason", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5851,6 +6163,9 @@ impl Default for TExplanation {
       topic: Some(Vec::new()),
       subscriptions: Some(Vec::new()),
       deliver_at_ms: Some(0),
+      job_i_d: Some("".to_owned()),
+      outcome: Some("".to_owned()),
+      outcome_reason: Some("".to_owned()),
     }
   }
 }
@@ -5864,22 +6179,25 @@ pub struct TAttemptQuery {
   /// Absent or empty: every outcome.
   pub outcomes: Option<Vec<String>>,
   pub partition: Option<i16>,
-  /// A message id (1700000000000:12), or the webhook-id of a request.
+  /// A message id (1700000000000:12), a job id, or the webhook-id of a request.
   pub id: Option<String>,
   /// 1 to 1,000. The default is 100.
   pub limit: Option<i32>,
   /// Only the attempts that name this topic.
   pub topic: Option<Vec<u8>>,
+  /// The nextCursor of the previous page. The rest of the query should be the same.
+  pub cursor: Option<String>,
 }
 
 impl TAttemptQuery {
-  pub fn new<F1, F2, F3, F4, F5>(outcomes: F1, partition: F2, id: F3, limit: F4, topic: F5) -> TAttemptQuery where F1: Into<Option<Vec<String>>>, F2: Into<Option<i16>>, F3: Into<Option<String>>, F4: Into<Option<i32>>, F5: Into<Option<Vec<u8>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6>(outcomes: F1, partition: F2, id: F3, limit: F4, topic: F5, cursor: F6) -> TAttemptQuery where F1: Into<Option<Vec<String>>>, F2: Into<Option<i16>>, F3: Into<Option<String>>, F4: Into<Option<i32>>, F5: Into<Option<Vec<u8>>>, F6: Into<Option<String>> {
     TAttemptQuery {
       outcomes: outcomes.into(),
       partition: partition.into(),
       id: id.into(),
       limit: limit.into(),
       topic: topic.into(),
+      cursor: cursor.into(),
     }
   }
 }
@@ -5892,6 +6210,7 @@ impl TSerializable for TAttemptQuery {
     let mut f_3: Option<String> = None;
     let mut f_4: Option<i32> = None;
     let mut f_5: Option<Vec<u8>> = None;
+    let mut f_6: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5925,6 +6244,10 @@ impl TSerializable for TAttemptQuery {
           let val = i_prot.read_bytes()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5938,6 +6261,7 @@ impl TSerializable for TAttemptQuery {
       id: f_3,
       limit: f_4,
       topic: f_5,
+      cursor: f_6,
     };
     Ok(ret)
   }
@@ -5973,6 +6297,11 @@ impl TSerializable for TAttemptQuery {
       o_prot.write_bytes(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cursor", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5986,6 +6315,7 @@ impl Default for TAttemptQuery {
       id: Some("".to_owned()),
       limit: Some(0),
       topic: Some(Vec::new()),
+      cursor: Some("".to_owned()),
     }
   }
 }
@@ -6273,14 +6603,17 @@ pub struct TAttempts {
   pub more: Option<bool>,
   /// Brokers whose attempts are missing.
   pub warnings: Option<Vec<String>>,
+  /// Set with `more`: an opaque text, safe in a URL, that continues the list. A page can have fewer attempts than the limit and still have one.
+  pub next_cursor: Option<String>,
 }
 
 impl TAttempts {
-  pub fn new<F1, F2, F3>(attempts: F1, more: F2, warnings: F3) -> TAttempts where F1: Into<Option<Vec<TAttempt>>>, F2: Into<Option<bool>>, F3: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4>(attempts: F1, more: F2, warnings: F3, next_cursor: F4) -> TAttempts where F1: Into<Option<Vec<TAttempt>>>, F2: Into<Option<bool>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<String>> {
     TAttempts {
       attempts: attempts.into(),
       more: more.into(),
       warnings: warnings.into(),
+      next_cursor: next_cursor.into(),
     }
   }
 }
@@ -6291,6 +6624,7 @@ impl TSerializable for TAttempts {
     let mut f_1: Option<Vec<TAttempt>> = Some(Vec::new());
     let mut f_2: Option<bool> = Some(false);
     let mut f_3: Option<Vec<String>> = Some(Vec::new());
+    let mut f_4: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6322,6 +6656,10 @@ impl TSerializable for TAttempts {
           i_prot.read_list_end()?;
           f_3 = Some(val);
         },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6333,6 +6671,7 @@ impl TSerializable for TAttempts {
       attempts: f_1,
       more: f_2,
       warnings: f_3,
+      next_cursor: f_4,
     };
     Ok(ret)
   }
@@ -6362,6 +6701,11 @@ impl TSerializable for TAttempts {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.next_cursor {
+      o_prot.write_field_begin(&TFieldIdentifier::new("nextCursor", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6373,6 +6717,7 @@ impl Default for TAttempts {
       attempts: Some(Vec::new()),
       more: Some(false),
       warnings: Some(Vec::new()),
+      next_cursor: Some("".to_owned()),
     }
   }
 }
@@ -11972,6 +12317,10 @@ pub trait THQueueServiceSyncClient {
   fn find_named(&mut self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn list_schedules(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+  /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
+  /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
+  fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -12889,6 +13238,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn get_job_status(&mut self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceGetJobStatusArgs { queue_name, job_i_d, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("getJobStatus", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceGetJobStatusResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -12974,6 +13350,10 @@ pub trait HQueueServiceSyncHandler {
   fn handle_find_named(&self, queue_name: Text, name: String, key: Text, with_message: bool) -> thrift::Result<Vec<TDelayedPut>>;
   /// Like listDelayed, for schedules only. A schedule that comes due between two pages can be on both.
   fn handle_list_schedules(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// What has become of a job for one subscriber. An empty subscriber selects the one with which the job has got least far, among those that
+  /// want it. A jobID is PARTITION-TIMESTAMP-SEQUENCE in decimal, or the handle of a delayed put, with .N for its message N after the first.
+  /// INVALID: the id is malformed. While the job's partition is offline, the error is retryable.
+  fn handle_get_job_status(&self, queue_name: Text, job_i_d: String, subscriber: Text) -> thrift::Result<TJobStatus>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -13084,6 +13464,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_list_schedules(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_list_schedules(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_get_job_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_get_job_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -15070,6 +15453,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_get_job_status<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceGetJobStatusArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_get_job_status(args.queue_name, args.job_i_d, args.subscriber) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceGetJobStatusResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceGetJobStatusResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("getJobStatus", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -15174,6 +15617,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "listSchedules" => {
         self.process_list_schedules(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "getJobStatus" => {
+        self.process_get_job_status(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -19564,6 +20010,153 @@ impl HQueueServiceListSchedulesResult {
         e.write_to_out_protocol(o_prot)?;
       }
       o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceGetJobStatusArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceGetJobStatusArgs {
+  queue_name: Text,
+  job_i_d: String,
+  subscriber: Text,
+}
+
+impl HQueueServiceGetJobStatusArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetJobStatusArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceGetJobStatusArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceGetJobStatusArgs.job_i_d", &f_2)?;
+    verify_required_field_exists("HQueueServiceGetJobStatusArgs.subscriber", &f_3)?;
+    let ret = HQueueServiceGetJobStatusArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      job_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("getJobStatus_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("jobID", TType::String, 2))?;
+    o_prot.write_string(&self.job_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 3))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceGetJobStatusResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceGetJobStatusResult {
+  result_value: Option<TJobStatus>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceGetJobStatusResult {
+  fn ok_or(self) -> thrift::Result<TJobStatus> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceGetJobStatus"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetJobStatusResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TJobStatus> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TJobStatus::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceGetJobStatusResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceGetJobStatusResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
     if let Some(ref fld_var) = self.error {

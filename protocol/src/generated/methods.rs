@@ -36,6 +36,7 @@ methods! {
     CancelNamed = "cancelNamed" CancelNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>) -> bool;
     FindNamed = "findNamed" FindNamedArgs(1: queue_name: Vec<u8>, 2: name: String, 3: key: Vec<u8>, 4: with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules = "listSchedules" ListSchedulesArgs(1: queue_name: Vec<u8>, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
+    GetJobStatus = "getJobStatus" GetJobStatusArgs(1: queue_name: Vec<u8>, 2: job_id: String, 3: subscriber: Vec<u8>) -> TJobStatus;
     CreateQueue = "createQueue" CreateQueueArgs(1: spec: TQueueSpec) -> Vec<String>;
     ListQueues = "listQueues" ListQueuesArgs() -> Vec<TQueueDescription>;
     DescribeQueue = "describeQueue" DescribeQueueArgs(1: queue_name: Vec<u8>) -> TQueueDescription;

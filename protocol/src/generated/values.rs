@@ -10,6 +10,7 @@ structs! {
     TPublishResult,
     TNaming,
     TPublishOutcome,
+    TJobStatus,
     TDelayedPut,
     TRegistration,
     TRegistered,

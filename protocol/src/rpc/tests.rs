@@ -49,9 +49,10 @@ samples! {
     TBackup = TBackup::new(7, 3, 1 << 40);
     TPartialBackup = TPartialBackup::new(TBackup::new(7, 3, 9), BTreeMap::from([("q".to_owned(), "offline".to_owned())]));
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
-    TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec());
+    TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10, b"mail".to_vec(), None);
+    TJobStatus = TJobStatus { attempts: Some(2), ..Default::default() };
     TJobs = TJobs::new(vec![TJob::default()], Vec::new(), true, false, vec!["down".to_owned()]);
-    TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()]);
+    TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()], None);
     TResent = TResent::new(true, false, None);
     TSkippedKey = TSkippedKey::new(1 << 40, 3);
     TOffered = TOffered::new(Vec::sample(), Vec::new(), "failed".to_owned(), None, true);
@@ -193,6 +194,8 @@ same_bytes! {
         FindNamedArgs(queue_name: Text, name: String, key: Text, with_message: bool) -> Vec<TDelayedPut>;
     ListSchedules list_schedules handle_list_schedules
         ListSchedulesArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
+    GetJobStatus get_job_status handle_get_job_status
+        GetJobStatusArgs(queue_name: Text, job_id: String, subscriber: Text) -> TJobStatus;
     CommitFetched commit_fetched handle_commit_fetched
         CommitFetchedArgs(queue_name: Text, subscriber: Text, partition: i16, next_id: TMessageID, committed_id: TMessageID) -> bool;
     PublishMany publish_many handle_publish_many

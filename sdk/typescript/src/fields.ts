@@ -68,6 +68,18 @@ export const PUBLISH_OUTCOME_RESULT = 1;
 export const PUBLISH_OUTCOME_ERROR = 2;
 export const PUBLISH_OUTCOME_PARTITION_ID = 3;
 
+// TJobStatus
+export const JOB_STATUS_JOB_ID = 1;
+export const JOB_STATUS_STATE = 2;
+export const JOB_STATUS_REASON = 3;
+export const JOB_STATUS_ATTEMPTS = 4;
+export const JOB_STATUS_ERROR = 5;
+export const JOB_STATUS_WORKER = 6;
+export const JOB_STATUS_STARTED_AT_MS = 7;
+export const JOB_STATUS_FINISHED_AT_MS = 8;
+export const JOB_STATUS_DUE_AT_MS = 9;
+export const JOB_STATUS_SUBSCRIBER = 10;
+
 // TDelayedPut
 export const DELAYED_PUT_HANDLE = 1;
 export const DELAYED_PUT_PARTITION_ID = 2;
@@ -270,6 +282,9 @@ export const CALL_DETAILS_ENDPOINT = 2;
 export const CALL_DETAILS_ATTEMPT = 3;
 export const CALL_DETAILS_RESULT = 4;
 export const CALL_DETAILS_TRACE = 5;
+export const CALL_DETAILS_DURATION_MS = 6;
+export const CALL_DETAILS_OUTCOME = 7;
+export const CALL_DETAILS_STATUS = 8;
 
 // TMessageStanding
 export const MESSAGE_STANDING_SUBSCRIBER = 1;
@@ -286,6 +301,8 @@ export const MESSAGE_STANDING_WAIT_MS = 11;
 export const MESSAGE_STANDING_LETTER_ID = 12;
 export const MESSAGE_STANDING_CALLS = 13;
 export const MESSAGE_STANDING_REDACTED_TEXT = 14;
+export const MESSAGE_STANDING_OUTCOME = 15;
+export const MESSAGE_STANDING_OUTCOME_REASON = 16;
 
 // TExplanation
 export const EXPLANATION_QUEUE_NAME = 1;
@@ -296,6 +313,9 @@ export const EXPLANATION_TEXT = 5;
 export const EXPLANATION_TOPIC = 6;
 export const EXPLANATION_SUBSCRIPTIONS = 7;
 export const EXPLANATION_DELIVER_AT_MS = 8;
+export const EXPLANATION_JOB_ID = 9;
+export const EXPLANATION_OUTCOME = 10;
+export const EXPLANATION_OUTCOME_REASON = 11;
 
 // TAttemptQuery
 export const ATTEMPT_QUERY_OUTCOMES = 1;
@@ -303,6 +323,7 @@ export const ATTEMPT_QUERY_PARTITION = 2;
 export const ATTEMPT_QUERY_ID = 3;
 export const ATTEMPT_QUERY_LIMIT = 4;
 export const ATTEMPT_QUERY_TOPIC = 5;
+export const ATTEMPT_QUERY_CURSOR = 6;
 
 // TAttempt
 export const ATTEMPT_TIME_MS = 1;
@@ -325,6 +346,7 @@ export const ATTEMPT_TRACE = 15;
 export const ATTEMPTS_ATTEMPTS = 1;
 export const ATTEMPTS_MORE = 2;
 export const ATTEMPTS_WARNINGS = 3;
+export const ATTEMPTS_NEXT_CURSOR = 4;
 
 // TJob
 export const JOB_PARTITION = 1;
@@ -722,6 +744,11 @@ export const FIND_NAMED_ARGS_WITH_MESSAGE = 4;
 export const LIST_SCHEDULES_ARGS_QUEUE_NAME = 1;
 export const LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
 export const LIST_SCHEDULES_ARGS_LIMIT = 3;
+
+// The arguments of getJobStatus
+export const GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
+export const GET_JOB_STATUS_ARGS_JOB_ID = 2;
+export const GET_JOB_STATUS_ARGS_SUBSCRIBER = 3;
 
 // The arguments of createQueue
 export const CREATE_QUEUE_ARGS_SPEC = 1;

@@ -18,7 +18,7 @@ fn fail() -> Result<(), Box<dyn Error + Send + Sync>> {
 }
 
 async fn expect_trace(client: &HQueue, subscriber: &str) {
-    let query = TAttemptQuery::new(None, None, None, None, None);
+    let query = TAttemptQuery::new(None, None, None, None, None, None);
     let args = ListAttemptsArgs { queue_name: "q".into(), subscriber: subscriber.into(), query };
     let attempt = async || client.admin().call::<ListAttempts>(&args).await.ok()?.attempts?.pop();
     eventually("an attempt", || async { attempt().await.is_some() }).await;

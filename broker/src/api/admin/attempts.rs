@@ -68,7 +68,7 @@ impl Attempts {
         attempts.dedup_by_key(|attempt| identity(attempt));
         let more = attempts.len() > limit;
         let attempts: Vec<_> = attempts.into_iter().take(limit).map(|attempt| to_wire(queue.uid, attempt)).collect();
-        Ok(TAttempts::new(attempts, more, warnings))
+        Ok(TAttempts::new(attempts, more, warnings, None))
     }
 
     pub async fn list_local(&self, _: RequestContext, question: ReadAttempts) -> Result<Vec<Attempt>, Refusal> {

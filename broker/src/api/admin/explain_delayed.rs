@@ -57,6 +57,9 @@ impl DelayedExplainer {
             topic: None,
             subscriptions: Some(Vec::new()),
             deliver_at_ms: None,
+            job_i_d: None,
+            outcome: None,
+            outcome_reason: None,
         };
         let no_such_message = || Refusal::not_found(format!("the delayed put {handle} has no message {index}"));
         let turn = self.searching.lock().await;

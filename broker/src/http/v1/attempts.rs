@@ -52,6 +52,7 @@ async fn list_attempts(
         query.id,
         i32::from(page_size(query.limit)?),
         query.topic.map(String::into_bytes),
+        None,
     );
     let args = rpc::ListAttemptsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), query };
     Ok(Json(call!(client.attempts.list(args))?.into()))

@@ -13,8 +13,15 @@ use crate::time::Moment;
 /// Errors are cut to this many bytes.
 const MAX_REASON: usize = 300;
 
+/// Ranges of ids, in ascending order.
+pub type IdRanges = smallvec::SmallVec<[RangeInclusive<MessageId>; 1]>;
+
 #[derive(Clone, Debug)]
 pub struct Call {
+    /// Exactly the messages that the result applies to, as runs of consecutive ids. Only the stored history needs them.
+    pub ids: IdRanges,
+    /// The call was made before this broker took the partition over, and only its result is known.
+    pub is_reported: bool,
     pub first: MessageId,
     pub last: MessageId,
     /// Ids between `first` and `last` that belonged to other calls.
@@ -78,7 +85,20 @@ impl Call {
         });
         let attempt = attempts.saturating_add(is_attempt.into());
         let result = CallResult::of(outcome);
-        Self { first, last, gaps, consumed_to, endpoint, attempt, result, is_redelivery, details, trace }
+        Self {
+            ids: IdRanges::new(),
+            is_reported: false,
+            first,
+            last,
+            gaps,
+            consumed_to,
+            endpoint,
+            attempt,
+            result,
+            is_redelivery,
+            details,
+            trace,
+        }
     }
 
     /// A call of which only the failed attempt is left.
@@ -88,6 +108,8 @@ impl Call {
             _ => CallResult::Failed(attempt.error.unwrap_or_default().into()),
         };
         Self {
+            ids: IdRanges::new(),
+            is_reported: false,
             first: attempt.first.into(),
             last: attempt.last.into(),
             gaps: attempt.gaps.into_iter().map(|(from, to)| from.into()..=to.into()).collect(),

@@ -12,7 +12,7 @@ use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 
 use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
-use super::call::Call;
+use super::call::{Call, IdRanges};
 use super::failures::{FailedCall, Failures, HeldTrace, SubscriberKey};
 use super::fair_log::FairLog;
 use crate::partition::TopicFilter;
@@ -61,14 +61,16 @@ pub struct LogEntry {
 pub enum What {
     /// A call has ended.
     Call(Call),
-    /// The checkpoint was moved by somebody.
+    /// Every message in these ranges that the subscriber wanted was unfinished, and has been skipped.
+    Skipped { by: Mover, ids: IdRanges },
+    /// The checkpoint was moved. Some of the messages that it has passed may have been finished before.
     Moved { by: Mover, from: MessageId, to: MessageId },
     /// A message became a dead letter.
-    Buried { id: MessageId },
+    Buried { id: MessageId, attempts: u32, error: Box<str> },
     /// Messages from `from` on and before `to` were not there when they were to be read.
     Missed { from: MessageId, to: MessageId },
-    /// Until now this filter applied.
-    Topics { before: TopicFilter },
+    /// This filter has been replaced. Later filters apply only after `to`, and to the messages that were unfinished.
+    Topics { before: TopicFilter, to: MessageId },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +81,8 @@ pub enum Mover {
     Commit,
     /// Somebody wrote the checkpoint's node.
     Hand,
+    /// A new filter.
+    Filter,
     /// A task's policy has skipped these jobs, whether or not the checkpoint could follow.
     Task(Stale),
 }
@@ -127,7 +131,8 @@ impl What {
         match self {
             Self::Call(call) => (call.first..=call.last).contains(&id) && !call.gaps.iter().any(|gap| gap.contains(&id)),
             Self::Moved { from, to, .. } => *from.min(to) < id && id <= *from.max(to),
-            Self::Buried { id: buried } => *buried == id,
+            Self::Buried { id: buried, .. } => *buried == id,
+            Self::Skipped { ids, .. } => ids.iter().any(|range| range.contains(&id)),
             Self::Missed { from, to } => (*from..*to).contains(&id),
             Self::Topics { .. } => true,
         }
@@ -277,6 +282,8 @@ mod tests {
 
     fn call(first: i64, last: i64) -> What {
         What::Call(Call {
+            ids: Default::default(),
+            is_reported: false,
             first: id(first),
             last: id(last),
             gaps: Vec::new(),
@@ -298,7 +305,7 @@ mod tests {
         for ms in 0..kept + 5 {
             calls.note(Some(0), call(ms, ms));
             // Others do not push calls out.
-            calls.note(Some(0), What::Buried { id: id(ms) });
+            calls.note(Some(0), What::Buried { id: id(ms), attempts: 1, error: "no".into() });
         }
         let ring = log.recent.lock();
         assert_eq!((ring.calls, ring.events.since(0).count()), (KEPT, 2 * KEPT));
@@ -306,7 +313,7 @@ mod tests {
         assert!(calls.of(0, id(4)).is_empty());
         assert_eq!(calls.of(0, id(5)).len(), 2);
         for _ in 0..3 * KEPT {
-            calls.note(Some(0), What::Buried { id: id(1) });
+            calls.note(Some(0), What::Buried { id: id(1), attempts: 1, error: "no".into() });
         }
         let ring = log.recent.lock();
         assert!(ring.others <= KEPT, "nor do events without calls pile up");
@@ -319,7 +326,7 @@ mod tests {
         let other = Calls::new(&log, SubscriberKey::default());
         one.note(Some(3), call(10, 20));
         one.note(Some(3), What::Moved { by: Mover::Seek, from: id(20), to: id(12) });
-        one.note(None, What::Topics { before: TopicFilter::default() });
+        one.note(None, What::Topics { before: TopicFilter::default(), to: MessageId::MAX });
         let kinds = |calls: &Calls, partition, ms| calls.of(partition, id(ms)).len();
         assert_eq!((kinds(&one, 3, 9), kinds(&one, 3, 10), kinds(&one, 3, 12), kinds(&one, 3, 13)), (1, 2, 2, 3));
         assert_eq!((kinds(&one, 3, 20), kinds(&one, 3, 21), kinds(&one, 2, 15), kinds(&other, 3, 15)), (3, 1, 1, 0));

@@ -20,7 +20,7 @@ mod trouble;
 mod watchlist;
 
 pub use attempt::{Attempt, AttemptFilter, AttemptOutcome, listed_topic};
-pub use call::{Call, CallResult};
+pub use call::{Call, CallResult, IdRanges};
 pub use call_log::{CallLog, Calls, LogEntry, Mover, What};
 pub use failure_file::FailureFile;
 pub use failures::{FailedCall, Failures, HeldTrace, Kept};

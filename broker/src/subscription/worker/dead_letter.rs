@@ -121,7 +121,7 @@ fn finish<'a>(
                 // The requester may have timed out.
                 let _ = skip.1.send(Ok(()));
             }
-            context.note(partition, What::Buried { id });
+            context.note(partition, What::Buried { id, attempts: letter.attempts, error: Box::from(&*letter.error) });
             stored.push(letter);
         } else {
             state.count_missing(context, partition, id.predecessor(), 1, 0);

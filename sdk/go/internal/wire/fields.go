@@ -89,6 +89,20 @@ const (
 	PublishOutcomePartitionID = 3
 )
 
+// TJobStatus
+const (
+	JobStatusJobID        = 1
+	JobStatusState        = 2
+	JobStatusReason       = 3
+	JobStatusAttempts     = 4
+	JobStatusError        = 5
+	JobStatusWorker       = 6
+	JobStatusStartedAtMs  = 7
+	JobStatusFinishedAtMs = 8
+	JobStatusDueAtMs      = 9
+	JobStatusSubscriber   = 10
+)
+
 // TDelayedPut
 const (
 	DelayedPutHandle      = 1
@@ -329,29 +343,34 @@ const (
 
 // TCallDetails
 const (
-	CallDetailsTime     = 1
-	CallDetailsEndpoint = 2
-	CallDetailsAttempt  = 3
-	CallDetailsResult   = 4
-	CallDetailsTrace    = 5
+	CallDetailsTime       = 1
+	CallDetailsEndpoint   = 2
+	CallDetailsAttempt    = 3
+	CallDetailsResult     = 4
+	CallDetailsTrace      = 5
+	CallDetailsDurationMs = 6
+	CallDetailsOutcome    = 7
+	CallDetailsStatus     = 8
 )
 
 // TMessageStanding
 const (
-	MessageStandingSubscriber   = 1
-	MessageStandingState        = 2
-	MessageStandingReason       = 3
-	MessageStandingText         = 4
-	MessageStandingTime         = 5
-	MessageStandingEndpoint     = 6
-	MessageStandingAttempts     = 7
-	MessageStandingLastError    = 8
-	MessageStandingBehind       = 9
-	MessageStandingAhead        = 10
-	MessageStandingWaitMs       = 11
-	MessageStandingLetterID     = 12
-	MessageStandingCalls        = 13
-	MessageStandingRedactedText = 14
+	MessageStandingSubscriber    = 1
+	MessageStandingState         = 2
+	MessageStandingReason        = 3
+	MessageStandingText          = 4
+	MessageStandingTime          = 5
+	MessageStandingEndpoint      = 6
+	MessageStandingAttempts      = 7
+	MessageStandingLastError     = 8
+	MessageStandingBehind        = 9
+	MessageStandingAhead         = 10
+	MessageStandingWaitMs        = 11
+	MessageStandingLetterID      = 12
+	MessageStandingCalls         = 13
+	MessageStandingRedactedText  = 14
+	MessageStandingOutcome       = 15
+	MessageStandingOutcomeReason = 16
 )
 
 // TExplanation
@@ -364,6 +383,9 @@ const (
 	ExplanationTopic         = 6
 	ExplanationSubscriptions = 7
 	ExplanationDeliverAtMs   = 8
+	ExplanationJobID         = 9
+	ExplanationOutcome       = 10
+	ExplanationOutcomeReason = 11
 )
 
 // TAttemptQuery
@@ -373,6 +395,7 @@ const (
 	AttemptQueryID        = 3
 	AttemptQueryLimit     = 4
 	AttemptQueryTopic     = 5
+	AttemptQueryCursor    = 6
 )
 
 // TAttempt
@@ -396,9 +419,10 @@ const (
 
 // TAttempts
 const (
-	AttemptsAttempts = 1
-	AttemptsMore     = 2
-	AttemptsWarnings = 3
+	AttemptsAttempts   = 1
+	AttemptsMore       = 2
+	AttemptsWarnings   = 3
+	AttemptsNextCursor = 4
 )
 
 // TJob
@@ -918,6 +942,13 @@ const (
 	ListSchedulesArgsQueueName   = 1
 	ListSchedulesArgsAfterHandle = 2
 	ListSchedulesArgsLimit       = 3
+)
+
+// The arguments of getJobStatus
+const (
+	GetJobStatusArgsQueueName  = 1
+	GetJobStatusArgsJobID      = 2
+	GetJobStatusArgsSubscriber = 3
 )
 
 // The arguments of createQueue

@@ -72,6 +72,18 @@ final class FieldIds {
   static final int PUBLISH_OUTCOME_ERROR = 2;
   static final int PUBLISH_OUTCOME_PARTITION_ID = 3;
 
+  // TJobStatus
+  static final int JOB_STATUS_JOB_ID = 1;
+  static final int JOB_STATUS_STATE = 2;
+  static final int JOB_STATUS_REASON = 3;
+  static final int JOB_STATUS_ATTEMPTS = 4;
+  static final int JOB_STATUS_ERROR = 5;
+  static final int JOB_STATUS_WORKER = 6;
+  static final int JOB_STATUS_STARTED_AT_MS = 7;
+  static final int JOB_STATUS_FINISHED_AT_MS = 8;
+  static final int JOB_STATUS_DUE_AT_MS = 9;
+  static final int JOB_STATUS_SUBSCRIBER = 10;
+
   // TDelayedPut
   static final int DELAYED_PUT_HANDLE = 1;
   static final int DELAYED_PUT_PARTITION_ID = 2;
@@ -274,6 +286,9 @@ final class FieldIds {
   static final int CALL_DETAILS_ATTEMPT = 3;
   static final int CALL_DETAILS_RESULT = 4;
   static final int CALL_DETAILS_TRACE = 5;
+  static final int CALL_DETAILS_DURATION_MS = 6;
+  static final int CALL_DETAILS_OUTCOME = 7;
+  static final int CALL_DETAILS_STATUS = 8;
 
   // TMessageStanding
   static final int MESSAGE_STANDING_SUBSCRIBER = 1;
@@ -290,6 +305,8 @@ final class FieldIds {
   static final int MESSAGE_STANDING_LETTER_ID = 12;
   static final int MESSAGE_STANDING_CALLS = 13;
   static final int MESSAGE_STANDING_REDACTED_TEXT = 14;
+  static final int MESSAGE_STANDING_OUTCOME = 15;
+  static final int MESSAGE_STANDING_OUTCOME_REASON = 16;
 
   // TExplanation
   static final int EXPLANATION_QUEUE_NAME = 1;
@@ -300,6 +317,9 @@ final class FieldIds {
   static final int EXPLANATION_TOPIC = 6;
   static final int EXPLANATION_SUBSCRIPTIONS = 7;
   static final int EXPLANATION_DELIVER_AT_MS = 8;
+  static final int EXPLANATION_JOB_ID = 9;
+  static final int EXPLANATION_OUTCOME = 10;
+  static final int EXPLANATION_OUTCOME_REASON = 11;
 
   // TAttemptQuery
   static final int ATTEMPT_QUERY_OUTCOMES = 1;
@@ -307,6 +327,7 @@ final class FieldIds {
   static final int ATTEMPT_QUERY_ID = 3;
   static final int ATTEMPT_QUERY_LIMIT = 4;
   static final int ATTEMPT_QUERY_TOPIC = 5;
+  static final int ATTEMPT_QUERY_CURSOR = 6;
 
   // TAttempt
   static final int ATTEMPT_TIME_MS = 1;
@@ -329,6 +350,7 @@ final class FieldIds {
   static final int ATTEMPTS_ATTEMPTS = 1;
   static final int ATTEMPTS_MORE = 2;
   static final int ATTEMPTS_WARNINGS = 3;
+  static final int ATTEMPTS_NEXT_CURSOR = 4;
 
   // TJob
   static final int JOB_PARTITION = 1;
@@ -726,6 +748,11 @@ final class FieldIds {
   static final int LIST_SCHEDULES_ARGS_QUEUE_NAME = 1;
   static final int LIST_SCHEDULES_ARGS_AFTER_HANDLE = 2;
   static final int LIST_SCHEDULES_ARGS_LIMIT = 3;
+
+  // The arguments of getJobStatus
+  static final int GET_JOB_STATUS_ARGS_QUEUE_NAME = 1;
+  static final int GET_JOB_STATUS_ARGS_JOB_ID = 2;
+  static final int GET_JOB_STATUS_ARGS_SUBSCRIBER = 3;
 
   // The arguments of createQueue
   static final int CREATE_QUEUE_ARGS_SPEC = 1;
