@@ -18,9 +18,12 @@ const SEARCH_TIME: Duration = Duration::from_secs(4);
 /// Every cancelled put pays for the search before its due time, which matters only after a larger step of the clock.
 const EARLIER_SEARCH_TIME: Duration = Duration::from_millis(500);
 
-/// What became of a put that is not pending.
+/// What became of a delayed put.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Release {
+    Pending {
+        topic: Vec<u8>,
+    },
     Stored(MessageId),
     /// The put was released, but has no message with that number.
     NoSuchMessage,
@@ -29,6 +32,18 @@ pub enum Release {
     MayBeGone,
     /// The partition has too many messages after the due time.
     Unknown,
+}
+
+impl Release {
+    /// The job's outcome and its reason, for an answer that has no stored message to explain.
+    pub const fn outcome(&self) -> (&'static str, Option<&'static str>) {
+        match self {
+            Self::Pending { .. } => ("scheduled", None),
+            Self::Never => ("skipped", Some("cancelled")),
+            Self::MayBeGone => ("unknown", Some("gone")),
+            Self::Stored(_) | Self::NoSuchMessage | Self::Unknown => ("unknown", Some("not_found")),
+        }
+    }
 }
 
 /// Looks for message `index` of a put.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_protocol::generated::{TErrorCode, TExplanation};
+use hqueue_protocol::JobId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::text::trim;
 use hqueue_storage::delayed::Handle;
@@ -13,6 +14,7 @@ use super::messages::MessageAdmin;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
+use crate::catalog::Queue;
 use crate::explain::{Release, find_release};
 use crate::peer::Access;
 use crate::refusal::Refusal;
@@ -48,6 +50,9 @@ impl DelayedExplainer {
         if !args.subscriber.is_empty() {
             self.records.require(&queue, &String::from_utf8_lossy(&args.subscriber)).await?;
         }
+        let job = JobId::Delayed { partition, handle: handle.to_string(), index };
+        let release = self.locate(&queue, handle, index).await?;
+        let (outcome, reason) = release.outcome();
         let without_message = |state: &str, text: &str| TExplanation {
             queue_name: Some(queue.wire_name()),
             partition: Some(partition),
@@ -57,29 +62,22 @@ impl DelayedExplainer {
             topic: None,
             subscriptions: Some(Vec::new()),
             deliver_at_ms: None,
-            job_i_d: None,
-            outcome: None,
-            outcome_reason: None,
+            job_i_d: Some(job.to_string()),
+            outcome: Some(outcome.to_owned()),
+            outcome_reason: reason.map(str::to_owned),
         };
-        let no_such_message = || Refusal::not_found(format!("the delayed put {handle} has no message {index}"));
-        let turn = self.searching.lock().await;
-        // A release stores the messages before it removes the put, so in this order neither is missed.
-        if let Some(put) = queue.delayed.read(handle).await? {
-            let put = slice(put)?;
-            let message = put.messages().flatten().nth(index as usize).ok_or_else(no_such_message)?;
-            let pending = without_message("delayed", &format!("it is delayed until {}", Moment(handle.due_ms())));
-            return Ok(TExplanation { topic: Some(message.topic.to_vec()), deliver_at_ms: Some(handle.due_ms()), ..pending });
-        }
-        let release = find_release(&*queue.store, handle, index).await?;
-        drop(turn);
         match release {
+            Release::Pending { topic } => {
+                let pending = without_message("delayed", &format!("it is delayed until {}", Moment(handle.due_ms())));
+                Ok(TExplanation { topic: Some(topic), deliver_at_ms: Some(handle.due_ms()), ..pending })
+            }
             Release::Stored(id) => {
                 let rpc::ExplainDelayedArgs { queue_name, subscriber, .. } = args;
-                self.messages
-                    .explain(context, rpc::ExplainMessageArgs { queue_name, partition, id: wire_id(id), subscriber })
-                    .await
+                let message = rpc::ExplainMessageArgs { queue_name, partition, id: wire_id(id), subscriber };
+                let explained = self.messages.explain(context, message).await?;
+                Ok(TExplanation { job_i_d: Some(job.to_string()), ..explained })
             }
-            Release::NoSuchMessage => Err(no_such_message()),
+            Release::NoSuchMessage => Err(Refusal::not_found(format!("the delayed put {handle} has no message {index}"))),
             Release::Never => {
                 Ok(without_message("cancelled", "it is not pending and was not released: it was cancelled or replaced"))
             }
@@ -88,6 +86,18 @@ impl DelayedExplainer {
                 Ok(without_message("gone", "it is not pending, and the partition is too large to search for its release"))
             }
         }
+    }
+
+    /// Finds out what has become of message `index` of a put. This broker must own the handle's partition.
+    pub async fn locate(&self, queue: &Queue, handle: Handle, index: u32) -> Result<Release, Refusal> {
+        let _turn = self.searching.lock().await;
+        // A release stores the messages before it removes the put, so in this order neither is missed.
+        if let Some(put) = queue.delayed.read(handle).await? {
+            let put = slice(put)?;
+            let message = put.messages().flatten().nth(index as usize);
+            return Ok(message.map_or(Release::NoSuchMessage, |message| Release::Pending { topic: message.topic.to_vec() }));
+        }
+        Ok(find_release(&*queue.store, handle, index).await?)
     }
 }
 
