@@ -144,7 +144,8 @@ def test_tasks_need_only_the_grant_for_their_side(tmp_path: Path, own: Own, serv
     broker = own(Broker("standalone", "--security", str(directory)))
     broker.run("create", "q", "--partitions", "1", "--ttl", "1d", "--tls-ca", str(ca), "--token-file", str(tmp_path / "admin"))
     web = serve(broker.url, "report", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=produce)
-    web.enqueue("report a")
+    [job_id] = web.call("enqueue-id report a")
+    assert web.call(f"status {job_id}")[0] == "queued"
     web.send(["work 1"])
     web.wait_for("fatal", "FORBIDDEN")
     worker = serve(broker.url, f"report,every={HOUR}", HQUEUE_TLS_CA=ca, HQUEUE_TOKEN=consume).work()
