@@ -132,15 +132,16 @@ func (w *Worker) noteBlocked() {
 
 // logGivenUp needs the mutex.
 func (w *Worker) logGivenUp(job *worker.Job) {
-	message, since := job.Running()
+	running, since := job.Running()
+	message := newMessage(running, job.Partition, job.Attempt())
 	ranFor := time.Since(since).Round(time.Millisecond)
 	// A job that a drain leaves unfinished is delivered again.
 	if job.IsLastAttempt() && w.life.Err() == nil {
-		go w.logFinal(newMessage(message, job.Partition, job.Attempt()), fmt.Errorf("the job was given up after %s", ranFor), "")
+		go w.logFinal(message, fmt.Errorf("the job was given up after %s", ranFor), "")
 		return
 	}
 	go func() {
-		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", ID(message.ID).String(), "ran_for", ranFor)
+		w.logger().Warn("hqueue: a job was given up", "partition", job.Partition, "id", message.ID.String(), "ran_for", ranFor, "job_id", message.JobID())
 	}()
 }
 
@@ -158,7 +159,7 @@ func (w *Worker) logRetried(message *Message, verdict wire.Verdict) {
 	if verdict.Trace != "" {
 		logger = logger.With("trace", verdict.Trace)
 	}
-	logger.Warn("hqueue: the handler failed", "error", verdict.Reason)
+	logger.Warn("hqueue: the handler failed", "error", verdict.Reason, "job_id", message.JobID())
 }
 
 // logWarnings logs each warning once, although the brokers repeat them at every attach.

@@ -23,6 +23,9 @@ type Explanation struct {
 	DeliverAt time.Time
 	// Subscribers holds the delivery status for each subscriber, by name.
 	Subscribers map[string]Standing
+	// Outcome and OutcomeReason are what [Queue.JobStatus] reports without a subscriber. Brokers up to 0.1.4 leave them empty.
+	Outcome       JobState
+	OutcomeReason string
 }
 
 // A Standing is the delivery status of a message for one subscriber.
@@ -38,6 +41,9 @@ type Standing struct {
 	LastError string
 	// Wait is the longest expected time until the next attempt.
 	Wait time.Duration
+	// Outcome and OutcomeReason are the State and Reason of its [JobStatus]. Brokers up to 0.1.4 leave them empty.
+	Outcome       JobState
+	OutcomeReason string
 }
 
 // Explain reports what has happened to a message. It reads only the receipt's Handle, or else its Partition and ID, so a receipt
@@ -63,16 +69,26 @@ func (q *Queue) Explain(ctx context.Context, receipt Receipt) (Explanation, erro
 	}
 	standings := make(map[string]Standing)
 	for _, s := range read.Standings {
-		wait := time.Duration(s.WaitMs) * time.Millisecond
-		standings[s.Subscriber] = Standing{State: s.State, Reason: s.Reason, Text: s.Text, Attempts: s.Attempts, LastError: s.LastError, Wait: wait}
+		standings[s.Subscriber] = Standing{
+			State:         s.State,
+			Reason:        s.Reason,
+			Text:          s.Text,
+			Attempts:      s.Attempts,
+			LastError:     s.LastError,
+			Wait:          time.Duration(s.WaitMs) * time.Millisecond,
+			Outcome:       JobState(s.Outcome),
+			OutcomeReason: s.OutcomeReason,
+		}
 	}
 	return Explanation{
-		State:       read.State,
-		Text:        read.Text,
-		Partition:   read.Partition,
-		ID:          ID(read.ID),
-		DeliverAt:   timeOf(read.DeliverAtMs),
-		Subscribers: standings,
+		State:         read.State,
+		Text:          read.Text,
+		Partition:     read.Partition,
+		ID:            ID(read.ID),
+		DeliverAt:     timeOf(read.DeliverAtMs),
+		Subscribers:   standings,
+		Outcome:       JobState(read.Outcome),
+		OutcomeReason: read.OutcomeReason,
 	}, nil
 }
 

@@ -43,5 +43,5 @@ func (w *Worker) logFinal(message *Message, err error, trace string) {
 	if trace != "" {
 		logger = logger.With("trace", trace)
 	}
-	logger.Error("hqueue: a task failed on its last attempt", "error", err)
+	logger.Error("hqueue: a task failed on its last attempt", "error", err, "job_id", message.JobID())
 }

@@ -70,6 +70,11 @@ func (app *application) call(ctx context.Context, call string, arguments []strin
 	case "lag":
 		lag, err := app.client.Queue(arguments[0]).Lag(ctx, arguments[1])
 		return []any{lag.Messages}, err
+	case "put":
+		receipt, err := app.client.Queue(arguments[0]).Put(ctx, hqueue.Put{Topic: "t", Value: []byte(arguments[1])})
+		return []any{receipt.JobID()}, err
+	case "status":
+		return statusWords(app.client.Queue(arguments[0]).JobStatus(ctx, arguments[1], arguments[2]))
 	case "send":
 		return nil, app.withProducer(ctx, arguments[1], func(producer *hqueue.Producer, ctx context.Context) error {
 			delivery, err := producer.Send(ctx, hqueue.Put{Topic: "t", Value: []byte(arguments[0])})

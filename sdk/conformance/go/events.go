@@ -53,6 +53,18 @@ func report(value string, receipt hqueue.Receipt, err error) {
 	}
 }
 
+func statusWords(status hqueue.JobStatus, err error) ([]any, error) {
+	words := []any{status.State, cmp.Or(status.Reason, "-"), status.Attempts}
+	for _, moment := range []time.Time{status.StartedAt, status.FinishedAt, status.DueAt} {
+		if moment.IsZero() {
+			words = append(words, "-")
+		} else {
+			words = append(words, moment.UnixMilli())
+		}
+	}
+	return append(words, cmp.Or(strings.ReplaceAll(status.Worker, " ", "_"), "-"), cmp.Or(status.Error, "-")), err
+}
+
 func reportDelivery(value string, delivery *hqueue.Delivery) {
 	receipt, err := delivery.Wait(context.Background())
 	report(value, receipt, err)
@@ -89,6 +101,8 @@ func handle(ctx context.Context, message *hqueue.Message) error {
 		return hqueue.Reject(fmt.Errorf("rejected %s", name))
 	case "show":
 		say("may-have-run", value, hqueue.MayHaveRun(ctx))
+	case "id":
+		say("job-id", value, message.JobID())
 	case "sleep":
 		time.Sleep(time.Duration(number(argument)) * time.Millisecond)
 	case "hang":

@@ -96,6 +96,11 @@ func (s *service) call(ctx context.Context, call string, words []string) ([]any,
 	switch call {
 	case "enqueue":
 		return s.enqueue(ctx, words)
+	case "enqueue-id":
+		receipt, err := s.declared[words[0]].EnqueueWith(ctx, argument{Script: words[1]}, parseJobOptions(words[2:]))
+		return []any{cmp.Or(receipt.JobID(), "-")}, err
+	case "status":
+		return statusWords(s.registry.Status(ctx, words[0]))
 	case "together":
 		s.enqueueTogether(ctx, words[0])
 		return nil, nil

@@ -8,6 +8,7 @@ import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
+import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Producer;
 import com.etao.hadoop.hbase.queue.PullConsumer;
@@ -26,6 +27,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
@@ -112,6 +114,8 @@ public class Adapter {
       switch (name) {
         case "create": client.queue(args[0]).createIfMissing(Integer.parseInt(args[1]), Duration.ofDays(1)); break;
         case "lag": return client.queue(args[0]).getLag(args[1]).getMessages();
+        case "put": return client.queue(args[0]).put(new Message("t", args[1])).jobId();
+        case "status": return describe(client.queue(args[0]).getJobStatus(args[1], args.length > 2 ? args[2] : null));
         case "producer":
           producer = (args.length > 1 ? builder().bufferBytes(Long.parseLong(args[1])).buildClient() : client).queue(args[0]).createProducer();
           break;
@@ -260,6 +264,7 @@ public class Adapter {
       case "until": awaitGate(value, message, parts[1]); break;
       case "hang": hang(parts[1]); break;
       case "show": print("may-have-run", value, message.mayHaveRun()); break;
+      case "id": print("job-id", value, message.jobId()); break;
       case "reject": throw new RejectException("rejected " + script[0]);
       default: Thread.sleep(Long.parseLong(parts[1]));
     }
@@ -294,6 +299,16 @@ public class Adapter {
     } else {
       print("error", value, code(error));
     }
+  }
+
+  static String describe(JobStatus status) {
+    return String.join(" ", status.getState(), Objects.toString(status.getReason(), "-"), String.valueOf(status.getAttempts()),
+        time(status.getStartedAt()), time(status.getFinishedAt()), time(status.getDueAt()),
+        Objects.toString(status.getWorker(), "-").replace(' ', '_'), Objects.toString(status.getError(), "-"));
+  }
+
+  private static String time(Instant time) {
+    return time == null ? "-" : String.valueOf(time.toEpochMilli());
   }
 
   static String code(HQueueException error) {

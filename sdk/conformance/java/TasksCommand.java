@@ -23,6 +23,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -95,6 +96,7 @@ final class TasksCommand {
       try {
         Adapter.print(("return " + call(line.split(" "))).trim());
       } catch (HQueueException | IllegalArgumentException error) {
+        System.err.println(error);
         Adapter.print("raise", line.startsWith("enqueue") ? outcome(error) : code(error));
       } catch (EnqueueManyException error) {
         Adapter.print("taken", error.getTaken());
@@ -113,6 +115,8 @@ final class TasksCommand {
   private Object call(String[] words) throws IOException, InterruptedException {
     switch (words[0]) {
       case "enqueue": return enqueue(Arrays.copyOfRange(words, 1, words.length));
+      case "enqueue-id": return enqueueForId(Arrays.copyOfRange(words, 1, words.length));
+      case "status": return Adapter.describe(tasks.status(words[1]));
       case "together": enqueueTogether(Files.readAllLines(Paths.get(words[1]))); break;
       case "many": return enqueueMany(Files.readAllLines(Paths.get(words[1])));
       case "cancel": return tasks.cancel(words[1], words.length > 2 ? words[2] : null);
@@ -135,6 +139,10 @@ final class TasksCommand {
   private String enqueue(String[] job) throws HQueueException {
     PutResult receipt = byName.get(job[0]).enqueue(job[1], jobOptions(job)).getReceipt();
     return receipt != null && receipt.isDuplicate() ? "duplicate" : "";
+  }
+
+  private String enqueueForId(String[] job) throws HQueueException {
+    return Objects.toString(byName.get(job[0]).enqueue(job[1], jobOptions(job)).jobId(), "-");
   }
 
   private void enqueueTogether(List<String> lines) throws InterruptedException {

@@ -5,7 +5,7 @@ import threading
 from queue import SimpleQueue
 
 import hqueue_sdk
-from events import code, handle, report, say
+from events import code, handle, report, say, status_text
 
 
 def seconds(milliseconds: str | None) -> float | None:
@@ -28,6 +28,12 @@ class Application:
 
     def lag(self, queue: str, subscriber: str) -> str:
         return str(self._client.queue(queue).lag(subscriber).messages)
+
+    def put(self, queue: str, value: str) -> str | None:
+        return self._client.queue(queue).put("t", value).job_id
+
+    def status(self, queue: str, job_id: str, subscriber: str | None = None) -> str:
+        return status_text(self._client.queue(queue).job_status(job_id, subscriber))
 
     def producer(self, queue: str, size: str | None = None) -> None:
         self._producer = self._client.queue(queue).producer(**({"buffer_bytes": int(size)} if size else {}))

@@ -24,6 +24,12 @@ def code(error: Exception) -> str:
     return error.code.name if isinstance(error, hqueue_sdk.BrokerError) else "CLIENT"
 
 
+def status_text(status: hqueue_sdk.JobStatus) -> str:
+    times = [each and round(each.timestamp() * 1000) for each in (status.started_at, status.finished_at, status.due_at)]
+    words = [status.state, status.reason, status.attempts, *times, status.worker and status.worker.replace(" ", "_"), status.error]
+    return " ".join("-" if word is None else str(word) for word in words)
+
+
 def report(value: str, delivery: hqueue_sdk.Delivery) -> None:
     try:
         receipt = delivery.result()
@@ -59,6 +65,8 @@ def follow(value: str, message: Message) -> None:
         time.sleep(0.02)
     if step == "show":
         say("may-have-run", value, str(message.may_have_run).lower())
+    if step == "id":
+        say("job-id", value, message.job_id)
     if step == "reject":
         raise hqueue_sdk.Reject(f"rejected {name}")
     if step.startswith("sleep"):

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import hqueue_sdk
-from events import code, follow, say
+from events import code, follow, say, status_text
 from hqueue_sdk.tasks import EnqueueManyError, PreparedJob, Task, Tasks, current_message
 
 DURATIONS = ("retry-min", "retry-max", "timeout", "expires", "every", "delay")
@@ -85,6 +85,12 @@ class Service:
         receipt = self._declared[task].using(**keywords(words)).enqueue(value)
         return "duplicate" if receipt.duplicate else None
 
+    def enqueue_id(self, task: str, value: str, *words: str) -> str:
+        return self._declared[task].using(**keywords(words)).enqueue(value).job_id or "-"
+
+    def status(self, job_id: str) -> str:
+        return status_text(self._tasks.status(job_id))
+
     def together(self, file: str) -> None:
         jobs = read_jobs(file)
         with ThreadPoolExecutor(len(jobs)) as pool:
@@ -133,7 +139,7 @@ def main(queue: str, *declarations: str) -> None:
     service = Service(queue, declarations)
     for call, *arguments in map(str.split, sys.stdin):
         try:
-            say("return", *filter(None, [getattr(service, call)(*arguments)]))
+            say("return", *filter(None, [getattr(service, call.replace("-", "_"))(*arguments)]))
         except (hqueue_sdk.Error, ValueError) as error:
             print(error, file=sys.stderr)
             say("raise", *(describe(error) if call == "enqueue" else [code(error)]))

@@ -1,7 +1,7 @@
 // The adapter's `calls` command.
 
 import { type CallOptions, Client, type Message, type Producer, type Worker } from "hqueue-sdk";
-import { code, exit, handle, input, pairs, report, say } from "./events";
+import { code, exit, handle, input, pairs, report, say, statusText } from "./events";
 
 type Call = (...words: string[]) => Promise<string | void> | string | void;
 
@@ -16,6 +16,8 @@ function callsOf(client: Client): Record<string, Call> {
   return {
     create: async (queue, partitions) => void (await client.ensureQueue(queue, { partitions: Number(partitions), ttlMs: 86_400_000 })),
     lag: async (queue, subscriber) => String((await client.queue(queue).lag(subscriber)).messages),
+    put: async (queue, value) => (await client.queue(queue).put("t", value)).jobId,
+    status: async (queue, jobId, subscriber) => statusText(await client.jobStatus(queue, jobId, { subscriber })),
     producer(queue, bytes) {
       producer = client.queue(queue).producer({ bufferBytes: bytes ? Number(bytes) : undefined });
     },

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Busy, type HandlerContext, HQueueError, type Message, Reject, type Sent } from "hqueue-sdk";
+import { Busy, type HandlerContext, HQueueError, type JobStatus, type Message, Reject, type Sent } from "hqueue-sdk";
 
 const BROKER_CODES = "INVALID NOT_FOUND EXISTS WRONG_STATE TOO_LARGE OFFLINE NO_SPACE BUSY FAILED UNAUTHENTICATED FORBIDDEN".split(" ");
 const POLL_MS = 20;
@@ -44,6 +44,12 @@ export function headersOf(words: string[]): Record<string, string> {
   return Object.fromEntries(pairs(options.map(([, header]) => header)));
 }
 
+export function statusText(status: JobStatus): string {
+  const times = [status.startedAt, status.finishedAt, status.dueAt].map((time) => time?.getTime());
+  const words = [status.state, status.reason, status.attempts, ...times, status.worker?.replaceAll(" ", "_"), status.error];
+  return words.map((word) => word ?? "-").join(" ");
+}
+
 export function report(value: string, sent: Sent): void {
   sent.receipt.then(
     (receipt) => say("ok", value, receipt.partition, receipt.id),
@@ -65,6 +71,7 @@ export async function runScript(value: string, message: Message, { signal, stopp
   if (step === "reject") throw new Reject(`rejected ${name}`);
   if (step === "busy") throw new Busy(`busy ${name}`, { retryAfterMs: number ? Number(number) : undefined });
   if (step === "show") say("may-have-run", value, String(message.mayHaveRun));
+  if (step === "id") say("job-id", value, message.jobId);
   if (step === "sleep") await sleep(Number(number));
   while ((step === "until" || step === "hang") && !existsSync(join(process.env.GATES ?? "", number))) {
     if (step === "until" && (signal.aborted || stopping.aborted)) {

@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { type DeclaredTask, EnqueueManyError, type EnqueueOptions, HQueueError, type Job, type TaskContext, Tasks } from "hqueue-sdk";
-import { code, exit, fatal, headersOf, input, pairs, runScript, say } from "./events";
+import { code, exit, fatal, headersOf, input, pairs, runScript, say, statusText } from "./events";
 
 interface Arguments {
   script?: unknown;
@@ -88,6 +88,8 @@ export async function serveTasks(queue: string, declarations: string[]): Promise
   }
   const calls: Record<string, (...words: string[]) => Promise<string | void> | void> = {
     enqueue: async (...words) => ((await enqueue(words)).duplicate ? "duplicate" : undefined),
+    "enqueue-id": async (...words) => (await enqueue(words)).jobId ?? "-",
+    status: async (jobId) => statusText(await tasks.status(jobId)),
     async together(file) {
       await Promise.all(linesOf(file).map((words, index) => enqueue(words).catch((error) => say("failed", index, failure(error)))));
     },

@@ -28,7 +28,7 @@ type Config struct {
 	Client *hqueue.Client
 	// Queue is used to create the queue if it is missing.
 	Queue hqueue.QueueOptions
-	// RetryFor is how long an enqueue or a cancel may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
+	// RetryFor is how long an enqueue, a cancel or Status may take while no broker answers. The default is 30 seconds, and the range 1 to 60.
 	RetryFor time.Duration
 	// Around wraps every task, for tracing and clean-up. It must call run, and should return its error.
 	Around func(ctx context.Context, message *hqueue.Message, run func(context.Context) error) error

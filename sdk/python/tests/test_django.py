@@ -24,31 +24,36 @@ DIRECT = """
 import asyncio
 from datetime import timedelta
 from django.utils import timezone
-from hqueue_sdk.django import key
+from hqueue_sdk.django import astatus, job_id, key, status
 from shop.framework import task
 from shop.reports import report
 from shop.tasks import note, retried, write, write_async
 
-write.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+later = write.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+assert status(write, job_id(later)).state == "scheduled"
+assert repr(later).startswith("TaskResult(task=") and job_id(later) not in repr(later)
+dummy = write.using(backend="dummy").enqueue()
+assert status(dummy.task, job_id(dummy)).state == "unknown"
 report.enqueue()
 with key("acme"):
     with key(None):
         write.enqueue("a", "b", separator="-")
-    asyncio.run(write_async.aenqueue("async"))
+    awaited = asyncio.run(write_async.aenqueue("async"))
+    assert asyncio.run(astatus(write_async, job_id(awaited))).state == "queued"
     result = retried.enqueue("attempt")
 for mistake in (lambda: retried.enqueue(txet=""), lambda: write.using(priority=1), result.refresh, lambda: task(note).enqueue("")):
     try:
         mistake()
     except Exception as error:
         print(type(error).__name__.removesuffix("Error"))
-print(result.id)
+print(result.id, job_id(result))
 """
 
 OUTBOX = """
 from datetime import timedelta
 from django.db import transaction
 from django.utils import timezone
-from hqueue_sdk.django import key
+from hqueue_sdk.django import job_id, key
 from shop.tasks import write
 
 in_outbox = write.using(backend="outbox")
@@ -57,7 +62,7 @@ with transaction.atomic():
     transaction.set_rollback(True)
 with transaction.atomic(), key("globex"):
     in_outbox.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
-    in_outbox.enqueue("committed", "100%")
+    assert job_id(in_outbox.enqueue("committed", "100%")) is None
 """
 
 
@@ -113,12 +118,12 @@ def project(request):
 
 def test_a_project(project):
     """The steps share one database and one worker, because starting those takes most of the time."""
-    *enqueued, result_id = project.shell(DIRECT)
+    *enqueued, ids = project.shell(DIRECT)
     assert enqueued[-5:] == ["retried default READY []", "Type", "InvalidTask", "NotImplemented", "Value"]
     with hqueue_sdk.connect(project.broker.url) as client, project.manage("hqueue_worker", "--concurrency", "1") as worker:
         queue = client.queue("shop-default")
         wait(lambda: len(project.notes()) == 4)
-        assert project.notes() == ["a-b", "async", f"attempt 2 {result_id}", "report"]
+        assert project.notes() == ["a-b", "async", f"attempt 2 {ids}", "report"]
         check_the_keys(project, client)
         check_the_outbox(project, queue)
         check_a_restart_of_the_database(project, client)
@@ -210,14 +215,14 @@ def test_a_key_must_be_text():
 
 
 def test_the_manual(hqueue_broker, tmp_path):
-    settings, tasks, enqueue, keyed = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    settings, tasks, enqueue, keyed, status = re.findall(r"```python\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/tasks.py").write_text(tasks)
     (tmp_path / "settings.py").write_text(settings)
     (tmp_path / "manage.py").write_text((PROJECT / "manage.py").read_text())
     project = Project(tmp_path, django6(), hqueue_broker)
-    project.shell(enqueue + keyed)
+    assert project.shell(enqueue + keyed + status) == ["queued"]
     with project.manage("hqueue_worker", "--queue", "mail") as worker:
         wait_until_consumed(hqueue_broker, "shop-mail")
         worker.terminate()

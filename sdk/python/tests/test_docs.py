@@ -58,7 +58,7 @@ MANUAL = examples("docs/python.md")
 PRINTS = [
     r"2 \d+:\d+ False",
     "^True\nTrue True$",
-    r"^stored\nTrue\nHello, ann@example.com: attempt 1\nsend-mail took",
+    r"^queued\nTrue\nHello, ann@example.com: attempt 1\nsend-mail took",
     "^100\nFalse True$",
     r"\d+:\d+",
     "paid k b'17' 1",

@@ -52,6 +52,7 @@ if "SENTRY" in os.environ:
         def capture_envelope(self, envelope):
             if event := envelope.get_event():
                 errors = [each["type"] for each in event.get("exception", {}).get("values", ())]
+                assert event["tags"]["hqueue.job_id"].endswith(event["contexts"]["hqueue"]["id"].replace(":", "-"))
                 say(event["tags"]["hqueue.task"].removeprefix("shop."), event.get("user"), errors, event["tags"]["region"])
 
     sentry_sdk.init(dsn="http://key@sentry.invalid/1", transport=Transport, auto_enabling_integrations=False)

@@ -3,6 +3,7 @@
 import { checkInteger, checkNumber, checkText, MAX_PARTITIONS } from "./check";
 import { hasCode, type HQueueError } from "./errors";
 import * as F from "./fields";
+import { checkJobId, fetchJobStatus, type JobStatus, type JobStatusOptions } from "./job-status";
 import { Log, type Logger } from "./log";
 import { parseUrl } from "./net/address";
 import { type CredentialOptions, loadSecrets } from "./net/credentials";
@@ -99,6 +100,16 @@ export class Client {
       if (!hasCode(error, "EXISTS")) throw error;
     }
     return queue;
+  }
+
+  /**
+   * Says what has become of a message of this queue, by the `jobId` of its receipt. The `produce` grant is enough.
+   *
+   * Rejects with a `TypeError` if the id is undefined or empty, with `INVALID` if it is malformed, and with `UNSUPPORTED` at a broker up to
+   * 0.1.4. It is not a method of `Queue`, because applications implement that interface in their tests.
+   */
+  async jobStatus(queue: string, jobId: string | undefined, options: JobStatusOptions = {}): Promise<JobStatus> {
+    return fetchJobStatus(this.#session.queries, queue, checkJobId(jobId), checkOptions("jobStatus", options));
   }
 
   /**

@@ -4,6 +4,7 @@ export { Client, type ClientOptions, connect, type QueueOptions } from "./client
 export { Busy, type BusyOptions, type ErrorCode, type ErrorReason, HQueueError, Reject } from "./errors";
 export type { FilterOptions } from "./filter";
 export type { Position } from "./id";
+export type { JobState, JobStatus, JobStatusOptions } from "./job-status";
 export type { Logger } from "./log";
 export type { Data, Message } from "./message";
 export type { TlsOptions } from "./net/credentials";

@@ -3,6 +3,7 @@
 import { checkData } from "./check";
 import * as F from "./fields";
 import { decodeId } from "./id";
+import { assignJobId, jobIdOf } from "./job-id";
 import type { Struct } from "./wire/reader";
 import { Writer } from "./wire/writer";
 
@@ -18,6 +19,8 @@ export interface Message {
   readonly partition: number;
   /** TIMESTAMP:SEQUENCE. It is unique within the partition. */
   readonly id: string;
+  /** The `jobId` of its receipt, also if it was delayed. The SDK's messages always have it, as a getter that copies and JSON leave out. */
+  readonly jobId?: string;
   /** Which attempt to deliver it this is, from 1. In a scan it is always 1. */
   readonly attempt: number;
   /**
@@ -88,6 +91,14 @@ export class ReceivedMessage implements Message {
     this.id = decodeId(message.struct(F.MESSAGE_ID)) ?? "0:0";
     this.attempt = attempt;
     this.mayHaveRun = mayHaveRun;
+  }
+
+  get jobId(): string {
+    return jobIdOf(this);
+  }
+
+  set jobId(value: string) {
+    assignJobId(this, value);
   }
 
   text(): string {

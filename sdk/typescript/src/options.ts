@@ -3,6 +3,7 @@
 import type { ClientOptions, QueueOptions } from "./client";
 import type { BusyOptions } from "./errors";
 import type { FilterOptions } from "./filter";
+import type { JobStatusOptions } from "./job-status";
 import type { TlsOptions } from "./net/credentials";
 import type { CallOptions } from "./net/link";
 import type { ProducerOptions } from "./producer/producer";
@@ -73,6 +74,7 @@ const KNOWN = {
   explain: CALL,
   flush: CALL,
   job: JOB,
+  jobStatus: { subscriber: true, ...CALL } satisfies Names<JobStatusOptions>,
   lag: CALL,
   producer: { retryForMs: true, bufferBytes: true } satisfies Names<ProducerOptions>,
   put: { ...PUT, partition: true, ...CALL } satisfies Names<PutOptions>,
@@ -80,6 +82,7 @@ const KNOWN = {
   scan: { ...FILTER, start: true, stop: true, skipDamaged: true, ...CALL } satisfies Names<ScanOptions>,
   schedules: CALL,
   send: { key: true, headers: true, partition: true, ...CALL } satisfies Names<MessageOptions>,
+  status: CALL,
   subscribe: { ...WORKER, ...FILTER, start: true } satisfies Names<SubscribeOptions>,
   task: { ...TASK, ...SCHEDULE },
   tls: { caFile: true, certFile: true, keyFile: true } satisfies Names<TlsOptions>,

@@ -45,6 +45,8 @@ export interface Receipt {
   readonly id?: string | undefined;
   /** Identifies a delayed put. */
   readonly handle?: string | undefined;
+  /** The id for `Tasks.status` and `Client.jobStatus`. It is a getter that copies and JSON leave out. A job in a transaction has none. */
+  readonly jobId?: string | undefined;
   /** When a delayed put is due. */
   readonly deliverAt?: Date | undefined;
   /** Nothing was stored, because of the idempotency key or `ifPending`. The receipt is that of the earlier put. */

@@ -2,6 +2,7 @@
 
 import * as F from "./fields";
 import { decodeId } from "./id";
+import type { JobState } from "./job-status";
 import { dateOf } from "./put";
 import type { Struct } from "./wire/reader";
 
@@ -21,6 +22,10 @@ export interface Standing {
   readonly lastError: string | undefined;
   /** The longest expected wait until the next attempt. */
   readonly waitMs: number | undefined;
+  /** The `state` of its `JobStatus`. Brokers up to 0.1.4 send none. */
+  readonly outcome?: JobState | undefined;
+  /** The `reason` of that status. */
+  readonly outcomeReason?: string | undefined;
 }
 
 export interface Explanation {
@@ -35,6 +40,10 @@ export interface Explanation {
   readonly deliverAt: Date | undefined;
   /** Sorted by name. */
   readonly subscribers: readonly Standing[];
+  /** The `state` that `Client.jobStatus` reports without a subscriber. Brokers up to 0.1.4 send none. */
+  readonly outcome?: JobState | undefined;
+  /** The `reason` of that status. */
+  readonly outcomeReason?: string | undefined;
 }
 
 export interface Lag {
@@ -74,7 +83,11 @@ export function decodeExplanation(explanation: Struct): Explanation {
       attempts: standing.number(F.MESSAGE_STANDING_ATTEMPTS),
       lastError: standing.text(F.MESSAGE_STANDING_LAST_ERROR),
       waitMs: standing.number(F.MESSAGE_STANDING_WAIT_MS),
+      outcome: standing.text(F.MESSAGE_STANDING_OUTCOME) as JobState | undefined,
+      outcomeReason: standing.text(F.MESSAGE_STANDING_OUTCOME_REASON),
     })),
+    outcome: explanation.text(F.EXPLANATION_OUTCOME) as JobState | undefined,
+    outcomeReason: explanation.text(F.EXPLANATION_OUTCOME_REASON),
   };
 }
 

@@ -144,6 +144,9 @@ type Standing struct {
 	Attempts   int
 	LastError  string
 	WaitMs     int64
+
+	Outcome       string
+	OutcomeReason string
 }
 
 func (d *decoder) standing() (value Standing) {
@@ -155,6 +158,10 @@ func (d *decoder) standing() (value Standing) {
 			value.State = d.string()
 		case MessageStandingReason:
 			value.Reason = d.string()
+		case MessageStandingOutcome:
+			value.Outcome = d.string()
+		case MessageStandingOutcomeReason:
+			value.OutcomeReason = d.string()
 		case MessageStandingText:
 			value.Text = d.string()
 		case MessageStandingAttempts:
@@ -176,6 +183,9 @@ type Explanation struct {
 	Text        string
 	Standings   []Standing
 	DeliverAtMs int64
+
+	Outcome       string
+	OutcomeReason string
 }
 
 func (d *decoder) explanation() (value Explanation) {
@@ -187,6 +197,10 @@ func (d *decoder) explanation() (value Explanation) {
 			value.ID = d.id()
 		case ExplanationState:
 			value.State = d.string()
+		case ExplanationOutcome:
+			value.Outcome = d.string()
+		case ExplanationOutcomeReason:
+			value.OutcomeReason = d.string()
 		case ExplanationText:
 			value.Text = d.string()
 		case ExplanationSubscriptions:

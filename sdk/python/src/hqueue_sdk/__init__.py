@@ -18,6 +18,7 @@ from ._errors import (
 from ._explain import Explanation, MessageStanding
 from ._health import State
 from ._job import Job, current_job
+from ._job_status import JobStatus
 from ._message import Lag, Message, MessageId, Position, Receipt
 
 __all__ = [
@@ -32,6 +33,7 @@ __all__ = [
     "Explanation",
     "FailedAt",
     "Job",
+    "JobStatus",
     "Lag",
     "Message",
     "MessageId",

@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypeVar
 
-from . import _cancel, _explain, _named, _put
+from . import _cancel, _explain, _job_status, _named, _put
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import Error
 from ._explain import Explanation
 from ._failures import current_sender
+from ._job_status import JobStatus
 from ._message import Data, Lag, Message, MessageId, Position, Receipt
 from ._named import IfPending, Naming
 from ._producer import BaseProducer, deadline_after
@@ -187,6 +188,13 @@ class Queue(BaseQueue):
         Cancel a schedule by its name, because its handle changes with each occurrence.
         """
         return block_on(_cancel.cancel(self._brokers, self.name, handle, name, key))
+
+    def job_status(self, job_id: str | None, subscriber: str | None = None) -> JobStatus:
+        """Asks what has become of a message for a subscriber, by the `job_id` of its receipt. The `produce` grant is enough.
+
+        Without a subscriber, it reports the one with which the message has got least far. It raises the errors of `Tasks.status`.
+        """
+        return block_on(_job_status.fetch(self._brokers, _job_status.encode(self.name, job_id, subscriber)))
 
     def explain(self, partition: int | str | Receipt, id: MessageId | None = None) -> Explanation:
         """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant.

@@ -193,6 +193,8 @@ class Standing(Struct):
     ahead: int | None = None
     wait_ms: int | None = None
     letter_id: Id | None = None
+    outcome: str | None = None
+    outcome_reason: str | None = None
     thrift_spec = _spec(
         subscriber=(_fields.MESSAGE_STANDING_SUBSCRIBER, TEXT),
         state=(_fields.MESSAGE_STANDING_STATE, TEXT),
@@ -206,6 +208,8 @@ class Standing(Struct):
         ahead=(_fields.MESSAGE_STANDING_AHEAD, I64),
         wait_ms=(_fields.MESSAGE_STANDING_WAIT_MS, I64),
         letter_id=(_fields.MESSAGE_STANDING_LETTER_ID, struct(Id)),
+        outcome=(_fields.MESSAGE_STANDING_OUTCOME, TEXT),
+        outcome_reason=(_fields.MESSAGE_STANDING_OUTCOME_REASON, TEXT),
     )
 
 
@@ -216,6 +220,8 @@ class Explanation(Struct):
     text = ""
     standings: Sequence[Standing] = ()
     deliver_at_ms: int | None = None
+    outcome: str | None = None
+    outcome_reason: str | None = None
     thrift_spec = _spec(
         partition=(_fields.EXPLANATION_PARTITION, I16),
         id=(_fields.EXPLANATION_ID, struct(Id)),
@@ -223,6 +229,31 @@ class Explanation(Struct):
         text=(_fields.EXPLANATION_TEXT, TEXT),
         standings=(_fields.EXPLANATION_SUBSCRIPTIONS, list_of(struct(Standing))),
         deliver_at_ms=(_fields.EXPLANATION_DELIVER_AT_MS, I64),
+        outcome=(_fields.EXPLANATION_OUTCOME, TEXT),
+        outcome_reason=(_fields.EXPLANATION_OUTCOME_REASON, TEXT),
+    )
+
+
+class JobStatus(Struct):
+    state = ""
+    reason: str | None = None
+    attempts = 0
+    error: str | None = None
+    worker: str | None = None
+    started_at_ms: int | None = None
+    finished_at_ms: int | None = None
+    due_at_ms: int | None = None
+    subscriber: str | None = None
+    thrift_spec = _spec(
+        state=(_fields.JOB_STATUS_STATE, TEXT),
+        reason=(_fields.JOB_STATUS_REASON, TEXT),
+        attempts=(_fields.JOB_STATUS_ATTEMPTS, I32),
+        error=(_fields.JOB_STATUS_ERROR, TEXT),
+        worker=(_fields.JOB_STATUS_WORKER, TEXT),
+        started_at_ms=(_fields.JOB_STATUS_STARTED_AT_MS, I64),
+        finished_at_ms=(_fields.JOB_STATUS_FINISHED_AT_MS, I64),
+        due_at_ms=(_fields.JOB_STATUS_DUE_AT_MS, I64),
+        subscriber=(_fields.JOB_STATUS_SUBSCRIBER, TEXT),
     )
 
 

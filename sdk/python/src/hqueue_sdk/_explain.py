@@ -1,6 +1,6 @@
 """What has happened to a message, for each subscriber."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
 from . import _decode, _encode, _fields
@@ -35,6 +35,10 @@ class MessageStanding:
     """The longest expected wait until the next attempt."""
     letter_id: MessageId | None = None
     """Its id in the dead-letter queue."""
+    outcome: str | None = field(default=None, compare=False)
+    """The `state` of its `JobStatus`. Brokers up to 0.1.4 send none."""
+    outcome_reason: str | None = field(default=None, compare=False)
+    """The `reason` of its `JobStatus`."""
 
 
 class Explanation(dict[str, MessageStanding]):
@@ -49,6 +53,10 @@ class Explanation(dict[str, MessageStanding]):
     """None for a delayed put that has not been released."""
     deliver_at: datetime | None = None
     """When a put in the state `delayed` is due."""
+    outcome: str | None = None
+    """The `state` that `Queue.job_status` reports without a subscriber. Brokers up to 0.1.4 send none."""
+    outcome_reason: str | None = None
+    """The `reason` of that status."""
 
 
 async def explain(brokers: Brokers, queue: str, subject: int | str | Receipt, message_id: MessageId | None) -> Explanation:
@@ -90,6 +98,8 @@ def _explanation(read: _decode.Explanation) -> Explanation:
     explanation.state = read.state
     explanation.text = read.text
     explanation.partition = read.partition
+    explanation.outcome = read.outcome
+    explanation.outcome_reason = read.outcome_reason
     if read.id is not None:
         explanation.id = read.id.public()
     if read.deliver_at_ms is not None:
@@ -111,4 +121,6 @@ def _public(read: _decode.Standing) -> MessageStanding:
         ahead=read.ahead,
         wait_seconds=None if read.wait_ms is None else read.wait_ms / 1000,
         letter_id=None if read.letter_id is None else read.letter_id.public(),
+        outcome=read.outcome,
+        outcome_reason=read.outcome_reason,
     )

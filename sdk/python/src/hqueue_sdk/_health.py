@@ -74,10 +74,10 @@ class Health:
         text = "%s: a job was given up after %.1f s: partition %d, id %s"
         arguments = (self._label, seconds, message.partition, message.id)
         if is_last_attempt:
-            text += ", on the last attempt of task %s"
-            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments, message.topic))
+            text += ", on the last attempt of task %s (job %s)"
+            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, *arguments, message.topic, message.job_id))
         else:
-            _runtime.log(logging.WARNING, text, *arguments)
+            _runtime.log(logging.WARNING, text + " (job %s)", *arguments, message.job_id)
 
     def blocked_error(self) -> Error:
         return Error(f"{self._label} cannot run jobs: every slot is held by a job that was given up and has not returned")

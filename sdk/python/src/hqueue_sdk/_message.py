@@ -8,6 +8,8 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Any, NamedTuple, Protocol
 
+from . import _job_id
+
 KEY_HEADER = "hq-key"
 _MAX_SEQUENCE = 32767
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
@@ -54,6 +56,13 @@ class Receipt(NamedTuple):
         """Whether a named put has replaced a pending one, which is never released. It is not an item of the tuple."""
         return False
 
+    @property
+    def job_id(self) -> str | None:
+        """The id for `Tasks.status` and `Queue.job_status`, or None for a job in a transaction. It is not an item of the tuple."""
+        if self.handle or self.id is None:
+            return self.handle
+        return _job_id.of_stored(self.partition, *self.id)
+
 
 class ReplacingReceipt(Receipt):
     """Carries `replaced` in its type, because applications unpack a receipt into four values."""
@@ -95,6 +104,7 @@ class Message:
     """Whether it may have run before, as after a crash. It is also true if the broker does not say, as in scans and pulls."""
     _topic: bytes = b""
     _id: _HasId = MessageId(0)
+    _assigned_job_id: str | None = None
 
     def __init__(self, topic: Data, value: Data, *, key: Data | None = None, headers: Mapping[str, Data] | None = None) -> None:
         self._topic = to_bytes(topic)
@@ -104,6 +114,18 @@ class Message:
     @property
     def id(self) -> MessageId:
         return MessageId(self._id.timestamp, self._id.sequence)
+
+    @property
+    def job_id(self) -> str:
+        """The `job_id` of the message's receipt, also if it was delayed. A test can assign another."""
+        if self._assigned_job_id is not None:
+            return self._assigned_job_id
+        stamp = self.headers.get(_job_id.STAMP_HEADER, b"")
+        return _job_id.of_stamp(self.partition, stamp) or _job_id.of_stored(self.partition, *self.id)
+
+    @job_id.setter
+    def job_id(self, job_id: str) -> None:
+        self._assigned_job_id = job_id
 
     @property
     def topic(self) -> str:

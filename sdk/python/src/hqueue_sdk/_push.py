@@ -100,8 +100,8 @@ class Push:
         self._failure = failure
         if failure == _FAILED and self.job._is_last_attempt:
             message = self.current()
-            text = "task %s has failed for good: %r: %s"
-            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, message.topic, message, reason))
+            text = "task %s has failed for good: %r: %s (job %s)"
+            _runtime.post_log(functools.partial(_sentry.report_final_failure, message, text, message.topic, message, reason, message.job_id))
 
     def defer(self, reason: str, milliseconds: int) -> None:
         self.decline(reason)
@@ -262,9 +262,9 @@ class Push:
         is_final = self._failure == _REJECTED or self.job._is_last_attempt
         # The broker ignores the result of a job that it has given up.
         if self._runs_tasks and is_final and not self.job.is_abandoned:
-            _sentry.report_final_failure(message, "task %s has failed for good: %r", message.topic, message, error=error)
+            _sentry.report_final_failure(message, "task %s has failed for good: %r (job %s)", message.topic, message, message.job_id, error=error)
         elif self._failure == _FAILED:
-            logger.warning("the listener failed on %r", message, exc_info=error)
+            logger.warning("the listener failed on %r (job %s)", message, message.job_id, exc_info=error)
 
     def result(self) -> bytes:
         """The encoded TPushResult."""

@@ -47,6 +47,7 @@ def _isolated(sentry: Any, message: Message) -> Iterator[None]:
 
 def _describe(scope: Any, message: Message) -> None:
     scope.set_tag("hqueue.task", message.topic)
+    scope.set_tag("hqueue.job_id", message.job_id)
     scope.set_context("hqueue", {"partition": message.partition, "id": str(message.id), "attempt": message.attempt})
 
 

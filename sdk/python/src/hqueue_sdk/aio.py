@@ -11,13 +11,14 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from . import _cancel, _explain, _named, _put
+from . import _cancel, _explain, _job_status, _named, _put
 from ._awaitables import Opening, coroutine_function, settle
 from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
 from ._errors import ClosedError, Error
 from ._explain import Explanation
 from ._failures import current_sender
+from ._job_status import JobStatus
 from ._message import Data, Lag, Message, MessageId, Position, Receipt
 from ._named import IfPending, Naming
 from ._producer import BaseProducer, deadline_after
@@ -201,6 +202,13 @@ class Queue(BaseQueue):
         Cancel a schedule by its name, because its handle changes with each occurrence.
         """
         return await wait_on(_cancel.cancel(self._brokers, self.name, handle, name, key))
+
+    async def job_status(self, job_id: str | None, subscriber: str | None = None) -> JobStatus:
+        """Asks what has become of a message for a subscriber, by the `job_id` of its receipt. The `produce` grant is enough.
+
+        Without a subscriber, it reports the one with which the message has got least far. It raises the errors of `Tasks.status`.
+        """
+        return await wait_on(_job_status.fetch(self._brokers, _job_status.encode(self.name, job_id, subscriber)))
 
     async def explain(self, partition: int | str | Receipt, id: MessageId | None = None) -> Explanation:
         """Asks what has happened to a message, for each subscriber by name. It needs the `monitor` grant.

@@ -29,5 +29,6 @@ TASKS = {
             "policies": {"shop.tasks.retried": {"attempts": 2, "retry_max": 0.01}},
         },
     },
+    "dummy": {"BACKEND": f"{'django_tasks' if django.VERSION < (6, 0) else 'django.tasks'}.backends.dummy.DummyBackend"},
     "outbox": {"BACKEND": BACKEND, "QUEUES": ["default", "mail"], "OPTIONS": {"queue_prefix": "shop-", "outbox": "default"}},
 }

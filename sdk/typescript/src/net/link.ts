@@ -18,7 +18,7 @@ export interface CallOptions {
 /** A load balancer may have forgotten a connection that was idle for longer. A ping gets as long to prove otherwise. */
 const TRUSTED_MS = 2000;
 /** A healthy broker answers these quickly. Other calls can take long, and a repeat would only start their work again. */
-const QUICK_METHODS = new Set(["publish", "getQueueLocations", "describeQueue"]);
+const QUICK_METHODS = new Set(["publish", "getQueueLocations", "describeQueue", "getJobStatus"]);
 
 export function noAnswer(): HQueueError {
   return new HQueueError("TIMEOUT", "no broker answered in time", { retryable: true });

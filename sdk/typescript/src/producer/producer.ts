@@ -2,6 +2,7 @@
 
 import { checkData, checkNumber, checkPartition } from "../check";
 import { asHQueueError, HQueueError } from "../errors";
+import { withJobId } from "../job-id";
 import { type Data, encodeMessage, KEY_HEADER } from "../message";
 import { type CallOptions, Link } from "../net/link";
 import { checkOptions } from "../options";
@@ -55,7 +56,7 @@ interface Item extends Sendable {
   readonly number: number;
   readonly receipt: Watched<Receipt>;
   /** The result of `send`, while the message is not in the buffer. It then tells the application of a failure. */
-  admission: Watched<unknown> | undefined;
+  admission: Watched<Sent> | undefined;
   reject(error: HQueueError): void;
 }
 
@@ -114,7 +115,7 @@ export class BatchingProducer implements Producer {
     const receipt = new Watched<Receipt>((onStored, onFailed) => {
       resolve = onStored;
       reject = onFailed;
-    });
+    }, withJobId);
     const item: Item = {
       number: this.#lastNumber,
       encoded,

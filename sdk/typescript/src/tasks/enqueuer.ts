@@ -1,7 +1,9 @@
-// Directs enqueues and cancels to the brokers, to a transaction or to a recording.
+// Directs enqueues, cancels and status calls to the brokers, to a transaction or to a recording.
 
 import { checkNumber } from "../check";
 import { DEFAULT_TIMEOUT_MS } from "../client";
+import { withJobId } from "../job-id";
+import type { JobStatus } from "../job-status";
 import type { Data } from "../message";
 import type { CallOptions } from "../net/link";
 import { checkOptions } from "../options";
@@ -62,7 +64,7 @@ export class Enqueuer {
     const job = new Outgoing(task, value, { ...checkOptions("enqueue", options) });
     await this.pending.track(this.#store([job], this.#sender, checkTimeout(options.timeoutMs ?? this.#timeoutMs), options.signal));
     if (!job.receipt) throw errorOf(job);
-    return job.receipt;
+    return withJobId(job.receipt);
   }
 
   enqueueMany(jobs: Iterable<Job> | AsyncIterable<Job>, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<number> {
@@ -80,6 +82,12 @@ export class Enqueuer {
 
   cancel(name: string, key: Data | undefined, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<boolean> {
     return this.recorder?.cancel(name, key) ?? this.pending.track(this.#sender().cancel(name, key, checkTimeout(timeoutMs), signal));
+  }
+
+  async status(jobId: string, subscriber: string, { signal, timeoutMs = this.#timeoutMs }: CallOptions): Promise<JobStatus> {
+    checkTimeout(timeoutMs);
+    if (this.recorder) return { state: "unknown", reason: "recording", attempts: 0 };
+    return this.pending.track(this.#sender().client.jobStatus(this.#queue, jobId, { subscriber, signal, timeoutMs }));
   }
 
   #store(jobs: Outgoing[], sender: () => Sender, timeoutMs: number, signal: AbortSignal | undefined): Promise<unknown> {

@@ -5,7 +5,7 @@ import type { PutOptions, Receipt } from "../put";
 import type { HandlerContext } from "../worker/runner";
 
 export interface TaskContext extends HandlerContext {
-  /** The job's message, with its `attempt`, `key`, `id` and `headers`. */
+  /** The job's message, with its `jobId`, `attempt`, `key`, `id` and `headers`. */
   readonly message: Message;
 }
 

@@ -3,6 +3,7 @@
 import { checkText } from "../check";
 import { Client, type QueueOptions } from "../client";
 import { hasCode } from "../errors";
+import { checkJobId, type JobStatus } from "../job-status";
 import { Log, type Logger } from "../log";
 import { type Data, encodeMessage, ReceivedMessage } from "../message";
 import type { CallOptions } from "../net/link";
@@ -28,7 +29,7 @@ import type { DeclaredTask, Job, ScheduleOptions, Task, TaskContext, TaskHandler
 export interface TasksOptions extends QueueOptions {
   /** By default a client is created on first use, from `HQUEUE_CONNECT` and the other variables. */
   client?: Client | undefined;
-  /** How long an enqueue or a cancel may take, including its retries, up to 60 s. By default 30 s. */
+  /** How long an enqueue, a cancel or a status call may take, including its retries, up to 60 s. By default 30 s. */
   timeoutMs?: number | undefined;
   around?: TaskHook | undefined;
   /** Gets the warnings and errors of the task layer, and of the client that it creates. By default `console`. */
@@ -125,6 +126,14 @@ export class Tasks {
   /** Cancels a named job or a schedule, and returns whether it was pending. Without a key, the name is the key. */
   async cancel(job: { name: string; key?: Data | undefined }, options: CallOptions = {}): Promise<boolean> {
     return this.#enqueuer.cancel(checkText("name", job.name), job.key, checkOptions("cancel", options));
+  }
+
+  /**
+   * Says what has become of a job, by the `jobId` of its receipt or message. Any process with the `produce` grant can call it. It has the
+   * errors of `Client.jobStatus`. During a recording the state is `unknown`.
+   */
+  async status(jobId: string | undefined, options: CallOptions = {}): Promise<JobStatus> {
+    return this.#enqueuer.status(checkJobId(jobId), SUBSCRIBER, checkOptions("status", options));
   }
 
   /**

@@ -6,7 +6,7 @@ import * as F from "../fields";
 import { Brokers } from "../net/brokers";
 import { afterTimeout, now } from "../time";
 import { Attacher, type Attachment } from "./attacher";
-import { lastAttemptOf } from "./frames";
+import { describeJob } from "./frames";
 import { Health } from "./health";
 import { type Handlers, Machine } from "./machine";
 import { type Hiring, type Offer, type ToApplication, toPlain, type ToStreams } from "./mail";
@@ -63,8 +63,8 @@ export class Driver {
       seal: (slot) => this.#starts.seal(slot),
       abandon: (slot, push, id, runningMs) => this.#abandon(slot, push, id, runningMs),
       refused: (push, why) => {
-        const job = lastAttemptOf(push, 0);
-        if (job) this.#post({ kind: "failedForGood", job, why });
+        const job = describeJob(push, 0);
+        if (job.isLastAttempt) this.#post({ kind: "failedForGood", job, why });
       },
     };
     this.#machine = new Machine(subscription.concurrency, handlers, subscription.stopOnHang);
@@ -127,10 +127,10 @@ export class Driver {
   #abandon(slot: number, push: Push, id: string, runningMs: number): void {
     const what = `a job was given up after ${(runningMs / 1000).toFixed(1)} s`;
     const why = `${what}: partition ${push.partition}, id ${id}`;
-    const job = lastAttemptOf(push, push.ids.indexOf(id));
+    const job = describeJob(push, push.ids.indexOf(id));
     // A job that a drain leaves unfinished is delivered again.
-    if (job && this.#phase !== "givingUp") this.#post({ kind: "failedForGood", job, why: what });
-    else this.#health.log("warn", why);
+    if (job.isLastAttempt && this.#phase !== "givingUp") this.#post({ kind: "failedForGood", job, why: what });
+    else this.#health.log("warn", `${why} (job ${job.jobId})`);
     this.#post({ kind: "abandon", slot, why });
   }
 

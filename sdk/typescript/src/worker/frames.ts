@@ -2,7 +2,7 @@
 
 import * as F from "../fields";
 import { decodeId, encodeId } from "../id";
-import { KEY_HEADER } from "../message";
+import { KEY_HEADER, ReceivedMessage } from "../message";
 import { decode, type Struct } from "../wire/reader";
 import { Writer } from "../wire/writer";
 import { encodeFinished } from "./history";
@@ -31,12 +31,12 @@ export function decodePush(push: Struct): Push {
   };
 }
 
-/** Describes a message of the push if this is its last attempt. */
-export function lastAttemptOf(push: Push, index: number): FailedJob | undefined {
+/** Describes a message of the push for the log. */
+export function describeJob(push: Push, index: number): FailedJob & { isLastAttempt: boolean } {
   const decoded = decode(Buffer.from(push.encoded));
-  if (!decoded.bool(F.PUSH_LAST_ATTEMPT)) return undefined;
-  const topic = decoded.structs(F.PUSH_MESSAGES)[index]?.text(F.MESSAGE_TOPIC) ?? "";
-  return { topic, partition: push.partition, id: push.ids[index] ?? "" };
+  const encoded = decoded.structs(F.PUSH_MESSAGES)[index];
+  const { topic = "", id = "", jobId = "" } = encoded ? new ReceivedMessage(encoded, push.partition, push.attempt) : {};
+  return { topic, partition: push.partition, id, jobId, isLastAttempt: decoded.bool(F.PUSH_LAST_ATTEMPT) };
 }
 
 export function encodeJob(job: NamedJob): Buffer {

@@ -35,7 +35,7 @@ export type ToStreams =
 /** `push` is a TPush in Latin-1. A tuple and a string are much cheaper to post than an object and a buffer. */
 export type Offer = [slot: number, push: string, from: number, startBy: number];
 
-export type FailedJob = Pick<Message, "topic" | "partition" | "id">;
+export type FailedJob = Pick<Message, "topic" | "partition" | "id" | "jobId">;
 
 /** All times are by the stream thread's clock. */
 export type ToApplication =

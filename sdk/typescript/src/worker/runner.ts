@@ -140,14 +140,15 @@ export class Runner {
     if ((kind === REJECTED && this.#tasks) || (kind === FAILED && isLastAttempt)) {
       this.logFinal(message, trace);
     } else if (kind === FAILED) {
-      this.#log.write("warn", `${this.#label}: the handler failed on partition ${message.partition}, id ${message.id}: ${trace}`);
+      const { partition, id, jobId } = message;
+      this.#log.write("warn", `${this.#label}: the handler failed on partition ${partition}, id ${id}: job ${jobId}: ${trace}`);
     }
   }
 
   /** Logs an error, because error trackers and alerts ignore warnings. */
-  logFinal({ topic, partition, id }: FailedJob, why: string): void {
+  logFinal({ topic, partition, id, jobId }: FailedJob, why: string): void {
     const log = this.#tasks?.log ?? this.#log;
-    log.write("error", `${this.#label}: task ${topic} failed on its last attempt, partition ${partition}, id ${id}: ${why}`);
+    log.write("error", `${this.#label}: task ${topic} failed on its last attempt, partition ${partition}, id ${id}: job ${jobId}: ${why}`);
   }
 
   abandon(slot: number, why: string): void {

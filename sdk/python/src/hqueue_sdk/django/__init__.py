@@ -4,5 +4,6 @@ This module imports nothing from Django, which loads it before the task framewor
 """
 
 from ._key import key
+from ._status import astatus, job_id, status
 
-__all__ = ["key"]
+__all__ = ["astatus", "job_id", "key", "status"]

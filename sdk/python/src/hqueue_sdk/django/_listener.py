@@ -21,6 +21,7 @@ from ..tasks import _fallback
 from ..tasks._listener import NO_HOOK, current_message, running_message
 from ._framework import base, signals, tasks
 from ._lookup import ID_HEADER, arguments_of, find_task
+from ._result import TaskResult
 from ._settings import load_hook
 
 _has_backends = contextvars.ContextVar("has_backends", default=False)
@@ -59,6 +60,7 @@ class Listener:
         if (task.backend, task.queue_name) != (self._backend.alias, self._queue_name):
             task = task.using(backend=self._backend.alias, queue_name=self._queue_name)
         result = self._running(task, message)
+        result._set_job(message)
         running_message.set(message)
         with _usable_connections():
             self._run(result)
@@ -66,7 +68,7 @@ class Listener:
     def _running(self, task: Any, message: Message) -> Any:
         args, kwargs = arguments_of(task, self._backend._settings).decode(message.value, message.headers)
         now = timezone.now()
-        return base.TaskResult(
+        return TaskResult(
             task=task,
             id=message.headers.get(ID_HEADER, b"").decode(errors="replace") or f"{message.partition}-{message.id}",
             status=base.TaskResultStatus.RUNNING,

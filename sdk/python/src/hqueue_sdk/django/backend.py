@@ -10,11 +10,13 @@ from django.core import checks
 from django.db import connections
 from django.utils import timezone
 
+from .._message import Receipt
 from ..tasks import _outbox
 from ..tasks._request import NO_KEY, Request, invent_key, with_hook_headers
 from ._framework import backends, base, signals
 from ._key import current_key
 from ._lookup import ID_HEADER, encode_arguments, find_task, task_defined
+from ._result import TaskResult
 from ._settings import Settings, load_hook
 
 __all__ = ["HQueueBackend"]
@@ -40,7 +42,8 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         """Returns a TaskResult that stays READY, because results are not stored. Raises TypeError if the arguments do not fit the task."""
         result = self._new_result(task, args, kwargs)
-        self._put(task.queue_name, _request(result, self._settings))
+        receipt = self._put(task.queue_name, _request(result, self._settings))
+        result._set_job(receipt)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -49,7 +52,8 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
         if self._settings.outbox is not None:
             return await super().aenqueue(task, args, kwargs)
         result = self._new_result(task, args, kwargs)
-        await self._settings.sender(task.queue_name).aput(_request(result, self._settings))
+        receipt = await self._settings.sender(task.queue_name).aput(_request(result, self._settings))
+        result._set_job(receipt)
         await sync_to_async(signals.task_enqueued.send)(type(self), task_result=result)
         return result
 
@@ -57,7 +61,7 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
         self.validate_task(task)
         if find_task(task.module_path) is None:
             raise ValueError(f"no worker could find this task: {task.module_path} must name the task, and not only its function")
-        return base.TaskResult(
+        return TaskResult(
             task=task,
             id=uuid.uuid4().hex if self._settings.uuid_ids else invent_key(),
             status=base.TaskResultStatus.READY,
@@ -80,11 +84,10 @@ class HQueueBackend(backends.BaseTaskBackend):  # type: ignore[misc,name-defined
         text = f"The option 'outbox' of TASKS[{self.alias!r}] must be the alias of a PostgreSQL database, and is {outbox!r}."
         return [checks.Error(text, id="hqueue.E001")]
 
-    def _put(self, queue_name: str, request: Request) -> None:
+    def _put(self, queue_name: str, request: Request) -> Receipt:
         if self._settings.outbox is None:
-            self._settings.sender(queue_name).put(request)
-        else:
-            _outbox.put(self._settings.queue(queue_name), dataclasses.replace(request, transaction=connections[self._settings.outbox]))
+            return self._settings.sender(queue_name).put(request)
+        return _outbox.put(self._settings.queue(queue_name), dataclasses.replace(request, transaction=connections[self._settings.outbox]))
 
 
 def _request(result: Any, settings: Settings) -> Request:

@@ -8,7 +8,8 @@ from .._errors import Error, ErrorCode, has_code
 from .._message import duration_ms
 from .._registration import option_text
 from ._channel import EXIT_SECONDS
-from ._worker import SUBSCRIBER, Subscription
+from ._sender import SUBSCRIBER
+from ._worker import Subscription
 
 _POSTPONE_SECONDS = 5
 """How often the alarm is postponed. Each time starts a thread."""

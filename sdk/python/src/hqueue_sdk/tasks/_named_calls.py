@@ -1,11 +1,14 @@
-"""Puts and cancels jobs by name, with retries. The broker does not deduplicate these calls. Everything here runs on the I/O thread."""
+"""Puts and cancels jobs by name, and reads a job's status, with retries. The broker deduplicates none of these calls.
+
+Everything here runs on the I/O thread.
+"""
 
 import asyncio
 import math
 import time
 from typing import Any
 
-from .. import _decode, _named, _put
+from .. import _decode, _job_status, _named, _put
 from .._brokers import Progress
 from .._errors import Error, ErrorCode, has_code, is_transient
 from .._message import Receipt
@@ -26,6 +29,10 @@ async def cancel(destination: Destination, arguments: list[bytes]) -> bool:
         if has_code(error, ErrorCode.NOT_FOUND):
             return False
         raise
+
+
+async def status(destination: Destination, arguments: list[bytes]) -> _job_status.JobStatus:
+    return _job_status.public(await _Tries(destination, math.inf, may_create=False).call("getJobStatus", _job_status.STATUS, arguments))
 
 
 class _Tries:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
 from typing import Any
 
-from .. import _encode
+from .. import _encode, _job_status
 from .._message import Data, MessageId, Receipt, ReplacingReceipt, to_bytes
 from .._named import IfPending
 from . import _arguments, _outbox
@@ -99,3 +99,10 @@ class Recorder:
 
     async def acancel(self, name: str, key: Data | None) -> bool:
         return self.cancel(name, key)
+
+    def status(self, job_id: str | None) -> _job_status.JobStatus:
+        _job_status.encode("", job_id, None)
+        return _job_status.RECORDED
+
+    async def astatus(self, job_id: str | None) -> _job_status.JobStatus:
+        return self.status(job_id)

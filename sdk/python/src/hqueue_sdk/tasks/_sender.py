@@ -1,4 +1,4 @@
-"""Puts and cancels the jobs of one queue, and retries while the broker restarts."""
+"""Puts, cancels and looks up the jobs of one queue, and retries while the broker restarts."""
 
 import functools
 import weakref
@@ -6,9 +6,10 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeVar
 
-from .. import _cancel, _create, _named
+from .. import _cancel, _create, _job_status, _named
 from .._blocking import Client, Queue
 from .._errors import Error, ErrorCode, has_code
+from .._job_status import JobStatus
 from .._message import Data, Receipt
 from .._runtime import Job, block_on, notice_fork, wait_on
 from . import _named_calls, _outbox
@@ -19,6 +20,7 @@ from ._request import Request
 
 T = TypeVar("T")
 
+SUBSCRIBER = "tasks"
 DEFAULT_PARTITIONS = 4
 DEFAULT_TTL = timedelta(days=7)
 DEFAULT_RETRY_SECONDS = 30.0
@@ -102,6 +104,15 @@ class Sender:
 
     async def acancel(self, name: str, key: Data | None) -> bool:
         return await wait_on(self._cancel(name, key))
+
+    def status(self, job_id: str | None) -> JobStatus:
+        return block_on(self._status(job_id))
+
+    async def astatus(self, job_id: str | None) -> JobStatus:
+        return await wait_on(self._status(job_id))
+
+    def _status(self, job_id: str | None) -> Job[JobStatus]:
+        return _named_calls.status(self.destination, _job_status.encode(self.name, job_id, SUBSCRIBER))
 
     def _put_named(self, request: Request) -> Job[Receipt]:
         longest_try = client_timeout(self._retry_for)

@@ -8,6 +8,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from .._blocking import Client, Queue
 from .._health import State
+from .._job_status import JobStatus
 from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
@@ -34,7 +35,7 @@ class Tasks:
     """Defines, enqueues and runs the tasks of one queue. It is thread-safe and survives `fork`.
 
     Without a `client`, it connects on first use, through HQUEUE_CONNECT and the other variables that `connect` reads. A missing queue is
-    created with `partitions` and `ttl`. An enqueue or a cancel is retried for `retry_for` seconds, at most 60.
+    created with `partitions` and `ttl`. An enqueue, a cancel or a status call is retried for `retry_for` seconds, at most 60.
 
     `around` is called with each job's message, and returns a context manager in which the task runs. `set_headers` is called at each
     enqueue with an empty dict, and what it puts there becomes headers of the job.
@@ -178,6 +179,18 @@ class Tasks:
         """Like `cancel`, for async code. It uses no thread while it waits."""
         return await self._outlet.target.acancel(name, key)
 
+    def status(self, job_id: str | None) -> JobStatus:
+        """Asks what has become of a job, by the `job_id` of its receipt or message. Any process with the `produce` grant can call it.
+
+        A malformed id raises a `BrokerError` with the code `INVALID`, and an empty one `ValueError`. None, which is the id of a receipt
+        from a transaction, raises `TypeError`. A broker up to 0.1.4 causes an `UnsupportedError`.
+        """
+        return self._outlet.target.status(job_id)
+
+    async def astatus(self, job_id: str | None) -> JobStatus:
+        """Like `status`, for async code. It uses no thread while it waits."""
+        return await self._outlet.target.astatus(job_id)
+
     def run(self, *, concurrency: int | None = None, drain_timeout: float = 30.0, options: Options | None = None) -> None:
         """Runs jobs until `stop`, or on the main thread until SIGINT, SIGTERM or SIGHUP, and then drains. It declares the schedules.
 
@@ -220,7 +233,7 @@ class Tasks:
 
     @contextlib.contextmanager
     def recording(self) -> Iterator[Recording]:
-        """Records the enqueues and cancels of all threads, for a test without a broker. No task runs."""
+        """Records the enqueues and cancels of all threads, for a test without a broker. No task runs, and every status is `unknown`."""
         previous = self._outlet.recorder
         recorder = Recorder()
         self._outlet.recorder = recorder

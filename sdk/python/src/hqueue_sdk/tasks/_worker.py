@@ -22,12 +22,11 @@ from .._scheduler import Scheduler
 from .._signals import CHECK_SECONDS, stopping
 from .._threads import logger
 from ._logs import logging_jobs
-from ._sender import Sender
+from ._sender import SUBSCRIBER, Sender
 from ._slots import Slots
 
 T = TypeVar("T")
 
-SUBSCRIBER = "tasks"
 _REPEAT_SECONDS = 30
 """How often a worker logs that it is still waiting, as a subscriber does."""
 

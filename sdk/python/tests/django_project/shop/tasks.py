@@ -4,6 +4,8 @@ from asgiref.sync import sync_to_async
 from django.db import connection
 from django.dispatch import receiver
 
+from hqueue_sdk.django import job_id
+
 from .framework import signals, task
 
 
@@ -26,7 +28,7 @@ async def write_async(text):
 def retried(context, text):
     if context.attempt == 1:
         raise RuntimeError("not yet")
-    note(f"{text} {context.attempt} {context.task_result.id}")
+    note(f"{text} {context.attempt} {context.task_result.id} {job_id(context.task_result)}")
 
 
 @task

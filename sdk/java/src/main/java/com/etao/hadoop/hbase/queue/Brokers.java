@@ -52,13 +52,26 @@ final class Brokers implements AutoCloseable {
 
   /** Like {@link #call}, and retries transient errors for a time, until an attempt may have taken effect. */
   <T> T callAtMostOnce(long retryForMs, int patienceMs, String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    return retry(false, retryForMs, patienceMs, connection -> connection.call(method, arguments, result));
+  }
+
+  /** Makes a call that changes nothing, and retries transient errors for a time. */
+  <T> T read(long retryForMs, int patienceMs, String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    try {
+      return retry(true, retryForMs, patienceMs, connection -> connection.call(method, arguments, result));
+    } catch (HQueueException error) {
+      throw error.withoutEffect();
+    }
+  }
+
+  private <T> T retry(boolean isRepeatable, long retryForMs, int patienceMs, Exchange<T> exchange) throws HQueueException {
     long deadlineMs = Threads.nowMs() + retryForMs;
     for (int failures = 0;; failures++) {
       try {
-        return tryInTurn(false, patienceMs, connection -> connection.call(method, arguments, result), value -> null);
+        return tryInTurn(isRepeatable, patienceMs, exchange, value -> null);
       } catch (HQueueException error) {
         long leftMs = deadlineMs - Threads.nowMs();
-        if (!error.isTransient() || error.mayHaveTakenEffect() || leftMs <= 0) {
+        if (!error.isTransient() || (!isRepeatable && error.mayHaveTakenEffect()) || leftMs <= 0) {
           throw error;
         }
         Threads.sleep(Math.min(leftMs, Threads.backoffMs(failures)));

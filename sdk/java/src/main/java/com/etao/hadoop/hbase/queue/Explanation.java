@@ -13,6 +13,8 @@ public final class Explanation {
   private MessageID id;
   private Instant deliverAt;
   private Map<String, MessageStanding> subscribers = Collections.emptyMap();
+  private String outcome;
+  private String outcomeReason;
 
   private Explanation() {}
 
@@ -45,6 +47,16 @@ public final class Explanation {
     return subscribers;
   }
 
+  /** The state that {@link Queue#getJobStatus} reports without a subscriber, or null from a broker up to 0.1.4. */
+  public String getOutcome() {
+    return outcome;
+  }
+
+  /** The reason of that status, or null. */
+  public String getOutcomeReason() {
+    return outcomeReason;
+  }
+
   static Explanation ofMessage(HQueue queue, short partition, MessageID id) throws HQueueException {
     return queue.brokers.callAny("explainMessage",
         out -> out.string(FieldIds.EXPLAIN_MESSAGE_ARGS_QUEUE_NAME, queue.name)
@@ -72,6 +84,8 @@ public final class Explanation {
         case FieldIds.EXPLANATION_ID: explanation.id = MessageID.read(in); break;
         case FieldIds.EXPLANATION_DELIVER_AT_MS: explanation.deliverAt = Instant.ofEpochMilli(in.i64()); break;
         case FieldIds.EXPLANATION_SUBSCRIPTIONS: explanation.subscribers = MessageStanding.readAll(in); break;
+        case FieldIds.EXPLANATION_OUTCOME: explanation.outcome = in.string(); break;
+        case FieldIds.EXPLANATION_OUTCOME_REASON: explanation.outcomeReason = in.string(); break;
         default: in.skip();
       }
     }

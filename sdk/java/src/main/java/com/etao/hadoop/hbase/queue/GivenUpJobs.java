@@ -33,12 +33,13 @@ final class GivenUpJobs {
       return;
     }
     long runningMs = Threads.nowMs() - push.sinceMs;
-    MessageID id = push.current().getId();
+    Message job = push.current();
     String task = push.currentTask();
     if (isCancelled && push.isLastAttempt()) {
-      LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {}", label, runningMs, task, push.partition, id);
+      LOG.error("{}: a job was given up on its last attempt after {} ms: task {}, partition {}, id {} (job {})",
+          label, runningMs, task, push.partition, job.getId(), job.jobId());
     } else {
-      LOG.warn("{}: a job was given up after {} ms: partition {}, id {}", label, runningMs, push.partition, id);
+      LOG.warn("{}: a job was given up after {} ms: partition {}, id {} (job {})", label, runningMs, push.partition, job.getId(), job.jobId());
     }
     Threads.after(HUNG_MS, () -> check(push, task));
   }

@@ -115,6 +115,16 @@ public final class HQueue implements Queue {
   }
 
   @Override
+  public JobStatus getJobStatus(String jobId, String subscriber) throws HQueueException {
+    Objects.requireNonNull(jobId, "jobId");
+    return brokers.read(retryForMs, patienceMs, "getJobStatus",
+        out -> out.string(FieldIds.GET_JOB_STATUS_ARGS_QUEUE_NAME, name)
+            .string(FieldIds.GET_JOB_STATUS_ARGS_JOB_ID, jobId)
+            .string(FieldIds.GET_JOB_STATUS_ARGS_SUBSCRIBER, subscriber == null ? "" : subscriber),
+        JobStatus::read);
+  }
+
+  @Override
   public List<Schedule> listSchedules(Schedule after, int limit) throws HQueueException {
     return Schedule.list(this, after, limit);
   }

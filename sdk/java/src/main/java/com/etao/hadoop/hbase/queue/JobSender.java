@@ -105,7 +105,7 @@ public final class JobSender {
     return silences == 0 ? Silence.FIRST_PATIENCE_MS : (int) Math.min(Silence.patienceMs(silences), Math.max(leftMs, LEAST_PATIENCE_MS));
   }
 
-  /** Returns a handle that does not retry, and whose named puts and cancellations have this patience. */
+  /** Returns a handle that does not retry, and whose named puts, cancellations and status calls have this patience. */
   public HQueue open(int patienceMs) {
     return new HQueue(queue.client, queue.name, false, 0, patienceMs);
   }

@@ -96,6 +96,11 @@ public final class Message {
     return id;
   }
 
+  /** The {@link PutResult#jobId job id} of a received message, also if it was delayed, otherwise null. */
+  public String jobId() {
+    return JobIds.ofMessage(this);
+  }
+
   /** Which attempt to deliver this message to a listener this is, from 1. */
   public int getAttempt() {
     return attempt;

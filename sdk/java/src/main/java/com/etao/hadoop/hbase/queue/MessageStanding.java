@@ -22,6 +22,8 @@ public final class MessageStanding {
   private Long ahead;
   private Duration maxWait;
   private MessageID letterId;
+  private String outcome;
+  private String outcomeReason;
 
   private MessageStanding() {}
 
@@ -79,6 +81,16 @@ public final class MessageStanding {
     return letterId;
   }
 
+  /** The state of its {@link JobStatus}, or null from a broker up to 0.1.4. */
+  public String getOutcome() {
+    return outcome;
+  }
+
+  /** The reason of that status, or null. */
+  public String getOutcomeReason() {
+    return outcomeReason;
+  }
+
   static Map<String, MessageStanding> readAll(Decoder in) throws TException {
     Map<String, MessageStanding> bySubscriber = new LinkedHashMap<>();
     in.list(MessageStanding::read).forEach(standing -> bySubscriber.put(standing.subscriber, standing));
@@ -101,6 +113,8 @@ public final class MessageStanding {
         case FieldIds.MESSAGE_STANDING_AHEAD: standing.ahead = in.i64(); break;
         case FieldIds.MESSAGE_STANDING_WAIT_MS: standing.maxWait = Duration.ofMillis(in.i64()); break;
         case FieldIds.MESSAGE_STANDING_LETTER_ID: standing.letterId = MessageID.read(in); break;
+        case FieldIds.MESSAGE_STANDING_OUTCOME: standing.outcome = in.string(); break;
+        case FieldIds.MESSAGE_STANDING_OUTCOME_REASON: standing.outcomeReason = in.string(); break;
         default: in.skip();
       }
     }

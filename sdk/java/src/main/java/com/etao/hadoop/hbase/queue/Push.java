@@ -17,7 +17,7 @@ import org.slf4j.LoggerFactory;
 final class Push {
   private static final Logger LOG = LoggerFactory.getLogger(Push.class);
   private static final Log FINAL_FAILURES = new Log(Push.class);
-  private static final String FAILED_FOR_GOOD = "a job of task {} has failed for good on partition {}, id {}: {}";
+  private static final String FAILED_FOR_GOOD = "a job of task {} has failed for good on partition {}, id {}: job {}: {}";
   /** The values of TPushFailure. */
   private static final int FAILED = 1;
   private static final int BUSY = 2;
@@ -245,7 +245,7 @@ final class Push {
     }
     failure = FAILED;
     if (isLastAttempt()) {
-      FINAL_FAILURES.error(FAILED_FOR_GOOD, currentTask(), partition, current().getId(), reason);
+      FINAL_FAILURES.error(FAILED_FOR_GOOD, currentTask(), partition, current().getId(), current().jobId(), reason);
     }
   }
 
@@ -267,11 +267,11 @@ final class Push {
   }
 
   private void logFailure(Throwable error) {
-    MessageID failed = messages.get(consumed).getId();
+    Message failed = messages.get(consumed);
     if (runsTasks && !job.isAbandoned && (failure == REJECTED || isLastAttempt())) {
-      FINAL_FAILURES.errorOnThisThread(FAILED_FOR_GOOD, currentTask(), partition, failed, reason, error);
+      FINAL_FAILURES.errorOnThisThread(FAILED_FOR_GOOD, currentTask(), partition, failed.getId(), failed.jobId(), reason, error);
     } else {
-      LOG.warn("the listener failed on partition {}, id {}", partition, failed, error);
+      LOG.warn("the listener failed on partition {}, id {} (job {})", partition, failed.getId(), failed.jobId(), error);
     }
   }
 

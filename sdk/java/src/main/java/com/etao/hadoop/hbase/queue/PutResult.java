@@ -46,6 +46,11 @@ public final class PutResult {
     return handle;
   }
 
+  /** The job id of the first message, for {@link Queue#getJobStatus}. It can be stored, logged or put in a URL. */
+  public String jobId() {
+    return handle != null ? handle : JobIds.ofStored(partition, getId());
+  }
+
   /** The result for one message of a producer's batch. */
   PutResult of(int index) {
     PutResult one = new PutResult();

@@ -75,6 +75,16 @@ public interface Queue extends Closeable {
   }
 
   /**
+   * Asks what has become of a message, by its {@link PutResult#jobId job id}, and retries during an outage. The produce grant is enough.
+   * It fails with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4.
+   *
+   * @param subscriber null selects the one with which the message has got least far
+   */
+  default JobStatus getJobStatus(String jobId, String subscriber) throws HQueueException {
+    throw new UnsupportedOperationException("getJobStatus");
+  }
+
+  /**
    * Returns a page of the queue's schedules, by their next time. One that comes due between two calls can be on both pages.
    *
    * @param after the last schedule of the previous page, or null for the first page

@@ -28,6 +28,7 @@ public final class Job {
   private final String key;
   private final Message message;
   private volatile PutResult receipt;
+  private volatile String recordedId;
 
   Job(Task<?> task, byte[] json, JobOptions given) {
     this.task = task;
@@ -127,6 +128,15 @@ public final class Job {
 
   void setReceipt(PutResult receipt) {
     this.receipt = receipt;
+  }
+
+  /** The id for {@link Tasks#status}. It is null for a job that is in a transaction or not yet enqueued, and a placeholder for a recorded one. */
+  public String jobId() {
+    return receipt == null ? recordedId : receipt.jobId();
+  }
+
+  void setRecordedId(String recordedId) {
+    this.recordedId = recordedId;
   }
 
   /** Asks the broker what has happened to the job. It needs the monitor or consume grant. */

@@ -4,6 +4,7 @@ import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.JobSender;
+import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.PutOptions;
 import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.Queue;
@@ -12,6 +13,7 @@ import java.time.Instant;
 
 /** The queue that holds the jobs. It connects on first use, creates the queue if it is missing, and retries. Thread-safe. */
 final class JobQueue {
+  static final String SUBSCRIBER = "tasks";
   /** A try can take this long to reach the broker. It is the client's default timeout for a call. */
   private static final Duration CALL_TIME = Duration.ofSeconds(30);
 
@@ -88,6 +90,10 @@ final class JobQueue {
         return false;
       }
     });
+  }
+
+  JobStatus status(String jobId) throws HQueueException {
+    return Retries.call(sender(), retryFor, Limits.MAX_DELAY, patienceMs -> sender().open(patienceMs).getJobStatus(jobId, SUBSCRIBER));
   }
 
   /** Trying the call first costs nothing, and needs no further grant, if the queue exists. */

@@ -75,6 +75,9 @@ public final class Recording implements AutoCloseable {
 
   synchronized void enqueue(Job job) {
     jobs.add(job);
+    if (job.getTransaction() == null) {
+      job.setRecordedId("recorded-" + jobs.size());
+    }
     if (job.getName() != null) {
       pending.add(Arrays.asList(job.getName(), job.getKey()));
     }

@@ -6,7 +6,7 @@ import com.etao.hadoop.hbase.queue.JobSender;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Repeats a named enqueue or a cancellation while the broker is unreachable, silent or restarting. */
+/** Repeats a named enqueue, a cancellation or a status call while the broker is unreachable, silent or restarting. */
 final class Retries {
   /** A call with this patience waits for its reply until its timeout. */
   static final int UNLIMITED_PATIENCE = Integer.MAX_VALUE;

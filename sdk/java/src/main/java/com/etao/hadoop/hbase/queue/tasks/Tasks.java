@@ -1,6 +1,7 @@
 package com.etao.hadoop.hbase.queue.tasks;
 
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.JobStatus;
 import com.etao.hadoop.hbase.queue.TaskPolicy;
 import java.io.Closeable;
 import java.util.Objects;
@@ -76,6 +77,18 @@ public final class Tasks implements Closeable {
     String actualKey = Limits.keyOfNamed(name, key);
     Recording current = recording.get();
     return current != null ? current.cancel(name, actualKey) : queue.cancel(name, actualKey);
+  }
+
+  /**
+   * Asks what has become of a job, by its {@link Job#jobId id}, and retries as an enqueue does. Any process with the produce grant can call
+   * it. During a recording the state is {@code unknown}.
+   *
+   * @throws HQueueException with {@code INVALID} if the id is malformed, and with {@code UNSUPPORTED} at a broker up to 0.1.4
+   * @throws IllegalArgumentException if the id is null or empty
+   */
+  public JobStatus status(String jobId) throws HQueueException {
+    Limits.require(jobId != null && !jobId.isEmpty(), "the job id is null or empty: a job in a transaction has one only in its handler");
+    return isRecording() ? JobStatus.of("unknown", "recording") : queue.status(jobId);
   }
 
   /** Returns a new worker, which has no handlers and has not been started. */

@@ -15,7 +15,7 @@ import java.util.Objects;
  */
 public final class Worker implements AutoCloseable {
   private final Tasks tasks;
-  private final Subscription subscription = new Subscription("tasks").setStart("earliest").setOption("ordering", "key");
+  private final Subscription subscription = new Subscription(JobQueue.SUBSCRIBER).setStart("earliest").setOption("ordering", "key");
   private final Handlers handlers = new Handlers();
   private final Schedules schedules;
   /** Null until it is started. */
