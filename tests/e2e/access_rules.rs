@@ -32,7 +32,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed listSchedules getJobStatus",
     ),
     (
         "monitor operator consumer mailer billing owner root",

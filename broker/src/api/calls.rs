@@ -35,6 +35,7 @@ macro_rules! client_calls {
             GetDataLocations(a: GetDataLocationsArgs) -> status.data_locations => AnyGrant(&a.queue_name);
             ListDelayed(a: ListDelayedArgs) -> delayed.list [routed, filtered] => AnyGrant(&a.queue_name);
             ListSchedules(a: ListSchedulesArgs) -> named_puts.list_schedules [routed, filtered] => AnyGrant(&a.queue_name);
+            GetJobStatus(a: GetJobStatusArgs) -> job_statuses.get [routed, filtered] => AnyGrant(&a.queue_name);
             FindNamed(a: FindNamedArgs) -> named_puts.find
                 => if a.with_message { Queue(Consume, &a.queue_name) } else { ProduceOrConsume(&a.queue_name) };
 

@@ -31,6 +31,7 @@ use self::admin::definitions::{Definitions, Schedules};
 use self::admin::delayed::DelayedAdmin;
 use self::admin::explain_delayed::DelayedExplainer;
 use self::admin::job_commands::JobCommands;
+use self::admin::job_status::JobStatuses;
 use self::admin::jobs::JobLists;
 use self::admin::leftovers::Leftovers;
 use self::admin::messages::MessageAdmin;
@@ -108,7 +109,8 @@ pub struct Api {
     messages: Arc<MessageAdmin>,
     attempts: Attempts,
     jobs: JobLists,
-    delayed_explainer: DelayedExplainer,
+    delayed_explainer: Arc<DelayedExplainer>,
+    job_statuses: JobStatuses,
     delayed: Arc<DelayedAdmin>,
     named_puts: NamedPuts,
     backups: Backups,
@@ -146,6 +148,7 @@ impl Api {
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
         let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
+        let delayed_explainer = Arc::new(DelayedExplainer::new(broker(), records(), Arc::clone(&messages)));
         let subscriptions =
             Arc::new(SubscriptionAdmin::new(broker(), records(), endpoints, Arc::clone(&positions), Arc::clone(&registrations)));
         Self {
@@ -161,9 +164,10 @@ impl Api {
             leftovers,
             resumes: Resumes::new(broker(), records(), Arc::clone(&subscriptions)),
             subscriptions,
-            attempts: Attempts::new(broker(), records(), Arc::clone(&messages)),
+            attempts: Attempts::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
             jobs: JobLists::new(broker(), records()),
-            delayed_explainer: DelayedExplainer::new(broker(), records(), Arc::clone(&messages)),
+            job_statuses: JobStatuses::new(broker(), records(), Arc::clone(&messages), Arc::clone(&delayed_explainer)),
+            delayed_explainer,
             messages,
             named_puts: NamedPuts::new(broker(), Arc::clone(&delayed)),
             delayed,
@@ -204,6 +208,10 @@ impl Api {
 
     pub fn delayed_explainer(&self) -> &DelayedExplainer {
         &self.delayed_explainer
+    }
+
+    pub fn job_statuses(&self) -> &JobStatuses {
+        &self.job_statuses
     }
 
     pub fn figures(&self) -> &Figures {

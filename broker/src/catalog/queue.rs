@@ -20,10 +20,10 @@ use super::put_counters::{LackOfRoom, Progress, PutCounters};
 use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
 use crate::delayed::Scheduler;
-use crate::memory::ReleaseBudget;
+use crate::memory::{Budget, ReleaseBudget, Tenant};
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
-use crate::subscription::{FailureRows, RecordTable, Subscription, SubscriptionWorker, Unread, lag};
+use crate::subscription::{FailureRows, Journal, RecordTable, Subscription, SubscriptionWorker, Unread, lag};
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -61,6 +61,10 @@ pub struct Queue {
     pub unread: Arc<Unread>,
     /// Where the subscribers record their waiting messages.
     pub records: Arc<RecordTable>,
+    /// Where they record what has become of their messages.
+    pub history: Option<Arc<Journal>>,
+    /// The partitions for which every subscriber has been read from the metadata, in ascending order.
+    pub started_partitions: RwLock<Vec<i16>>,
     /// Used only if partitions can move.
     pub failure_rows: FailureRows,
     pub ownership: Arc<Ownership>,
@@ -95,12 +99,16 @@ impl Queue {
         lease: Lease,
         inbox: Arc<Inbox>,
         releases: Arc<ReleaseBudget>,
+        history: &Budget,
         scope: TaskScope,
     ) -> Self {
         let ownership = Arc::new(Ownership::new(lease, record.partitions));
         let records = Arc::new(RecordTable::new(store.waiting_table(), Arc::clone(&ownership)));
         let disabled = Arc::new(AtomicBool::new(record.state != QueueState::Enabled));
+        let memory = history.count(Tenant::of(name.as_str()), 0);
         Self {
+            history: store.history_table().map(|table| Arc::new(Journal::new(table, memory, scope.clone()))),
+            started_partitions: RwLock::default(),
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store))),
             failure_rows: FailureRows::new(record.uid, Arc::clone(&records), Arc::clone(&ownership)),
@@ -108,6 +116,7 @@ impl Queue {
             delayed: Arc::new(Scheduler::new(
                 name.clone(),
                 Arc::clone(&store),
+                store.history_table(),
                 Arc::clone(&ownership),
                 Arc::clone(&disabled),
                 releases,
@@ -240,6 +249,10 @@ impl Queue {
 
     pub fn subscriptions(&self) -> Vec<Arc<Subscription>> {
         self.subscriptions.read().values().cloned().collect()
+    }
+
+    pub fn has_started_subscribers(&self, partition: i16) -> bool {
+        self.started_partitions.read().binary_search(&partition).is_ok()
     }
 
     pub fn subscription_count(&self) -> usize {

@@ -6,7 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use crate::peer::calls::FormerLetter;
-use crate::subscription::{LogEntry, Standing};
+use crate::subscription::{CallResult, LogEntry, Obstacle, Standing, What};
 
 /// What is known of a message and one subscription, at one moment or nearly so.
 #[derive(Clone, Debug)]
@@ -16,8 +16,18 @@ pub(super) struct Facts {
     pub(super) gone: Option<MissingReason>,
     /// By its topic; `None`: it is not there to be asked.
     pub(super) wanted: Option<bool>,
-    /// It was not, for a while.
+    /// An earlier filter excluded it.
     pub(super) was_unwanted: bool,
+    /// The filter under which delivery has passed it, or is going to, excludes it.
+    pub(super) was_excluded: bool,
+    /// Every change of the filter since its put is known.
+    pub(super) knows_filters: bool,
+    /// It is no longer stored, and the subscriber has had a filter.
+    pub(super) may_be_unwanted: bool,
+    /// The subscriber's record asks for the partition.
+    pub(super) reads_partition: bool,
+    /// Why the stored history could not be read.
+    pub(super) history_away: Option<String>,
     pub(super) held: Option<Held>,
     /// Of the partition; `None`: there is none.
     pub(super) endpoint: Option<Arc<str>>,
@@ -45,6 +55,16 @@ pub(super) struct Facts {
 }
 
 impl Facts {
+    /// Whether a command or a policy is known to have skipped it while it was unfinished.
+    pub(super) fn was_skipped(&self) -> bool {
+        self.past.iter().any(|past| matches!(past.event.what, What::Skipped { .. }))
+    }
+
+    /// Its own failures and wait, if it has any.
+    pub(super) fn own_obstacle(&self) -> Option<&Obstacle> {
+        self.standing.as_ref()?.obstacle.as_ref().filter(|obstacle| obstacle.id == self.id)
+    }
+
     /// Of a message and a subscriber that has nothing to do with its partition.
     pub(super) const fn unread(id: MessageId) -> Self {
         Self {
@@ -52,6 +72,11 @@ impl Facts {
             gone: None,
             wanted: None,
             was_unwanted: false,
+            was_excluded: false,
+            knows_filters: false,
+            may_be_unwanted: false,
+            reads_partition: false,
+            history_away: None,
             held: None,
             endpoint: None,
             endpoint_is_away: false,
@@ -90,6 +115,20 @@ pub(super) struct Past {
     pub(super) event: LogEntry,
     /// A call in whose range the message lies carried it: its topic was wanted then.
     pub(super) carried: bool,
+}
+
+impl Past {
+    /// Whether this is a call whose result is about the message itself, and not about another one of its batch.
+    pub(super) fn is_own_call(&self, id: MessageId) -> bool {
+        let What::Call(call) = &self.event.what else { return false };
+        let by_result = match call.result {
+            CallResult::Consumed => call.consumed_to >= Some(id),
+            CallResult::Refused(_) => call.first == id,
+            CallResult::Busy(_) => call.details.is_some(),
+            CallResult::Failed(_) | CallResult::NoAnswer(_) => true,
+        };
+        self.carried && by_result && call.applies_to(id) != Some(false)
+    }
 }
 
 /// A dead letter that is there.

@@ -4,11 +4,16 @@
 //! |---|---|
 //! | `released` | Finds the message that a delayed put became |
 //! | `collect` | Gathers the `facts` for each subscription, at the partition's owner |
+//! | `present`, `past` | Take the facts from the running subscription, and from its calls |
 //! | `verdict` | Decides the state, from the facts alone |
+//! | `outcome` | Reduces the verdict to the state of a job |
 //! | `words` | Puts the verdict into the reply |
 
 mod collect;
 mod facts;
+mod outcome;
+mod past;
+mod present;
 mod released;
 mod verdict;
 #[cfg(test)]
@@ -16,6 +21,7 @@ mod verdict_tests;
 mod words;
 
 pub use collect::Explainer;
+pub use outcome::JobOutcome;
 #[cfg(test)]
-pub use collect::state_of;
-pub use released::{Release, find_release};
+pub use present::state_of;
+pub use released::{DelayedMessage, Release, ReleaseFinder};

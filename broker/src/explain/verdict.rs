@@ -105,6 +105,42 @@ pub(super) enum Reason {
     Next,
 }
 
+impl Reason {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Disabled => "disabled",
+            Self::Paused | Self::Topic(Unserved::Paused) => "paused",
+            Self::Topic(_) => "no_worker",
+            Self::Held => "held",
+            Self::Broken => "broken",
+            Self::Changing => "changing",
+            Self::DeadLetterQueue => "dead_letter_queue",
+            Self::Blocked => "blocked",
+            Self::NoEndpoint => "no_endpoint",
+            Self::EndpointAway => "endpoint_away",
+            Self::Failing => "failing",
+            Self::Retrying => "retrying",
+            Self::Busy | Self::Postponed => "busy",
+            Self::Rate => "rate_limit",
+            Self::Linger => "linger",
+            Self::Call => "call",
+            Self::Span => "span",
+            Self::Window => "window",
+            Self::Messages => "messages",
+            Self::Next => "next",
+        }
+    }
+}
+
+pub(super) const fn of_gone(why: MissingReason) -> &'static str {
+    match why {
+        MissingReason::Expired => "expired",
+        MissingReason::Truncated => "truncated",
+        MissingReason::Dropped => "dropped",
+        MissingReason::Damaged => "damaged",
+    }
+}
+
 /// Where the message stands.
 pub(super) fn explanation(facts: &Facts) -> Verdict {
     let Some(standing) = &facts.standing else { return unread(facts) };
@@ -139,17 +175,17 @@ fn under_way<'a>(facts: &Facts, standing: &'a Standing) -> Option<&'a InFlightCa
 
 /// Of a message that is done with: how that came.
 fn finished(facts: &Facts, standing: &Standing) -> Verdict {
-    if let Some(letter) = &facts.letter {
-        return Verdict::DeadLettered(letter.clone());
-    }
     let newest_first = || facts.past.iter().rev();
     // Once it was missed no call carried it, whatever was around it.
     let missed = facts.past.iter().position(|past| facts.gone.is_some() && matches!(past.event.what, What::Missed { .. }));
     let before_that = facts.past.get(..missed.unwrap_or(facts.past.len())).unwrap_or_default();
-    if let Some(verdict) = before_that.iter().rev().find_map(|past| ended(facts, past)) {
-        return verdict;
+    let ending = before_that.iter().rev().find_map(|past| ended(facts, past));
+    if let Some(letter) = facts.letter.as_ref().filter(|letter| !is_outdated(letter, ending.as_ref())) {
+        return Verdict::DeadLettered(letter.clone());
     }
-    if let Some(verdict) = newest_first().find_map(|past| passed(facts, past)) {
+    // A seek does not undo a run, so an ending counts even if the message was replayed and then skipped.
+    let skips = newest_first().filter(|past| matches!(past.event.what, What::Skipped { .. }));
+    if let Some(verdict) = ending.or_else(|| skips.chain(newest_first()).find_map(|past| passed(facts, past))) {
         return verdict;
     }
     if standing.began.is_some_and(|began| facts.id <= began) {
@@ -158,10 +194,15 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
     if facts.wanted == Some(false) {
         return Verdict::Filtered { then: false };
     }
-    if facts.past.iter().any(|past| !past.carried && call_that_consumed(facts.id, past).is_some()) {
+    if facts.was_excluded || facts.past.iter().any(|past| !past.carried && call_that_consumed(facts.id, past).is_some()) {
         return Verdict::Filtered { then: true };
     }
     facts.former_letter.clone().map_or(Verdict::BelowCheckpoint, Verdict::LetterRemoved)
+}
+
+/// Whether the message has succeeded since, so that its letter is about to be removed.
+fn is_outdated(letter: &Letter, ending: Option<&Verdict>) -> bool {
+    matches!(ending, Some(Verdict::Delivered { at, .. } | Verdict::Redriven { at, .. }) if at.0 > letter.id.timestamp)
 }
 
 fn call_that_consumed(id: MessageId, past: &Past) -> Option<&Call> {
@@ -205,7 +246,9 @@ fn passed(facts: &Facts, past: &Past) -> Option<Verdict> {
         // Whether it was fetched before it went nobody knows.
         What::Moved { by: Mover::Commit, .. } if facts.gone.is_some() => Some(Verdict::BelowCheckpoint),
         What::Moved { by: Mover::Commit, .. } if facts.wanted == Some(false) => Some(Verdict::Filtered { then: false }),
+        What::Moved { by: Mover::Commit, .. } if facts.was_excluded => Some(Verdict::Filtered { then: true }),
         What::Moved { by: Mover::Commit, .. } => Some(Verdict::Committed { at }),
+        What::Skipped { by: Mover::Filter, .. } => Some(Verdict::Filtered { then: facts.wanted != Some(false) }),
         What::Moved { by, .. } | What::Skipped { by, .. } => Some(Verdict::PassedOver { at, by }),
         What::Missed { .. } => facts.gone.map(Verdict::Gone),
         What::Call(_) | What::Buried { .. } | What::Topics { .. } => None,

@@ -80,7 +80,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
 }
 
 fn past(what: What) -> Past {
-    Past { event: LogEntry { at: Moment(1_700_000_000_000), what }, carried: true }
+    Past { event: LogEntry { at: Moment(1_700_000_000_000), order: 0, what }, carried: true }
 }
 
 fn consumed(first: i64, last: i64, to: i64) -> Past {

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use hqueue_delivery::{Stale, Unserved};
+use hqueue_delivery::Stale;
 use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TCallDetails, TMessageID, TMessageStanding};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::Facts;
-use super::verdict::{Reason, Verdict, Wait, was_buried};
+use super::outcome::JobOutcome;
+use super::verdict::{Reason, Verdict, Wait, of_gone, was_buried};
 use crate::catalog::letter_format::Removal;
 use crate::partition::Found;
 use crate::peer::calls::FormerLetter;
@@ -45,15 +46,6 @@ const fn why_around(why: MissingReason) -> &'static str {
     }
 }
 
-const fn of_gone(why: MissingReason) -> &'static str {
-    match why {
-        MissingReason::Expired => "expired",
-        MissingReason::Truncated => "truncated",
-        MissingReason::Dropped => "dropped",
-        MissingReason::Damaged => "damaged",
-    }
-}
-
 const fn why_gone(why: MissingReason) -> &'static str {
     match why {
         MissingReason::Expired => "older than the time to live",
@@ -82,35 +74,9 @@ impl Verdict {
     }
 }
 
-impl Reason {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Disabled => "disabled",
-            Self::Paused | Self::Topic(Unserved::Paused) => "paused",
-            Self::Topic(_) => "no_worker",
-            Self::Held => "held",
-            Self::Broken => "broken",
-            Self::Changing => "changing",
-            Self::DeadLetterQueue => "dead_letter_queue",
-            Self::Blocked => "blocked",
-            Self::NoEndpoint => "no_endpoint",
-            Self::EndpointAway => "endpoint_away",
-            Self::Failing => "failing",
-            Self::Retrying => "retrying",
-            Self::Busy | Self::Postponed => "busy",
-            Self::Rate => "rate_limit",
-            Self::Linger => "linger",
-            Self::Call => "call",
-            Self::Span => "span",
-            Self::Window => "window",
-            Self::Messages => "messages",
-            Self::Next => "next",
-        }
-    }
-}
-
 /// What is answered for one subscription.
 pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> TMessageStanding {
+    let outcome = JobOutcome::of(facts, verdict);
     // Not by default: that of the generated code is full of empty texts.
     let mut told = TMessageStanding {
         subscriber: Some(subscriber.to_vec()),
@@ -126,8 +92,8 @@ pub(super) fn standing(subscriber: &[u8], facts: &Facts, verdict: &Verdict) -> T
         wait_ms: None,
         letter_i_d: facts.letter.as_ref().map(|letter| wire(letter.id)),
         calls: Some(calls(facts)),
-        outcome: None,
-        outcome_reason: None,
+        outcome: Some(outcome.state.name().to_owned()),
+        outcome_reason: outcome.reason.map(str::to_owned),
         redacted_text: Some(text(facts, verdict, Content::Hidden) + &about_letters(facts, verdict)),
     };
     match verdict {
@@ -194,9 +160,13 @@ fn calls(facts: &Facts) -> Vec<TCallDetails> {
             attempt: Some(count(call.attempt)),
             result: Some(result(facts.id, call)),
             trace: call.trace.clone(),
-            duration_ms: None,
-            outcome: None,
-            status: None,
+            duration_ms: call.began().map(|began| past.event.at.0.saturating_sub(began.0).max(0)),
+            outcome: call
+                .details
+                .as_ref()
+                .filter(|_| past.is_own_call(facts.id))
+                .map(|details| details.outcome.name().to_owned()),
+            status: call.details.as_ref().and_then(|details| details.status).map(i32::from),
         }),
         _ => None,
     };
@@ -212,8 +182,8 @@ fn result(id: MessageId, call: &Call) -> String {
         (CallResult::Consumed, _) => "consumed".to_owned(),
         (CallResult::Busy(None), _) => "the subscriber was busy (-2)".to_owned(),
         (CallResult::Busy(Some(reason)), _) => format!("the subscriber was busy (-2): {reason}"),
-        (CallResult::Refused, _) if call.first == id => "permanently rejected (-3)".to_owned(),
-        (CallResult::Refused, _) => format!("{} was permanently rejected (-3)", call.first),
+        (CallResult::Refused(_), _) if call.first == id => "permanently rejected (-3)".to_owned(),
+        (CallResult::Refused(_), _) => format!("{} was permanently rejected (-3)", call.first),
         (CallResult::Failed(reason) | CallResult::NoAnswer(reason), _) => reason.to_string(),
     }
 }

@@ -201,6 +201,8 @@ table! {
     HttpBuffers: fixed(4);
     /// Failed attempts. The subscriber with the most loses its oldest.
     FailedAttempts: fixed(1).at_most(8 * MIB);
+    /// The history of jobs, until it is stored. Further entries are dropped.
+    JobHistory: elastic(0, 16).at_most(128 * MIB).share(Half).pool("history");
     /// Figures by task. Further tasks are added up in one row.
     TaskFigures: elastic(0, 8).at_most(10_000 * cost::TASK_ROW).pool("task_figures");
     /// The console's charts. Fewer series are kept.

@@ -213,7 +213,9 @@ impl<'a> QueueReconciler<'a> {
         }
         let inbox = Arc::clone(&self.inbox);
         let releases = Arc::clone(&self.parent.releases);
-        let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), inbox, releases, scope.clone()));
+        let history = &self.parent.subscriptions.history;
+        let queue =
+            Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), inbox, releases, history, scope.clone()));
         // A partition that moves is indexed each time it is acquired.
         if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {
             letters.reload(&queue.store).await?;

@@ -57,6 +57,7 @@ fn parts_of(queue: &Arc<Queue>) -> QueueParts {
         disabled: Arc::clone(&queue.disabled),
         ownership: Arc::clone(&queue.ownership),
         records: Arc::clone(&queue.records),
+        history: queue.history.clone(),
         unread: Arc::clone(&queue.unread),
     }
 }

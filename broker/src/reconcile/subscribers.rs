@@ -86,6 +86,7 @@ impl<'a> Subscribers<'a> {
     /// Takes effect with the next [`Change::Queue`].
     pub(super) fn set_partitions(&mut self, partitions: Vec<i16>) {
         self.listings.retain(|listing, _| listing.is_none_or(|p| partitions.binary_search(&p).is_ok()));
+        self.queue.started_partitions.write().retain(|p| partitions.binary_search(p).is_ok());
         self.partitions = partitions;
         self.tracks_unread |= self.queue.record().0.retention.keep_unread;
     }
@@ -130,6 +131,9 @@ impl<'a> Subscribers<'a> {
             }
             if is_full {
                 result = result.and(self.follow_partitions(Workers::All).await);
+            }
+            if is_full && self.interrupted_at.is_none() {
+                self.queue.started_partitions.write().clone_from(&self.partitions);
             }
             if let (Some(stamp), Ok(()), None) = (stamp, &result, &self.interrupted_at) {
                 self.queue.unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));

@@ -84,6 +84,7 @@ impl Services {
             owners: OtherOwners::in_cluster(&registry, &router),
             budget: Arc::clone(&memory.deliveries),
             task_rows: memory.budget(Use::TaskFigures),
+            history: memory.budget(Use::JobHistory),
             calls: Arc::clone(&calls),
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),

@@ -12,7 +12,7 @@ use super::flow::{CacheAccount, DeliveryBudget, LookaheadShare, TransitTurn, Win
 use super::gate::Gate;
 use super::letter::SharedDeadLetterBox;
 use super::records::RecordTable;
-use super::report::{CallLog, Reporter, Watchlists};
+use super::report::{CallLog, Journal, Reporter, Watchlists};
 use super::transport::{AttachedConsumers, Transports};
 use super::worker::{LetterGate, Retention, WorkerContext};
 use crate::cluster::Ownership;
@@ -29,6 +29,8 @@ pub struct BrokerParts {
     pub budget: Arc<DeliveryBudget>,
     pub footprint: Arc<Footprint>,
     pub task_rows: Budget,
+    /// The memory of history that is not stored yet.
+    pub history: Budget,
     pub calls: Arc<CallLog>,
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,
@@ -51,6 +53,7 @@ pub struct QueueParts {
     pub disabled: Arc<AtomicBool>,
     pub ownership: Arc<Ownership>,
     pub records: Arc<RecordTable>,
+    pub history: Option<Arc<Journal>>,
     pub unread: Arc<Unread>,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_delivery::{EndpointIds, Event, HoldEvent};
-use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
+use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord, is_webhook};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
@@ -30,6 +30,7 @@ use crate::partition::TopicFilter;
 const RECORD_DELAY: Duration = Duration::from_secs(3);
 /// The subscriber that the task workers of every SDK and release use.
 const TASK_SUBSCRIBER: &str = "tasks";
+const CELERY_SUBSCRIBER: &str = "celery";
 
 #[derive(Debug)]
 pub struct Subscription {
@@ -54,10 +55,12 @@ impl Subscription {
     pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
         let gate =
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
-        let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls, (queue.uid, name.into())));
+        let calls = Calls::new(&broker.calls, queue.history.clone(), (queue.uid, name.into()));
+        let reporter = Reporter::new(queue.name.clone(), name.to_owned(), calls);
         if name == TASK_SUBSCRIBER && record.addresses.is_empty() {
             reporter.tasks.enable(&broker.task_rows);
         }
+        choose_history(&reporter, &record);
         let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
         context.update_roster();
         Self {
@@ -118,6 +121,7 @@ impl Subscription {
     /// Commands return once they see their record here, so its options and filter have to be applied first.
     pub fn set_record(&self, record: SubscriptionRecord, is_stored: bool) {
         self.digest.clear();
+        choose_history(self.reporter(), &record);
         *self.record.lock() = record;
         self.is_record_stored.store(is_stored, Ordering::Release);
     }
@@ -238,7 +242,7 @@ impl Subscription {
             self.reporter().pull_notice.set(None);
             for worker in &self.workers() {
                 let change = What::Topics { before: before.clone(), to: Commands(worker).passed() };
-                self.reporter().calls.note(Some(worker.partition()), change);
+                self.reporter().calls.note(worker.partition(), change);
                 worker.rescan(false);
             }
         }
@@ -335,9 +339,14 @@ impl Subscription {
         let mut declared = BTreeMap::new();
         declared.extend(links.iter().flat_map(|link| link.task_names()).map(|topic| (topic.id, topic)));
         if !declared.is_empty() {
-            tasks.enable(&self.task_rows);
+            self.enable_tasks();
         }
         tasks.declare(&declared);
+    }
+
+    fn enable_tasks(&self) {
+        self.reporter().tasks.enable(&self.task_rows);
+        choose_history(self.reporter(), &self.record.lock());
     }
 
     /// Its stored dead letters by task, if this broker owns them and the subscriber may be one for tasks.
@@ -365,7 +374,7 @@ impl Subscription {
     /// Takes over the jobs that a consumer has named on its stream, as far as their partitions are here.
     pub async fn adopt_jobs(&self, spec: EndpointSpec, link: &Arc<Link>) {
         if link.tasks().is_some() {
-            self.reporter().tasks.enable(&self.task_rows);
+            self.enable_tasks();
         }
         let mut awaiting = BTreeSet::new();
         for (partition, at) in link.reported_partitions() {
@@ -466,4 +475,11 @@ impl Subscription {
     pub fn connection_bytes(&self) -> usize {
         self.group().endpoints().iter().map(|endpoint| endpoint.connection_bytes()).sum()
     }
+}
+
+/// Applies `--history`, which is on by default for jobs and webhooks.
+fn choose_history(reporter: &Reporter, record: &SubscriptionRecord) {
+    let has_jobs = reporter.tasks.is_enabled() || reporter.name == CELERY_SUBSCRIBER;
+    let has_webhook = record.addresses.iter().any(|address| is_webhook(address));
+    reporter.calls.set_keeps_history(record.options.keeps_history().unwrap_or(has_jobs || has_webhook));
 }

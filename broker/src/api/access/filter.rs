@@ -1,7 +1,8 @@
 //! Removes from a result the queues, message keys, stack traces and webhook responses that its caller may not see.
 
 use hqueue_protocol::generated::{
-    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobs, TProblem, TQueueDescription, TQueueStatus, TSubscriptionStatus,
+    TAttempts, TClusterStatus, TDelayedPut, TExplanation, TJobStatus, TJobs, TProblem, TQueueDescription, TQueueStatus,
+    TSubscriptionStatus,
 };
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
@@ -80,6 +81,18 @@ impl Filter<TAttempts> for rpc::ListAttemptsArgs {
                 attempt.error.iter_mut().for_each(hide_excerpt);
                 attempt.trace = None;
             }
+        }
+    }
+}
+
+impl Filter<TJobStatus> for rpc::GetJobStatusArgs {
+    fn filter(&self, principal: &Principal, status: &mut TJobStatus) {
+        if !principal.may(Action::Monitor, &self.queue_name, None) {
+            status.error = None;
+            status.worker = None;
+            status.subscriber.take_if(|_| self.subscriber.is_empty());
+        } else if !principal.may(Action::Consume, &self.queue_name, None) {
+            status.error.iter_mut().for_each(hide_excerpt);
         }
     }
 }

@@ -1,16 +1,16 @@
-//! Lists a subscriber's recent attempts. Each broker knows the calls that it has made, so all of them are asked.
+//! Lists a subscriber's attempts. Each broker has its own recent calls and reads the history of its partitions, so all are asked.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hqueue_metadata::is_webhook;
 use hqueue_protocol::generated::{TAttempt, TAttemptQuery, TAttempts};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::rpc;
 use hqueue_protocol::text::{keyword, trim};
+use hqueue_protocol::{JobId, rpc};
 use uuid::Uuid;
 
+use super::explain_delayed::DelayedExplainer;
 use super::messages::MessageAdmin;
 use crate::api::RequestContext;
 use crate::api::context::Context;
@@ -19,9 +19,9 @@ use crate::catalog::Queue;
 use crate::peer::calls::ReadAttempts;
 use crate::peer::{Access, Route, ask_all};
 use crate::refusal::Refusal;
-use crate::subscription::{Attempt, AttemptFilter, AttemptOutcome, listed_topic};
+use crate::subscription::{Attempt, AttemptCursor, AttemptFilter, AttemptOutcome, keep_newest, listed_topic};
 use crate::webhook::WebhookId;
-use crate::wire::{to_i32, wire_id};
+use crate::wire::{read_id, to_i32, wire_id};
 
 const DEFAULT_LIMIT: i32 = 100;
 const MAX_LIMIT: usize = 1000;
@@ -31,28 +31,51 @@ pub struct Attempts {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
     messages: Arc<MessageAdmin>,
+    delayed: Arc<DelayedExplainer>,
 }
 
 impl Attempts {
-    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, messages: Arc<MessageAdmin>) -> Self {
-        Self { broker, records, messages }
+    pub const fn new(
+        broker: Arc<Context>,
+        records: Arc<SubscriberRecords>,
+        messages: Arc<MessageAdmin>,
+        delayed: Arc<DelayedExplainer>,
+    ) -> Self {
+        Self { broker, records, messages, delayed }
     }
 
-    pub async fn list(&self, context: RequestContext, args: rpc::ListAttemptsArgs) -> Result<TAttempts, Refusal> {
+    pub async fn list(&self, context: RequestContext, mut args: rpc::ListAttemptsArgs) -> Result<TAttempts, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let subscriber = String::from_utf8_lossy(&args.subscriber).into_owned();
         self.records.require(&queue, &subscriber).await?;
         let limit = usize::try_from(args.query.limit.unwrap_or(DEFAULT_LIMIT)).ok().filter(|n| (1..=MAX_LIMIT).contains(n));
         let limit = limit.ok_or_else(|| Refusal::invalid(format!("the limit must be 1 to {MAX_LIMIT}")))?;
+        if let Some(job) = args.query.id.as_deref().and_then(|text| text.parse::<JobId>().ok()) {
+            if args.query.partition.replace(job.partition()).is_some_and(|given| given != job.partition()) {
+                return Err(Refusal::invalid(format!("this job belongs to partition {}", job.partition())));
+            }
+            let Some(id) = self.message_of(context, &args, &job).await? else {
+                return Ok(TAttempts::new(Vec::new(), false, Vec::new(), None));
+            };
+            args.query.id = Some(id.to_string());
+        }
         let filter = filter(&queue, &args.query)?;
         let id = filter.id.map(MessageId::from);
         // One more tells whether the list is complete. Some matches of an id may be discarded below.
         let wanted = 1 + if id.is_some() { MAX_LIMIT } else { limit };
         let question = ReadAttempts { queue: queue.name.to_string(), subscriber, filter: filter.clone(), limit: wanted };
-        let mut attempts = self.list_local(context, question.clone()).await?;
-        let (remote, mut warnings) = ask_all(&self.broker.router, question).await;
-        // An older broker ignores the topic.
-        attempts.extend(remote.into_iter().flatten().filter(|attempt| filter.matches(attempt)));
+        let local = self.list_local(context, question.clone()).await;
+        let (remote, mut warnings) = ask_all(&self.broker.router, question.clone()).await;
+        let mut attempts = match local {
+            Ok(attempts) => attempts,
+            Err(refusal) => {
+                warnings.push(format!("attempts may be missing: the history cannot be read: {}", refusal.message));
+                let filter = AttemptFilter { reads_history: false, ..filter.clone() };
+                self.list_local(context, ReadAttempts { filter, ..question }).await?
+            }
+        };
+        // An older broker ignores the topic and the cursor.
+        attempts.extend(remote.into_iter().flatten().filter(|attempt| attempt.ends_search || filter.matches(attempt)));
         warnings.extend((0..queue.partitions()).find_map(|partition| {
             match self.broker.router.route(&queue, partition, Access::Read) {
                 Route::Offline(reason) => Some(format!("attempts may be missing: {reason}")),
@@ -62,19 +85,36 @@ impl Attempts {
         if let Some(id) = id {
             self.retain_carriers(context, &args, id, &mut attempts).await;
         }
-        // With a shared store, each owner that a partition has had may know a failure, with or without its trace.
-        let identity = |one: &Attempt| (one.ended_ms, one.first, one.number, one.partition, one.outcome.name());
-        attempts.sort_by_key(|attempt| Reverse((identity(attempt), attempt.trace.is_some())));
-        attempts.dedup_by_key(|attempt| identity(attempt));
-        let more = attempts.len() > limit;
-        let attempts: Vec<_> = attempts.into_iter().take(limit).map(|attempt| to_wire(queue.uid, attempt)).collect();
-        Ok(TAttempts::new(attempts, more, warnings, None))
+        let next = end_page(&mut attempts, limit).map(|cursor| cursor.to_string());
+        let attempts: Vec<_> = attempts.into_iter().map(|attempt| to_wire(queue.uid, attempt)).collect();
+        Ok(TAttempts::new(attempts, next.is_some(), warnings, next))
     }
 
     pub async fn list_local(&self, _: RequestContext, question: ReadAttempts) -> Result<Vec<Attempt>, Refusal> {
         let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
         let Ok(subscription) = queue.subscription(&question.subscriber) else { return Ok(Vec::new()) };
-        Ok(subscription.reporter().calls.attempts(&question.filter, question.limit))
+        let ReadAttempts { filter, limit, .. } = question;
+        let is_read = |p: &i16| filter.reads_history && filter.partition.is_none_or(|only| only == *p) && queue.owns(*p);
+        let partitions = (0..queue.partitions()).filter(is_read).collect();
+        subscription.reporter().calls.list(partitions, &filter, limit).await
+    }
+
+    /// Returns `None` for a delayed job that has no message.
+    async fn message_of(
+        &self,
+        context: RequestContext,
+        args: &rpc::ListAttemptsArgs,
+        job: &JobId,
+    ) -> Result<Option<MessageId>, Refusal> {
+        if let JobId::Stored { id, .. } = job {
+            return Ok(Some(*id));
+        }
+        let args = rpc::ExplainDelayedArgs {
+            queue_name: args.queue_name.clone(),
+            handle: job.to_string(),
+            subscriber: args.subscriber.clone(),
+        };
+        self.delayed.explain(context, args).await?.id.as_ref().map(read_id).transpose()
     }
 
     /// A batch is recorded as a range of ids. This discards the batches whose partition had no such message for the subscriber.
@@ -100,6 +140,17 @@ impl Attempts {
     }
 }
 
+/// Cuts the list to one page, and returns where the next one begins.
+fn end_page(attempts: &mut Vec<Attempt>, limit: usize) -> Option<AttemptCursor> {
+    keep_newest(attempts, limit + 1);
+    if let Some(end) = attempts.iter().position(|attempt| attempt.ends_search) {
+        return attempts.split_off(end).first().map(Attempt::cursor);
+    }
+    let has_more = attempts.len() > limit;
+    attempts.truncate(limit);
+    attempts.last().filter(|_| has_more).map(Attempt::cursor)
+}
+
 fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal> {
     let outcome = |name: &String| {
         keyword(name, &AttemptOutcome::ALL.map(|outcome| (outcome.name(), outcome)))
@@ -107,7 +158,13 @@ fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal
     };
     let outcomes = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
     let topic = query.topic.as_deref().map(listed_topic);
-    let mut filter = AttemptFilter { outcomes, topic, partition: query.partition, ..AttemptFilter::default() };
+    let mut filter =
+        AttemptFilter { outcomes, topic, partition: query.partition, reads_history: true, ..AttemptFilter::default() };
+    if let Some(text) = query.cursor.as_deref().map(trim).filter(|text| !text.is_empty()) {
+        let cursor = AttemptCursor::parse(text);
+        filter.before =
+            Some(cursor.ok_or_else(|| Refusal::invalid("invalid cursor: expected the one that the previous page returned"))?);
+    }
     if let Some(text) = query.id.as_deref().map(trim) {
         match (text.parse::<MessageId>(), WebhookId::parse(text)) {
             (Ok(id), _) => filter.id = Some(id.into()),
@@ -123,7 +180,7 @@ fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal
             }
             (Err(_), None) => {
                 return Err(Refusal::invalid(
-                    "invalid id: expected a message id such as 1700000000000:12, or a whole webhook-id",
+                    "invalid id: expected a message id such as 1700000000000:12, a job id, or a whole webhook-id",
                 ));
             }
         }

@@ -40,6 +40,10 @@ impl MessageAdmin {
         Self { records, dead_letters, redrives: Redrives::new(redrives), broker }
     }
 
+    pub const fn explainer(&self) -> Explainer<'_> {
+        Explainer::new(&self.dead_letters)
+    }
+
     pub async fn explain(&self, context: RequestContext, args: rpc::ExplainMessageArgs) -> Result<TExplanation, Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let id = read_id(&args.id)?;
@@ -52,7 +56,7 @@ impl MessageAdmin {
             // It may exist and read none of this broker's partitions.
             self.records.require(&queue, name).await?;
         }
-        Explainer::new(&self.dead_letters).explain(&queue, args.partition, id, subscriber).await
+        self.explainer().explain(&queue, args.partition, id, subscriber).await
     }
 
     /// Dead-letters the message that blocks a partition, and returns its id.

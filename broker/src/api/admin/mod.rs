@@ -10,6 +10,7 @@ pub mod delayed;
 pub mod explain_delayed;
 mod former_counts;
 pub mod job_commands;
+pub mod job_status;
 pub mod jobs;
 pub mod leftovers;
 pub mod messages;

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::pacing::{INTERVAL, Pacing, SHARED_WRITES, Urgency};
 use super::state::CheckpointState;
 use crate::refusal::Refusal;
+use crate::subscription::report::Unstored;
 use crate::tasks::TaskScope;
 
 /// A full disk or an outage fails the writes of all partitions at once.
@@ -33,6 +34,8 @@ pub struct Write {
     pub checkpoint: Checkpoint,
     pub progress: Progress,
     pub is_owned: bool,
+    /// Tells how the messages before the checkpoint have ended, so it is stored first.
+    pub history: Option<Unstored>,
 }
 
 /// Whatever has a checkpoint node.
@@ -215,7 +218,10 @@ impl CheckpointUpdater {
 
     /// Returns false if the write has to be retried.
     async fn write(&self, worker: &Arc<dyn Checkpointed>, write: Write) -> bool {
-        let Write { path, checkpoint, progress, .. } = write;
+        let Write { path, checkpoint, progress, history, .. } = write;
+        if let Some(history) = history {
+            history.store().await;
+        }
         let (payload, _) = progress.to_payload(checkpoint, MAX_NODE_BYTES);
         let unwatched = self.queue.lock().count_write(Instant::now());
         let set = match unwatched {
@@ -305,7 +311,7 @@ mod tests {
 
         fn begin_write(&self) -> Option<Write> {
             let checkpoint = self.state.lock().begin_write(true)?;
-            Some(Write { path: self.path.clone(), checkpoint, progress: Progress::default(), is_owned: true })
+            Some(Write { path: self.path.clone(), checkpoint, progress: Progress::default(), is_owned: true, history: None })
         }
 
         fn recognise(&self, _: Checkpoint, _: &[u8]) {}

@@ -1,5 +1,10 @@
 //! A call as `hqueue attempts` lists it. Its JSON is stored in the data directory and in a shared store, and sent between brokers.
 
+use std::cmp::Reverse;
+use std::fmt;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +34,8 @@ impl From<IdPair> for MessageId {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The stored history depends on the order of the variants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AttemptOutcome {
     Delivered,
@@ -91,9 +97,55 @@ pub struct Attempt {
     pub topic: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
+    /// This is no call. It marks the point from which a broker has not searched its history, and so ends a page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_search: bool,
+}
+
+/// An attempt's place in the list of all attempts, which is the same on every broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AttemptCursor {
+    pub(super) ended_ms: i64,
+    first: IdPair,
+    number: u32,
+    partition: i16,
+    outcome: AttemptOutcome,
+}
+
+impl AttemptCursor {
+    pub fn parse(text: &str) -> Option<Self> {
+        let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix('c')?).ok()?;
+        let (cursor, rest) = postcard::take_from_bytes(&bytes).ok()?;
+        rest.is_empty().then_some(cursor)
+    }
+}
+
+impl fmt::Display for AttemptCursor {
+    /// The prefix keeps a command line from taking the text for a flag.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bytes = postcard::to_extend(self, Vec::new()).map_err(|_| fmt::Error)?;
+        write!(f, "c{}", URL_SAFE_NO_PAD.encode(bytes))
+    }
+}
+
+/// Sorts attempts, newest first, and keeps `limit` of them. Of an attempt that several places know, it keeps the fullest copy.
+pub fn keep_newest(attempts: &mut Vec<Attempt>, limit: usize) {
+    attempts.sort_by_key(|attempt| Reverse((attempt.cursor(), attempt.trace.is_some(), attempt.error.as_ref().map(String::len))));
+    attempts.dedup_by_key(|attempt| attempt.cursor());
+    attempts.truncate(limit);
 }
 
 impl Attempt {
+    /// Follows every attempt that ended at this time or later.
+    pub(super) fn end_of_search(ended_ms: i64) -> Self {
+        Self { ended_ms, ends_search: true, ..Self::default() }
+    }
+
+    pub const fn cursor(&self) -> AttemptCursor {
+        let Self { ended_ms, first, number, partition, outcome, .. } = *self;
+        AttemptCursor { ended_ms, first, number, partition, outcome }
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         let texts = [&self.error, &self.batch_id, &self.topic].into_iter().flatten().chain([&self.endpoint]);
         texts.map(String::len).sum::<usize>() + size_of_val(&*self.gaps)
@@ -117,6 +169,12 @@ pub struct AttemptFilter {
     /// Leaves out the failures that were loaded from a shared store. Brokers up to 0.1.3 do not send it, and would list those twice.
     #[serde(default = "is_older_broker")]
     pub omits_copies: bool,
+    /// Only attempts that are listed after this one. Brokers up to 0.1.4 ignore it.
+    #[serde(default)]
+    pub before: Option<AttemptCursor>,
+    /// Also searches the stored history. Brokers up to 0.1.4 do not send it.
+    #[serde(default)]
+    pub reads_history: bool,
 }
 
 const fn is_older_broker() -> bool {
@@ -127,6 +185,7 @@ impl AttemptFilter {
     pub fn matches(&self, attempt: &Attempt) -> bool {
         (self.outcomes.is_empty() || self.outcomes.contains(&attempt.outcome))
             && self.partition.is_none_or(|partition| partition == attempt.partition)
+            && self.before.is_none_or(|before| attempt.cursor() < before)
             && self.id.is_none_or(|id| attempt.spans(id))
             && (self.batch_id.is_none() || self.batch_id == attempt.batch_id)
             && (self.topic.is_none() || self.topic == attempt.topic)

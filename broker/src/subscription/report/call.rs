@@ -18,7 +18,7 @@ pub type IdRanges = smallvec::SmallVec<[RangeInclusive<MessageId>; 1]>;
 
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Exactly the messages that the result applies to, as runs of consecutive ids. Only the stored history needs them.
+    /// Exactly the messages that the result applies to, as runs of consecutive ids. Empty if they are not known.
     pub ids: IdRanges,
     /// The call was made before this broker took the partition over, and only its result is known.
     pub is_reported: bool,
@@ -42,16 +42,15 @@ pub struct Call {
 
 #[derive(Clone, Debug)]
 pub struct Details {
-    pub(super) outcome: AttemptOutcome,
+    pub outcome: AttemptOutcome,
     /// How many messages the outcome applies to, counted from the first.
-    messages: u32,
+    pub(super) messages: u32,
     /// The attempt number that the endpoint was told.
-    number: u32,
-    began: Moment,
-    status: Option<u16>,
-    batch_id: Option<Box<str>>,
-    error: Option<Box<str>>,
-    topic: Option<Box<str>>,
+    pub(super) number: u32,
+    pub(super) began: Moment,
+    pub status: Option<u16>,
+    pub(super) batch_id: Option<Box<str>>,
+    pub(super) topic: Option<Box<str>>,
 }
 
 impl Call {
@@ -70,19 +69,10 @@ impl Call {
         };
         let number = attempts.saturating_add(1);
         let batch_id = exchange.batch_id;
-        let error = outcome.error().map(short);
         let topic = exchange.topic;
         let trace = exchange.trace.map(String::from);
-        let details = AttemptOutcome::of(outcome).map(|outcome| Details {
-            outcome,
-            messages,
-            number,
-            began,
-            status,
-            batch_id,
-            error,
-            topic,
-        });
+        let details =
+            AttemptOutcome::of(outcome).map(|outcome| Details { outcome, messages, number, began, status, batch_id, topic });
         let attempt = attempts.saturating_add(is_attempt.into());
         let result = CallResult::of(outcome);
         Self {
@@ -102,7 +92,16 @@ impl Call {
     }
 
     /// A call of which only the failed attempt is left.
-    pub(super) fn from_failure(attempt: Attempt) -> Self {
+    pub fn from_failure(attempt: Attempt) -> Self {
+        let details = Details {
+            outcome: attempt.outcome,
+            messages: attempt.messages,
+            number: attempt.number,
+            began: Moment(attempt.ended_ms.saturating_sub(attempt.duration_ms.into())),
+            status: attempt.status,
+            batch_id: attempt.batch_id.map(Box::from),
+            topic: attempt.topic.map(Box::from),
+        };
         let result = match attempt.outcome {
             AttemptOutcome::Busy => CallResult::Busy(attempt.error.map(Box::from)),
             _ => CallResult::Failed(attempt.error.unwrap_or_default().into()),
@@ -118,15 +117,53 @@ impl Call {
             attempt: attempt.number.saturating_sub((attempt.outcome == AttemptOutcome::Busy).into()),
             result,
             is_redelivery: attempt.is_redelivery,
-            details: None,
+            details: Some(details),
             trace: attempt.trace,
         }
     }
 
-    pub(super) fn to_attempt(&self, details: &Details, partition: i16, ended: Moment) -> Attempt {
+    /// Whether the result applies to this message. Returns `None` if only the call's range is known.
+    pub fn applies_to(&self, id: MessageId) -> Option<bool> {
+        (!self.ids.is_empty()).then(|| self.ids.iter().any(|run| run.contains(&id)))
+    }
+
+    /// Whether the consumer has asked to be called again, or has not started the messages.
+    pub fn is_busy(&self) -> bool {
+        self.details
+            .as_ref()
+            .map_or(matches!(self.result, CallResult::Busy(_)), |details| details.outcome == AttemptOutcome::Busy)
+    }
+
+    pub fn began(&self) -> Option<Moment> {
+        self.details.as_ref().filter(|_| !self.is_reported).map(|details| details.began)
+    }
+
+    /// Whether this only reports the result of an earlier call again.
+    pub(super) fn repeats(&self, earlier: &Self) -> bool {
+        let is_same = match self.consumed_to {
+            Some(_) => earlier.consumed_to.is_some() && earlier.applies_to(self.first) == Some(true),
+            None => earlier.consumed_to.is_none() && (earlier.first, earlier.attempt) == (self.first, self.attempt),
+        };
+        self.is_reported && is_same
+    }
+
+    /// A worker stops at the first job that fails, so that error says nothing about the later jobs of its call.
+    pub(super) fn leave_out_untried(&mut self) {
+        if let Some(details) = &mut self.details
+            && matches!(self.result, CallResult::Failed(_))
+            && *self.ids == [self.first..=self.first]
+        {
+            details.messages = 1;
+            self.last = self.first;
+            self.gaps = Vec::new();
+        }
+    }
+
+    pub(super) fn to_attempt(&self, partition: i16, ended: Moment) -> Option<Attempt> {
+        let details = self.details.as_ref()?;
         let last = self.consumed_to.unwrap_or(if details.messages == 1 { self.first } else { self.last });
         let gaps = self.gaps.iter().filter(|gap| *gap.start() < last);
-        Attempt {
+        Some(Attempt {
             ended_ms: ended.0,
             duration_ms: ended.0.saturating_sub(details.began.0).max(0).try_into().unwrap_or(u32::MAX),
             partition,
@@ -138,12 +175,13 @@ impl Call {
             endpoint: self.endpoint.to_string(),
             outcome: details.outcome,
             status: details.status,
-            error: details.error.as_deref().map(str::to_owned),
+            error: self.result.error().map(str::to_owned),
             batch_id: details.batch_id.as_deref().map(str::to_owned),
             is_redelivery: self.is_redelivery,
             topic: details.topic.as_deref().map(str::to_owned),
             trace: None,
-        }
+            ends_search: false,
+        })
     }
 }
 
@@ -152,13 +190,29 @@ pub enum CallResult {
     Consumed,
     /// With the reason that the subscriber gave.
     Busy(Option<Box<str>>),
-    Refused,
+    Refused(Box<str>),
     Failed(Box<str>),
     /// The handler did not reply, though a proxy may have.
     NoAnswer(Box<str>),
 }
 
 impl CallResult {
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Consumed => None,
+            Self::Busy(reason) => reason.as_deref(),
+            Self::Refused(error) | Self::Failed(error) | Self::NoAnswer(error) => Some(error),
+        }
+    }
+
+    pub(super) fn set_error(&mut self, text: Option<String>) {
+        if let (Self::Busy(Some(error)) | Self::Refused(error) | Self::Failed(error) | Self::NoAnswer(error), Some(text)) =
+            (self, text)
+        {
+            *error = text.into();
+        }
+    }
+
     #[must_use]
     pub fn of(outcome: &Outcome) -> Self {
         match outcome {
@@ -166,7 +220,7 @@ impl CallResult {
             Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_) | Outcome::GivenBack | Outcome::Moved => {
                 Self::Busy(outcome.error().map(short))
             }
-            Outcome::Rejected(_) => Self::Refused,
+            Outcome::Rejected(reason) => Self::Refused(short(reason)),
             Outcome::Failed(reason) | Outcome::TooLarge(reason) => Self::Failed(short(reason)),
             Outcome::Doubtful { reason, .. } | Outcome::Overrun(reason) | Outcome::Lost(reason) | Outcome::Unsent(reason) => {
                 Self::NoAnswer(short(reason))

@@ -1,90 +1,38 @@
-//! A broker's recent calls, for `explain` and `attempts`.
-//!
-//! There is one entry per call, however many messages it carried, and one for anything else that moves a checkpoint. All subscriptions
-//! share the log fairly, and it is empty after a restart. Calls that did not succeed are also kept in [`Failures`], which is saved.
+//! Notes what happens to a subscription's messages, and reads it back for `explain` and `attempts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
-use hqueue_delivery::Stale;
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 
-use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
-use super::call::{Call, IdRanges};
+use super::attempt::{Attempt, AttemptFilter, AttemptOutcome, keep_newest};
+use super::call::{Call, short};
+use super::entry::{LogEntry, ORDERS_PER_MS, What};
 use super::failures::{FailedCall, Failures, HeldTrace, SubscriberKey};
-use super::fair_log::FairLog;
-use crate::partition::TopicFilter;
+use super::history::{Journal, Noted, SubscriberId, Thinning, Unstored, list_calls};
+use super::recent::{MAX_CALL_RUNS, Recent};
+use crate::refusal::Refusal;
 use crate::time::Moment;
 
-/// The log keeps this many calls, and at most as many other events.
-const KEPT: usize = 10_000;
-/// With many subscribers it keeps more calls, so that each can show a page of them.
-const KEPT_PER_SUBSCRIBER: usize = 10;
-/// Bounds the memory of calls whose messages were not adjacent.
-const KEPT_GAPS: usize = 100_000;
-/// The most events that are reported for one message.
+/// The most events of one message that are taken from memory.
 const MAX_REPORTED: usize = 100;
 
+/// What the subscriptions of a broker share.
 #[derive(Debug, Default)]
 pub struct CallLog {
     pub failures: Arc<Failures>,
-    recent: Mutex<Recent>,
+    state: Mutex<State>,
     lives: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Recent {
-    /// The key is [`Calls::life`].
-    events: FairLog<u64, Entry>,
-    calls: usize,
-    others: usize,
-    gaps: usize,
-}
-
-#[derive(Debug)]
-struct Entry {
-    /// `None` means all.
-    partition: Option<i16>,
-    event: LogEntry,
-}
-
-/// Something has happened.
-#[derive(Clone, Debug)]
-pub struct LogEntry {
-    pub at: Moment,
-    pub what: What,
-}
-
-#[derive(Clone, Debug)]
-pub enum What {
-    /// A call has ended.
-    Call(Call),
-    /// Every message in these ranges that the subscriber wanted was unfinished, and has been skipped.
-    Skipped { by: Mover, ids: IdRanges },
-    /// The checkpoint was moved. Some of the messages that it has passed may have been finished before.
-    Moved { by: Mover, from: MessageId, to: MessageId },
-    /// A message became a dead letter.
-    Buried { id: MessageId, attempts: u32, error: Box<str> },
-    /// Messages from `from` on and before `to` were not there when they were to be read.
-    Missed { from: MessageId, to: MessageId },
-    /// This filter has been replaced. Later filters apply only after `to`, and to the messages that were unfinished.
-    Topics { before: TopicFilter, to: MessageId },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mover {
-    /// A command.
-    Seek,
-    /// A consumer that pulls.
-    Commit,
-    /// Somebody wrote the checkpoint's node.
-    Hand,
-    /// A new filter.
-    Filter,
-    /// A task's policy has skipped these jobs, whether or not the checkpoint could follow.
-    Task(Stale),
+struct State {
+    recent: Recent,
+    thinning: Thinning,
+    last_order: i64,
 }
 
 impl CallLog {
@@ -94,65 +42,34 @@ impl CallLog {
     }
 }
 
-impl Recent {
-    fn push(&mut self, life: u64, entry: Entry) {
-        *self.count_of(&entry) += 1;
-        self.gaps += entry.event.what.gaps();
-        self.events.push(&life, entry);
-        let kept_calls = KEPT.max(self.events.keys() * KEPT_PER_SUBSCRIBER);
-        while (self.calls > kept_calls || self.others > KEPT || self.gaps > KEPT_GAPS)
-            && let Some(evicted) = self.events.evict()
-        {
-            self.release(&evicted);
-        }
-    }
-
-    const fn release(&mut self, entry: &Entry) {
-        *self.count_of(entry) -= 1;
-        self.gaps -= entry.event.what.gaps();
-    }
-
-    const fn count_of(&mut self, entry: &Entry) -> &mut usize {
-        if entry.event.what.is_call() { &mut self.calls } else { &mut self.others }
-    }
-}
-
-impl What {
-    const fn gaps(&self) -> usize {
-        if let Self::Call(call) = self { call.gaps.len() } else { 0 }
-    }
-
-    const fn is_call(&self) -> bool {
-        matches!(self, Self::Call(_))
-    }
-
-    /// It may have to do with the message of this id.
-    fn touches(&self, id: MessageId) -> bool {
-        match self {
-            Self::Call(call) => (call.first..=call.last).contains(&id) && !call.gaps.iter().any(|gap| gap.contains(&id)),
-            Self::Moved { from, to, .. } => *from.min(to) < id && id <= *from.max(to),
-            Self::Buried { id: buried, .. } => *buried == id,
-            Self::Skipped { ids, .. } => ids.iter().any(|range| range.contains(&id)),
-            Self::Missed { from, to } => (*from..*to).contains(&id),
-            Self::Topics { .. } => true,
-        }
-    }
-}
-
 /// One subscription's part of the log.
 #[derive(Debug)]
 pub struct Calls {
     log: Arc<CallLog>,
+    journal: Option<Arc<Journal>>,
+    keeps_history: AtomicBool,
+    /// The order of its latest entry in the journal.
+    last_order: AtomicI64,
     /// Distinguishes this subscription from earlier ones of its name.
     life: u64,
+    started: Moment,
     subscriber: SubscriberKey,
     created: Mutex<Option<i64>>,
 }
 
 impl Calls {
     #[must_use]
-    pub fn new(log: &Arc<CallLog>, subscriber: SubscriberKey) -> Self {
-        Self { log: Arc::clone(log), life: log.lives.fetch_add(1, Ordering::Relaxed), subscriber, created: Mutex::default() }
+    pub fn new(log: &Arc<CallLog>, journal: Option<Arc<Journal>>, subscriber: SubscriberKey) -> Self {
+        Self {
+            log: Arc::clone(log),
+            journal,
+            keeps_history: false.into(),
+            last_order: 0.into(),
+            life: log.lives.fetch_add(1, Relaxed),
+            started: Moment::now(),
+            subscriber,
+            created: Mutex::default(),
+        }
     }
 
     /// The field `created` of the subscriber's record, once that has been read.
@@ -165,47 +82,82 @@ impl Calls {
         *self.created.lock() = Some(created);
     }
 
-    /// Records an event in one partition, or with `None` in all.
-    pub fn note(&self, partition: Option<i16>, mut what: What) {
-        let at = Moment::now();
-        if let (What::Call(call), Some(partition)) = (&mut what, partition)
-            && let Some(details) = call.details.take_if(|details| details.outcome != AttemptOutcome::Delivered)
-        {
-            let trace = call.trace.take();
-            self.log.failures.add(
-                &self.subscriber,
-                self.created(),
-                Attempt { trace, ..call.to_attempt(&details, partition, at) },
-            );
-        }
-        self.log.recent.lock().push(self.life, Entry { partition, event: LogEntry { at, what } });
+    pub fn id(&self) -> SubscriberId {
+        SubscriberId::new(&self.subscriber.1, self.created().unwrap_or(0))
     }
 
-    /// The known events of a message, oldest first.
+    pub fn set_keeps_history(&self, keeps_history: bool) {
+        self.keeps_history.store(keeps_history, Relaxed);
+    }
+
+    /// Whether every change of the filter since this message was put has been noted.
+    pub fn knows_filters_of(&self, id: MessageId) -> bool {
+        self.keeps_history.load(Relaxed) || id.timestamp >= self.started.0
+    }
+
+    pub fn note(&self, partition: i16, mut what: What) {
+        let at = Moment::now();
+        match &mut what {
+            What::Call(call) if call.consumed_to.is_none() => self.note_failure(partition, call, at),
+            What::Buried { error, .. } => *error = short(error),
+            _ => {}
+        }
+        let journal = self.journal.as_ref().filter(|_| self.keeps_history.load(Relaxed) && what.is_evidence());
+        let mut state = self.log.state.lock();
+        let order = at.0.saturating_mul(ORDERS_PER_MS).max(state.last_order.saturating_add(1));
+        state.last_order = order;
+        if let Some(journal) = journal
+            && let subscriber = self.id()
+            && state.thinning.admits(subscriber, partition, &what)
+            && journal.add(Noted { partition, subscriber, entry: LogEntry { at, order, what: copy_to_store(&mut what) } })
+        {
+            self.last_order.store(order, Relaxed);
+        }
+        state.recent.push(self.life, partition, LogEntry { at, order, what });
+    }
+
+    fn note_failure(&self, partition: i16, call: &mut Call, at: Moment) {
+        call.leave_out_untried();
+        let trace = call.trace.take();
+        if let Some(attempt) = call.to_attempt(partition, at) {
+            self.log.failures.add(&self.subscriber, self.created(), Attempt { trace, ..attempt });
+        }
+    }
+
+    /// What has been noted so far and has yet to be stored.
+    pub fn unstored(&self) -> Option<Unstored> {
+        self.journal.as_ref()?.unstored(self.last_order.load(Relaxed))
+    }
+
+    /// Waits briefly until that is stored. Call this before writing progress, so that a crash leaves no finished message unexplained.
+    pub async fn store(&self) {
+        if let Some(unstored) = self.unstored() {
+            Box::pin(unstored.store()).await;
+        }
+    }
+
+    /// The events of a message, oldest first: those in memory together with these stored ones.
     #[must_use]
-    pub fn of(&self, partition: i16, id: MessageId) -> Vec<LogEntry> {
-        let recent = self.log.recent.lock();
-        let is_its = |entry: &&Entry| entry.partition.is_none_or(|p| p == partition) && entry.event.what.touches(id);
-        let entries = recent.events.newest_first(&self.life).filter(is_its).take(MAX_REPORTED);
-        let mut events: Vec<LogEntry> = entries.map(|entry| entry.event.clone()).collect();
-        drop(recent);
-        events.reverse();
-        let filter = AttemptFilter { partition: Some(partition), id: Some(id.into()), ..AttemptFilter::default() };
-        let mut forgotten = Vec::new();
-        for attempt in self.log.failures.find(&self.subscriber, self.created(), &filter, MAX_REPORTED).into_iter().rev() {
-            let at = Moment(attempt.ended_ms);
-            let same = events.iter_mut().find_map(|event| match &mut event.what {
-                What::Call(call) if event.at == at && call.consumed_to.is_none() => Some(call),
-                _ => None,
-            });
-            match same {
-                Some(call) => call.trace = attempt.trace,
-                None => forgotten.push(LogEntry { at, what: What::Call(Call::from_failure(attempt)) }),
+    pub fn of(&self, partition: i16, id: MessageId, stored: &[LogEntry]) -> Vec<LogEntry> {
+        let mut events: BTreeMap<i64, LogEntry> = stored.iter().map(|entry| (entry.order, entry.clone())).collect();
+        let state = self.log.state.lock();
+        let recent = state.recent.newest_first(&self.life).filter(|(of, entry)| *of == partition && entry.what.touches(id));
+        for (_, entry) in recent.take(MAX_REPORTED) {
+            let known = events.entry(entry.order).or_insert_with(|| entry.clone());
+            // The stored call has the exact ids, and the one in memory has the whole error.
+            if let (What::Call(known), What::Call(call)) = (&mut known.what, &entry.what) {
+                known.result.clone_from(&call.result);
             }
         }
-        // The log loses its oldest entries first, so these came before those that it has.
-        forgotten.extend(events);
-        forgotten
+        drop(state);
+        let mut events: Vec<LogEntry> = events.into_values().collect();
+        let filter = AttemptFilter { partition: Some(partition), id: Some(id.into()), ..AttemptFilter::default() };
+        for attempt in self.log.failures.find(&self.subscriber, self.created(), &filter, MAX_REPORTED) {
+            add_failure(&mut events, attempt);
+        }
+        // A result that was reported after a takeover may already be in the history of the broker that made the call.
+        events.dedup_by(|later, earlier| matches!((&later.what, &earlier.what), (What::Call(a), What::Call(b)) if a.repeats(b)));
+        events
     }
 
     /// The error of the latest failed call that each of these messages has led, if it is still known.
@@ -232,17 +184,33 @@ impl Calls {
         self.log.failures.hold(self.last_trace(partition, id)?)
     }
 
-    /// The newest `limit` matching failures, followed by as many successes.
+    /// The newest `limit` matching failures in memory, followed by about as many successes.
     #[must_use]
     pub fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
-        let mut attempts = self.log.failures.find(&self.subscriber, self.created(), filter, limit);
-        let recent = self.log.recent.lock();
-        let delivered = recent.events.newest_first(&self.life).filter_map(|entry| {
-            let What::Call(call) = &entry.event.what else { return None };
-            Some(call.to_attempt(call.details.as_ref()?, entry.partition?, entry.event.at))
-        });
-        attempts.extend(delivered.filter(|attempt| filter.matches(attempt)).take(limit));
+        // Copies from other brokers are not in the order of their times.
+        let mut attempts = self.log.failures.find(&self.subscriber, self.created(), filter, usize::MAX);
+        keep_newest(&mut attempts, limit);
+        let enough = attempts.len() + limit;
+        let state = self.log.state.lock();
+        let recent = state.recent.newest_first(&self.life).filter_map(|(partition, entry)| entry.to_attempt(*partition));
+        for attempt in recent.filter(|attempt| attempt.outcome == AttemptOutcome::Delivered && filter.matches(attempt)) {
+            // A page orders the calls of one millisecond by their ids, so it needs all of them.
+            if attempts.len() >= enough && attempts.last().is_some_and(|last| last.ended_ms != attempt.ended_ms) {
+                break;
+            }
+            attempts.push(attempt);
+        }
         attempts
+    }
+
+    /// The newest `limit` matches from memory and from the history of these partitions.
+    pub async fn list(&self, partitions: Vec<i16>, filter: &AttemptFilter, limit: usize) -> Result<Vec<Attempt>, Refusal> {
+        let mut attempts = self.attempts(filter, limit);
+        if let Some(journal) = &self.journal {
+            list_calls(journal, self.id(), partitions, filter, limit, &mut attempts).await?;
+        }
+        keep_newest(&mut attempts, limit);
+        Ok(attempts)
     }
 
     /// Adds a failure of a call that another broker has made.
@@ -264,71 +232,33 @@ impl Calls {
 
 impl Drop for Calls {
     fn drop(&mut self) {
-        let mut recent = self.log.recent.lock();
-        for entry in &recent.events.remove(&self.life) {
-            recent.release(entry);
-        }
+        self.log.state.lock().recent.remove(self.life);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::super::call::CallResult;
-    use super::*;
+/// The history needs no gaps, and memory keeps no long list of runs, so neither list of a large call is copied.
+fn copy_to_store(what: &mut What) -> What {
+    let What::Call(call) = what else { return what.clone() };
+    let gaps = std::mem::take(&mut call.gaps);
+    let ids = if call.ids.len() > MAX_CALL_RUNS { std::mem::take(&mut call.ids) } else { call.ids.clone() };
+    let stored = Call { ids, ..call.clone() };
+    call.gaps = gaps;
+    What::Call(stored)
+}
 
-    fn id(ms: i64) -> MessageId {
-        MessageId::new(ms, 0)
+/// Gives a failed call its stack trace and its whole error, or adds it if nothing else has kept it.
+fn add_failure(events: &mut Vec<LogEntry>, attempt: Attempt) {
+    let at = Moment(attempt.ended_ms);
+    let same = events.iter_mut().find_map(|event| match &mut event.what {
+        What::Call(call) if event.at == at && call.consumed_to.is_none() => Some(call),
+        _ => None,
+    });
+    if let Some(call) = same {
+        call.result.set_error(attempt.error);
+        call.trace = attempt.trace;
+        return;
     }
-
-    fn call(first: i64, last: i64) -> What {
-        What::Call(Call {
-            ids: Default::default(),
-            is_reported: false,
-            first: id(first),
-            last: id(last),
-            gaps: Vec::new(),
-            consumed_to: Some(id(last)),
-            endpoint: "a:1".into(),
-            attempt: 1,
-            result: CallResult::Consumed,
-            is_redelivery: false,
-            details: None,
-            trace: None,
-        })
-    }
-
-    #[test]
-    fn the_last_calls_are_kept_and_no_more() {
-        let log = Arc::new(CallLog::default());
-        let calls = Calls::new(&log, SubscriberKey::default());
-        let kept = i64::try_from(KEPT).unwrap();
-        for ms in 0..kept + 5 {
-            calls.note(Some(0), call(ms, ms));
-            // Others do not push calls out.
-            calls.note(Some(0), What::Buried { id: id(ms), attempts: 1, error: "no".into() });
-        }
-        let ring = log.recent.lock();
-        assert_eq!((ring.calls, ring.events.since(0).count()), (KEPT, 2 * KEPT));
-        drop(ring);
-        assert!(calls.of(0, id(4)).is_empty());
-        assert_eq!(calls.of(0, id(5)).len(), 2);
-        for _ in 0..3 * KEPT {
-            calls.note(Some(0), What::Buried { id: id(1), attempts: 1, error: "no".into() });
-        }
-        let ring = log.recent.lock();
-        assert!(ring.others <= KEPT, "nor do events without calls pile up");
-    }
-
-    #[test]
-    fn everybody_sees_what_is_theirs() {
-        let log = Arc::new(CallLog::default());
-        let one = Calls::new(&log, SubscriberKey::default());
-        let other = Calls::new(&log, SubscriberKey::default());
-        one.note(Some(3), call(10, 20));
-        one.note(Some(3), What::Moved { by: Mover::Seek, from: id(20), to: id(12) });
-        one.note(None, What::Topics { before: TopicFilter::default(), to: MessageId::MAX });
-        let kinds = |calls: &Calls, partition, ms| calls.of(partition, id(ms)).len();
-        assert_eq!((kinds(&one, 3, 9), kinds(&one, 3, 10), kinds(&one, 3, 12), kinds(&one, 3, 13)), (1, 2, 2, 3));
-        assert_eq!((kinds(&one, 3, 20), kinds(&one, 3, 21), kinds(&one, 2, 15), kinds(&other, 3, 15)), (3, 1, 1, 0));
-    }
+    let order = at.0.saturating_mul(ORDERS_PER_MS);
+    let place = events.partition_point(|event| event.order < order);
+    events.insert(place, LogEntry { at, order, what: What::Call(Call::from_failure(attempt)) });
 }

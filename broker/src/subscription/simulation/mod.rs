@@ -158,6 +158,7 @@ impl Simulation {
             letters: Arc::new(incarnation.clone()),
             budget: Arc::clone(&self.budget),
             task_rows: hqueue_budget::Budget::new(usize::MAX, crate::memory::Share::All),
+            history: hqueue_budget::Budget::new(0, crate::memory::Share::All),
             calls: Arc::default(),
             transports: match &self.jobs {
                 Some(jobs) => jobs.consumer_for(&incarnation),
@@ -174,6 +175,7 @@ impl Simulation {
         let queue = QueueParts {
             name: QUEUE.to_owned(),
             uid: uuid::Uuid::nil(),
+            history: None,
             store: Arc::clone(&store),
             retention: Arc::new(incarnation.clone()),
             waiters: Arc::clone(&waiters),

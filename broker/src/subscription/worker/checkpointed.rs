@@ -28,6 +28,7 @@ impl Checkpointed for SubscriptionWorker {
             if !self.is_resting() {
                 tokio::join!(keeper::flush(&self), removal::flush(&self));
             }
+            self.context.reporter.calls.store().await;
         })
     }
 
@@ -46,7 +47,7 @@ impl Checkpointed for SubscriptionWorker {
         progress.selected = selection::to_store(self, checkpoint);
         // A count that changes after this asks for another write.
         progress.dead_in_a_row = self.context.group().dead_in_a_row(self.partition());
-        Some(Write { path, checkpoint, progress, is_owned })
+        Some(Write { path, checkpoint, progress, is_owned, history: reporter.calls.unstored() })
     }
 
     fn recognise(&self, node: Checkpoint, payload: &[u8]) {

@@ -106,7 +106,7 @@ impl WorkerContext {
     }
 
     pub(super) fn note(&self, partition: i16, what: What) {
-        self.reporter.calls.note(Some(partition), what);
+        self.reporter.calls.note(partition, what);
     }
 
     pub(super) fn report_blocked(&self, partition: i16, id: MessageId, cause: &str) {

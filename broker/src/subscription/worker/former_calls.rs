@@ -123,6 +123,7 @@ async fn outlast(worker: Arc<SubscriptionWorker>, token: u64, call_ended: Arc<No
         let mut results = own.map(|own| own.results).unwrap_or_default();
         results.failures = failures_since(&worker, began);
         let results = (!results.calls.is_empty() || !results.failures.is_empty()).then(|| results.into_payload());
+        worker.context.reporter.calls.store().await;
         removal::flush(&worker).await;
         while publish(&worker, &mark, results.as_deref()).await.is_err_and(|error| error != CoordinationError::Closed) {
             sleep(RETRY_DELAY).await;

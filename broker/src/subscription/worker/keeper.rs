@@ -227,6 +227,7 @@ impl<'a, W: Host> Keeper<'a, W> {
         let mut changes = 0;
         if let Some(Action::Write(write)) = action {
             changes = write.changes.len();
+            context.reporter.calls.store().await;
             result = self.handle.get_or_insert_default().write(&context.records, worker.partition(), &write).await;
             worker.lock().handle(Event::Written { token: write.token, occasion, is_stored: result.is_ok() });
         }

@@ -43,6 +43,10 @@ pub fn known(context: &Context, queue: &Queue) -> Vec<TProblem> {
     for text in context.store.warnings(name) {
         add(if context.store.has_lost_messages(name) { Kind::MessagesLost } else { Kind::Storage }, text);
     }
+    if let Some(notice) = queue.history.as_ref().and_then(|journal| journal.notice()) {
+        let problem = Kind::Storage.of_queue(name, format!("the history of queue {name} on {broker} {notice}"));
+        all.push(TProblem { severity: Some(Severity::Notice.name().to_owned()), ..problem });
+    }
     all
 }
 

@@ -1,0 +1,114 @@
+//! Answers what has become of a job, by its id.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::generated::{TErrorCode, TJobStatus};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::{JobId, rpc};
+use hqueue_storage::delayed::Handle;
+use tokio::time::sleep;
+
+use super::explain_delayed::DelayedExplainer;
+use super::messages::MessageAdmin;
+use crate::api::RequestContext;
+use crate::api::context::Context;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
+use crate::catalog::Queue;
+use crate::explain::{JobOutcome, Release};
+use crate::peer::Access;
+use crate::refusal::Refusal;
+use crate::time::Moment;
+
+/// Subscribers start within moments of their partition, so a short wait spares most callers an error.
+const START_WAIT: Duration = Duration::from_secs(2);
+/// A caller who reads `dead` expects to find the letter, which usually takes one sync.
+const LETTER_WAITS: [Duration; 5] = [Duration::from_millis(50); 5];
+
+#[derive(Debug)]
+pub struct JobStatuses {
+    broker: Arc<Context>,
+    records: Arc<SubscriberRecords>,
+    messages: Arc<MessageAdmin>,
+    delayed: Arc<DelayedExplainer>,
+}
+
+impl JobStatuses {
+    pub const fn new(
+        broker: Arc<Context>,
+        records: Arc<SubscriberRecords>,
+        messages: Arc<MessageAdmin>,
+        delayed: Arc<DelayedExplainer>,
+    ) -> Self {
+        Self { broker, records, messages, delayed }
+    }
+
+    pub async fn get(&self, context: RequestContext, args: rpc::GetJobStatusArgs) -> Result<TJobStatus, Refusal> {
+        let job: JobId = args.job_id.parse().map_err(Refusal::invalid)?;
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        let partition = job.partition();
+        if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
+            let status = owner.call_if_supported::<rpc::GetJobStatus>(&args).await?;
+            let too_old = format!("the owner of partition {partition} cannot tell the state of a job: upgrade it");
+            return status.ok_or_else(|| Refusal::new(TErrorCode::WRONG_STATE, too_old));
+        }
+        let subscriber = String::from_utf8_lossy(&args.subscriber);
+        let subscriber = Some(&*subscriber).filter(|name| !name.is_empty());
+        let outcome = match &job {
+            JobId::Stored { id, .. } => self.of_message(&queue, partition, *id, subscriber).await?,
+            JobId::Delayed { handle, index, .. } => {
+                self.of_delayed(&queue, handle.parse().map_err(Refusal::invalid)?, *index, subscriber).await?
+            }
+            _ => return Err(Refusal::invalid("this kind of job id is not supported")),
+        };
+        match &outcome.unavailable {
+            Some(why) => Err(Refusal::offline(format!("the state of job {job} is not available at the moment: {why}"))),
+            None => Ok(outcome.into_wire(job.to_string())),
+        }
+    }
+
+    async fn of_delayed(
+        &self,
+        queue: &Queue,
+        handle: Handle,
+        index: u32,
+        subscriber: Option<&str>,
+    ) -> Result<JobOutcome, Refusal> {
+        let release = self.delayed.locate(queue, handle, index).await?;
+        if let Release::Stored(id) = release {
+            return self.of_message(queue, handle.partition(), id, subscriber).await;
+        }
+        let mut outcome = JobOutcome::of_release(&release);
+        outcome.due = matches!(release, Release::Pending { .. }).then_some(Moment(handle.due_ms()));
+        Ok(outcome)
+    }
+
+    async fn of_message(
+        &self,
+        queue: &Queue,
+        partition: i16,
+        id: MessageId,
+        subscriber: Option<&str>,
+    ) -> Result<JobOutcome, Refusal> {
+        let has_worker = || subscriber.is_some_and(|name| queue.worker(name, partition).is_some());
+        self.broker.registry.wait_until(START_WAIT, || has_worker() || queue.has_started_subscribers(partition)).await;
+        let explainer = self.messages.explainer();
+        if let Some(name) = subscriber.filter(|name| queue.subscription(name).is_err()) {
+            match self.records.find(queue, name).await? {
+                None => return explainer.outcome_without_subscriber(queue, partition, id).await,
+                Some(record) if record.reads(partition) => {
+                    return Err(Refusal::offline(format!("subscriber {name} is starting")));
+                }
+                Some(_) => {}
+            }
+        }
+        let mut waits = LETTER_WAITS.into_iter();
+        loop {
+            let outcome = explainer.outcome(queue, partition, id, subscriber).await?;
+            match waits.next() {
+                Some(wait) if outcome.awaits_letter => sleep(wait).await,
+                _ => return Ok(outcome),
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Reduces a verdict to one of the eight states of a job, with its attempts and times.
+
+use std::sync::Arc;
+
+use hqueue_delivery::Stale;
+use hqueue_protocol::generated::TJobStatus;
+
+use super::facts::Facts;
+use super::released::Release;
+use super::verdict::{Reason, Verdict, Wait, of_gone};
+use crate::catalog::letter_format::Removal;
+use crate::subscription::{Call, MessageState, Mover, What};
+use crate::time::Moment;
+use crate::wire::{to_i32, to_i64};
+
+/// In the order in which subscribers are chosen to stand for a message: the one that needs the most attention comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobState {
+    Dead,
+    Retrying,
+    Scheduled,
+    Queued,
+    Running,
+    Unknown,
+    Skipped,
+    Succeeded,
+}
+
+impl JobState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Queued => "queued",
+            Self::Running => "running",
+            Self::Retrying => "retrying",
+            Self::Succeeded => "succeeded",
+            Self::Dead => "dead",
+            Self::Skipped => "skipped",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// What has become of a job. `TJobStatus` describes the fields.
+#[derive(Clone, Debug)]
+pub struct JobOutcome {
+    pub state: JobState,
+    pub reason: Option<&'static str>,
+    pub due: Option<Moment>,
+    /// Why the state is unknown, if asking again may help.
+    pub unavailable: Option<String>,
+    /// Its dead letter is about to be stored.
+    pub awaits_letter: bool,
+    pub(super) subscriber: Option<Vec<u8>>,
+    attempts: u32,
+    error: Option<String>,
+    worker: Option<Arc<str>>,
+    started: Option<Moment>,
+    finished: Option<Moment>,
+}
+
+impl JobOutcome {
+    /// The outcome of a job that has no attempts.
+    pub const fn new(state: JobState, reason: Option<&'static str>) -> Self {
+        Self {
+            state,
+            reason,
+            due: None,
+            unavailable: None,
+            awaits_letter: false,
+            subscriber: None,
+            attempts: 0,
+            error: None,
+            worker: None,
+            started: None,
+            finished: None,
+        }
+    }
+
+    /// The outcome of a delayed put that has no message.
+    pub const fn of_release(release: &Release) -> Self {
+        match release {
+            Release::Pending { .. } => Self::new(JobState::Scheduled, None),
+            Release::Never => Self::new(JobState::Skipped, Some("cancelled")),
+            Release::MayBeGone => Self::new(JobState::Unknown, Some("gone")),
+            _ => Self::new(JobState::Unknown, Some("not_found")),
+        }
+    }
+
+    pub(super) fn unavailable(why: String) -> Self {
+        Self { unavailable: Some(why), ..Self::new(JobState::Unknown, Some("unavailable")) }
+    }
+
+    pub(super) fn of(facts: &Facts, verdict: &Verdict) -> Self {
+        let (state, reason) = state_of(facts, verdict);
+        if let Some(why) = missing_source(facts, verdict, state) {
+            return Self::unavailable(why);
+        }
+        let mut outcome = Self::new(state, reason);
+        for past in &facts.past {
+            match &past.event.what {
+                What::Call(call) if past.is_own_call(facts.id) => outcome.add_call(call),
+                What::Buried { attempts, error, .. } => outcome.add_letter(*attempts, error),
+                _ => {}
+            }
+        }
+        outcome.add_verdict(facts, verdict);
+        outcome.error.take_if(|error| error.is_empty() || state == JobState::Succeeded);
+        outcome.finished.take_if(|_| state == JobState::Unknown);
+        outcome
+    }
+
+    fn add_call(&mut self, call: &Call) {
+        // The history leaves out some calls of a job that keeps failing, and the number leaves out failures during an outage.
+        self.attempts = call.attempt.max(self.attempts.saturating_add((!call.is_busy()).into()));
+        self.worker = Some(Arc::clone(&call.endpoint)).filter(|endpoint| !endpoint.is_empty());
+        self.started = call.began();
+        if !call.is_busy() {
+            self.error = call.result.error().map(str::to_owned);
+        }
+    }
+
+    fn add_letter(&mut self, attempts: u32, error: &str) {
+        // A redrive that has failed since then has the newer error.
+        if attempts >= self.attempts || self.error.is_none() {
+            self.error = Some(error.to_owned());
+        }
+        self.attempts = self.attempts.max(attempts);
+    }
+
+    fn add_verdict(&mut self, facts: &Facts, verdict: &Verdict) {
+        match verdict {
+            Verdict::InFlight(call) => {
+                self.attempts = self.attempts.max(call.attempts).saturating_add(1);
+                self.worker = Some(Arc::clone(&call.endpoint));
+                self.started = Some(call.began);
+            }
+            Verdict::Waiting(_) => {
+                let Some(own) = facts.own_obstacle() else { return };
+                self.attempts = self.attempts.max(own.attempts.saturating_add(own.uncounted));
+                self.error = own.cause.as_deref().map(str::to_owned).or(self.error.take());
+                self.awaits_letter = own.state == MessageState::DeadLettering;
+                let wait = own.wait.filter(|_| self.state != JobState::Dead);
+                self.due = wait.map(|wait| Moment(Moment::now().0.saturating_add(to_i64(wait.as_millis()))));
+            }
+            Verdict::DeadLettered(letter) => {
+                self.add_letter(letter.attempts, &letter.error);
+                self.finished = Some(Moment(letter.id.timestamp));
+            }
+            Verdict::LetterRemoved(letter) => {
+                let is_accepted = letter.removal == Some(Removal::Accepted);
+                self.add_letter(letter.attempts.saturating_add(is_accepted.into()), &letter.error);
+                self.finished = Some(Moment(if is_accepted { letter.removed_ms } else { letter.stored_ms }));
+            }
+            Verdict::Delivered { at, .. }
+            | Verdict::Redriven { at, .. }
+            | Verdict::Committed { at }
+            | Verdict::LetterAway { at }
+            | Verdict::LetterGone { at }
+            | Verdict::PassedOver { at, .. } => self.finished = Some(*at),
+            Verdict::Filtered { .. } | Verdict::Gone(_) | Verdict::BelowCheckpoint | Verdict::BeforeStart | Verdict::NotRead => {}
+        }
+    }
+
+    pub fn into_wire(self, job_id: String) -> TJobStatus {
+        TJobStatus {
+            job_i_d: Some(job_id),
+            state: Some(self.state.name().to_owned()),
+            reason: self.reason.map(str::to_owned),
+            attempts: Some(to_i32(self.attempts)),
+            error: self.error,
+            worker: self.worker.as_deref().map(str::to_owned),
+            started_at_ms: self.started.map(|at| at.0),
+            finished_at_ms: self.finished.map(|at| at.0),
+            due_at_ms: self.due.map(|at| at.0),
+            subscriber: self.subscriber,
+        }
+    }
+}
+
+/// Names what could not be asked, if its answer might change the state.
+fn missing_source(facts: &Facts, verdict: &Verdict, state: JobState) -> Option<String> {
+    if facts.standing.is_none() && (facts.reads_partition || matches!(verdict, Verdict::Waiting(_))) {
+        return Some("the subscriber's delivery has not started in this partition".to_owned());
+    }
+    let history = facts.history_away.as_ref().map(|why| format!("the history cannot be read: {why}"));
+    let letters = facts.letters_away.as_ref().map(|why| format!("the dead letters cannot be read: {why}"));
+    match state {
+        JobState::Unknown => history.or(letters),
+        JobState::Skipped | JobState::Dead => history,
+        _ => None,
+    }
+}
+
+fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>) {
+    let unknown = (JobState::Unknown, Some(if facts.gone.is_some() { "gone" } else { "no_history" }));
+    let skipped = |reason| (JobState::Skipped, Some(reason));
+    match verdict {
+        // A call may be known only by its range, and the message is no longer there to be compared with the filter.
+        Verdict::Delivered { call, .. } if facts.may_be_unwanted && call.applies_to(facts.id) != Some(true) => unknown,
+        Verdict::Delivered { .. } | Verdict::Committed { .. } | Verdict::Redriven { .. } => (JobState::Succeeded, None),
+        Verdict::InFlight(_) => (JobState::Running, None),
+        Verdict::Waiting(wait) => of_waiting(facts, wait),
+        Verdict::DeadLettered(_) | Verdict::LetterAway { .. } => (JobState::Dead, None),
+        Verdict::LetterGone { .. } => (JobState::Dead, Some("letter_gone")),
+        Verdict::LetterRemoved(letter) => match letter.removal {
+            Some(Removal::Accepted) => (JobState::Succeeded, None),
+            Some(Removal::Dropped) => (JobState::Dead, Some("letter_gone")),
+            None => unknown,
+        },
+        Verdict::PassedOver { by: Mover::Task(Stale::Missed), .. } => skipped("missed"),
+        Verdict::PassedOver { by: Mover::Task(_), .. } => skipped("expires"),
+        Verdict::PassedOver { .. } if facts.was_skipped() => skipped("seek"),
+        Verdict::PassedOver { .. } | Verdict::Filtered { .. } if is_certainly_excluded(facts) => skipped("filtered"),
+        Verdict::PassedOver { .. } | Verdict::Filtered { .. } | Verdict::BelowCheckpoint => unknown,
+        Verdict::Gone(why) => skipped(of_gone(*why)),
+        Verdict::BeforeStart => skipped("before_start"),
+        Verdict::NotRead => skipped("not_read"),
+    }
+}
+
+/// The present filter is no evidence for a finished message, since an earlier one may have had it delivered.
+fn is_certainly_excluded(facts: &Facts) -> bool {
+    let is_finished = facts.standing.as_ref().is_some_and(|standing| standing.is_finished);
+    !is_finished || facts.was_skipped() || (facts.was_excluded && facts.knows_filters)
+}
+
+fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
+    let reason = match wait.reason {
+        Reason::Next | Reason::Messages | Reason::Call => None,
+        Reason::Retrying if wait.behind.is_none() => None,
+        Reason::Postponed if wait.behind.is_none() => Some("deferred"),
+        Reason::Retrying | Reason::Postponed | Reason::Blocked | Reason::DeadLetterQueue => Some("earlier_job"),
+        other => Some(other.name()),
+    };
+    match facts.own_obstacle() {
+        Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some("blocked")),
+        Some(own) if own.state == MessageState::DeadLettering => (JobState::Dead, Some("dead_letter_queue")),
+        Some(own) if own.attempts > 0 || own.uncounted > 0 || own.is_postponed => (JobState::Retrying, reason),
+        _ if has_just_failed(facts) => (JobState::Retrying, reason),
+        _ => (JobState::Queued, reason),
+    }
+}
+
+/// Delivery does not hold a failure against a message if the endpoint was to blame, but the message is tried again all the same.
+fn has_just_failed(facts: &Facts) -> bool {
+    let latest = facts.past.iter().rev().find_map(|past| match &past.event.what {
+        What::Call(call) if past.is_own_call(facts.id) => Some(call.consumed_to.is_none() && call.result.error().is_some()),
+        What::Buried { .. } => Some(false),
+        _ => None,
+    });
+    latest == Some(true)
+}

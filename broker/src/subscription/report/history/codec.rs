@@ -1,0 +1,266 @@
+//! The value of a row: a `Value` in the wire format of `postcard`.
+//!
+//! The order of the fields and variants below is part of the stored format. A row that cannot be decoded is ignored, so a later
+//! release can add a variant to `Value`. Numbers take fewer bytes when they are small, so most are differences.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use hqueue_delivery::Stale;
+use hqueue_protocol::filter::Filter;
+use hqueue_protocol::id::MessageId;
+use serde::{Deserialize, Serialize};
+
+use super::keys::{id_of, ordinal};
+use crate::partition::TopicFilter;
+use crate::subscription::report::attempt::AttemptOutcome;
+use crate::subscription::report::call::{Call, CallResult, Details, IdRanges};
+use crate::subscription::report::entry::{LogEntry, Mover, ORDERS_PER_MS, What};
+use crate::time::Moment;
+use crate::webhook::without_excerpt;
+
+#[derive(Serialize, Deserialize)]
+enum Value<'a> {
+    First(#[serde(borrow)] Row<'a>),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Row<'a> {
+    #[serde(borrow)]
+    endpoints: Vec<&'a str>,
+    /// The ranges of all entries. Each is the distance from the previous range's last id, and from its own first to its last.
+    ranges: Vec<(i64, i64)>,
+    #[serde(borrow)]
+    entries: Vec<Entry<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry<'a> {
+    /// The distance from the previous entry's order.
+    order: i64,
+    /// How far its time is behind its order, which is 0 unless the clock has stepped back.
+    behind_ms: i64,
+    /// How many of the row's ranges it has.
+    ranges: usize,
+    #[serde(borrow)]
+    event: Event<'a>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Event<'a> {
+    Call(#[serde(borrow)] StoredCall<'a>),
+    Buried { attempts: u32, error: &'a str },
+    SkippedBySeek,
+    SkippedByHand,
+    SkippedByFilter,
+    SkippedAsExpired,
+    SkippedAsMissed,
+    Committed,
+    Filter { topics: Cow<'a, [Vec<u8>]>, prefixes: Cow<'a, BTreeSet<Vec<u8>>>, headers: Cow<'a, BTreeMap<String, Vec<u8>>> },
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredCall<'a> {
+    /// The call's first and last message, which may be in other rows, as distances from the start of the entry's first range.
+    first: i64,
+    last: i64,
+    endpoint: usize,
+    attempt: u32,
+    result: StoredResult,
+    error: Option<&'a str>,
+    is_redelivery: bool,
+    is_reported: bool,
+    #[serde(borrow)]
+    details: Option<StoredDetails<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum StoredResult {
+    Consumed,
+    Busy,
+    Refused,
+    Failed,
+    NoAnswer,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredDetails<'a> {
+    outcome: AttemptOutcome,
+    messages: u32,
+    number: u32,
+    duration_ms: i64,
+    status: Option<u16>,
+    batch_id: Option<&'a str>,
+    topic: Option<&'a str>,
+}
+
+/// Builds the value of one row.
+#[derive(Default)]
+pub(super) struct Encoder<'a> {
+    row: Row<'a>,
+    order: i64,
+    position: i64,
+}
+
+impl<'a> Encoder<'a> {
+    /// Adds an entry, as far as it concerns these messages.
+    pub(super) fn add(&mut self, entry: &'a LogEntry, ranges: impl ExactSizeIterator<Item = RangeInclusive<MessageId>>) {
+        let mut ranges = ranges.peekable();
+        let Some(start) = ranges.peek().map(|range| ordinal(*range.start())) else { return };
+        let Some(event) = self.event(entry, start) else { return };
+        let behind_ms = entry.order / ORDERS_PER_MS - entry.at.0;
+        self.row.entries.push(Entry { order: entry.order - self.order, behind_ms, ranges: ranges.len(), event });
+        self.order = entry.order;
+        for range in ranges {
+            let first = ordinal(*range.start());
+            let last = ordinal(*range.end());
+            self.row.ranges.push((first - self.position, last - first));
+            self.position = last;
+        }
+    }
+
+    pub(super) fn finish(self) -> Bytes {
+        // Only a sequence of unknown length or a full buffer can fail to be encoded.
+        postcard::to_extend(&Value::First(self.row), Vec::new()).unwrap_or_default().into()
+    }
+
+    fn event(&mut self, entry: &'a LogEntry, start: i64) -> Option<Event<'a>> {
+        Some(match &entry.what {
+            What::Call(call) => Event::Call(self.call(call, entry.at, start)),
+            What::Buried { attempts, error, .. } => Event::Buried { attempts: *attempts, error: without_excerpt(error) },
+            What::Skipped { by: Mover::Seek, .. } => Event::SkippedBySeek,
+            What::Skipped { by: Mover::Hand, .. } => Event::SkippedByHand,
+            What::Skipped { by: Mover::Filter, .. } => Event::SkippedByFilter,
+            What::Skipped { by: Mover::Task(Stale::Missed), .. } => Event::SkippedAsMissed,
+            What::Skipped { by: Mover::Task(_), .. } => Event::SkippedAsExpired,
+            What::Moved { by: Mover::Commit, .. } => Event::Committed,
+            What::Topics { before, .. } => Event::Filter {
+                topics: Cow::Borrowed(before.exact_topics()),
+                prefixes: Cow::Borrowed(&before.conditions().topic_prefixes),
+                headers: Cow::Borrowed(&before.conditions().headers),
+            },
+            What::Skipped { by: Mover::Commit, .. } | What::Moved { .. } | What::Missed { .. } => return None,
+        })
+    }
+
+    fn call(&mut self, call: &'a Call, ended: Moment, start: i64) -> StoredCall<'a> {
+        let endpoints = &mut self.row.endpoints;
+        let endpoint = endpoints.iter().position(|known| **known == *call.endpoint).unwrap_or(endpoints.len());
+        if endpoint == endpoints.len() {
+            endpoints.push(&call.endpoint);
+        }
+        let details = call.details.as_ref().map(|details| StoredDetails {
+            outcome: details.outcome,
+            messages: details.messages,
+            number: details.number,
+            duration_ms: ended.0 - details.began.0,
+            status: details.status,
+            batch_id: details.batch_id.as_deref(),
+            topic: details.topic.as_deref(),
+        });
+        let result = match call.result {
+            CallResult::Consumed => StoredResult::Consumed,
+            CallResult::Busy(_) => StoredResult::Busy,
+            CallResult::Refused(_) => StoredResult::Refused,
+            CallResult::Failed(_) => StoredResult::Failed,
+            CallResult::NoAnswer(_) => StoredResult::NoAnswer,
+        };
+        StoredCall {
+            first: ordinal(call.first) - start,
+            last: ordinal(call.consumed_to.unwrap_or(call.last)) - start,
+            endpoint,
+            attempt: call.attempt,
+            result,
+            error: call.result.error().map(without_excerpt),
+            is_redelivery: call.is_redelivery,
+            is_reported: call.is_reported,
+            details,
+        }
+    }
+}
+
+/// The entries of a row, or only those that concern one message. Returns `None` if the row has another format.
+pub(super) fn decode(value: &[u8], about: Option<MessageId>) -> Option<Vec<LogEntry>> {
+    let Value::First(row) = postcard::from_bytes(value).ok()?;
+    let mut ranges = row.ranges.into_iter();
+    let mut position = 0_i64;
+    let mut order = 0_i64;
+    let mut entries = Vec::new();
+    for entry in row.entries {
+        order = order.checked_add(entry.order)?;
+        let mut ids = IdRanges::new();
+        for _ in 0..entry.ranges {
+            let (distance, length) = ranges.next()?;
+            let first = position.checked_add(distance)?;
+            position = first.checked_add(length)?;
+            ids.push(id_of(first)..=id_of(position));
+        }
+        if about.is_none_or(|id| ids.iter().any(|range| range.contains(&id))) {
+            let at = Moment((order / ORDERS_PER_MS).checked_sub(entry.behind_ms)?);
+            entries.push(LogEntry { at, order, what: entry.event.decode(ids, at, &row.endpoints)? });
+        }
+    }
+    Some(entries)
+}
+
+impl Event<'_> {
+    fn decode(self, ids: IdRanges, at: Moment, endpoints: &[&str]) -> Option<What> {
+        let (first, last) = ids.first()?.clone().into_inner();
+        Some(match self {
+            Self::Call(call) => What::Call(call.decode(ids, at, endpoints)?),
+            Self::Buried { attempts, error } => What::Buried { id: first, attempts, error: error.into() },
+            Self::SkippedBySeek => What::Skipped { by: Mover::Seek, ids },
+            Self::SkippedByHand => What::Skipped { by: Mover::Hand, ids },
+            Self::SkippedByFilter => What::Skipped { by: Mover::Filter, ids },
+            Self::SkippedAsExpired => What::Skipped { by: Mover::Task(Stale::Expired), ids },
+            Self::SkippedAsMissed => What::Skipped { by: Mover::Task(Stale::Missed), ids },
+            Self::Committed => What::Moved { by: Mover::Commit, from: first.predecessor(), to: last },
+            Self::Filter { topics, prefixes, headers } => {
+                let mut conditions = Filter::default();
+                conditions.topic_prefixes = prefixes.into_owned();
+                conditions.headers = headers.into_owned();
+                What::Topics { before: TopicFilter::new(topics.into_owned(), conditions), to: last }
+            }
+        })
+    }
+}
+
+impl StoredCall<'_> {
+    fn decode(self, ids: IdRanges, ended: Moment, endpoints: &[&str]) -> Option<Call> {
+        let start = ordinal(*ids.first()?.start());
+        let last = id_of(start.checked_add(self.last)?);
+        let error = self.error.map(Box::from);
+        let result = match self.result {
+            StoredResult::Consumed => CallResult::Consumed,
+            StoredResult::Busy => CallResult::Busy(error),
+            StoredResult::Refused => CallResult::Refused(error?),
+            StoredResult::Failed => CallResult::Failed(error?),
+            StoredResult::NoAnswer => CallResult::NoAnswer(error?),
+        };
+        let details = self.details.map(|details| Details {
+            outcome: details.outcome,
+            messages: details.messages,
+            number: details.number,
+            began: Moment(ended.0.saturating_sub(details.duration_ms)),
+            status: details.status,
+            batch_id: details.batch_id.map(Box::from),
+            topic: details.topic.map(Box::from),
+        });
+        Some(Call {
+            ids,
+            is_reported: self.is_reported,
+            first: id_of(start.checked_add(self.first)?),
+            last,
+            gaps: Vec::new(),
+            consumed_to: (result == CallResult::Consumed).then_some(last),
+            endpoint: (*endpoints.get(self.endpoint)?).into(),
+            attempt: self.attempt,
+            result,
+            is_redelivery: self.is_redelivery,
+            details,
+            trace: None,
+        })
+    }
+}
