@@ -9,6 +9,9 @@ use futures_util::future::BoxFuture;
 use crate::delayed::Row;
 use crate::model::error::StoreError;
 
+/// The directory of a queue's history in the local log, within that of the queue.
+pub(crate) const DIR: &str = "history";
+
 /// A row that is about to be added to a [`HistoryTable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

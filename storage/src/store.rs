@@ -221,7 +221,7 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Pins the files that hold the queue's committed and delayed messages at one moment. Appends and retention continue.
+    /// Pins the files that hold the queue's committed and delayed messages at one moment, and its history. Appends and retention continue.
     #[doc(hidden)]
     fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         let reason = "not supported by this store".to_owned();

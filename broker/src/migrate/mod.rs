@@ -10,7 +10,7 @@ use std::path::Path;
 
 use futures_util::future::BoxFuture;
 use hqueue_postgres::{Loader, PostgresUrl, QueueLoader, RowKind};
-use hqueue_storage::log::ExportedRows;
+use hqueue_storage::log::{ExportedQueue, ExportedRows};
 use hqueue_storage::store::QueueSpec;
 
 pub use self::error::MigrationError;
@@ -72,6 +72,7 @@ async fn copy_queue(
     copy.store_receipts(queue.receipts()).await?;
     copy_rows(queue.delayed_rows().await?, RowKind::Delayed, &mut copy).await?;
     copy_rows(queue.waiting_rows().await?, RowKind::Waiting, &mut copy).await?;
+    copy_history(&queue, &mut copy).await?;
     while let Some(blocks) = queue.next_blocks().await? {
         for block in blocks {
             copy.add_block(&block).await?;
@@ -83,7 +84,21 @@ async fn copy_queue(
     if let Some(damage) = queue.damage() {
         observer.left_out(&format!("queue {name} is copied without its damaged parts: {damage}"));
     }
+    if let Some(damage) = queue.history_damage() {
+        observer.left_out(&format!("queue {name} is copied without a part of its history: {damage}"));
+    }
     Ok(source.export.close_queue(queue).await?)
+}
+
+async fn copy_history(queue: &ExportedQueue, copy: &mut QueueLoader<'_>) -> Result<(), MigrationError> {
+    let mut rows = queue.history_after(None).await?;
+    while let Some(last) = rows.last().cloned() {
+        for row in rows {
+            copy.add_history(row).await?;
+        }
+        rows = queue.history_after(Some(&last)).await?;
+    }
+    Ok(())
 }
 
 async fn copy_rows(mut table: ExportedRows, kind: RowKind, copy: &mut QueueLoader<'_>) -> Result<(), MigrationError> {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::policy::no_ttl_warnings;
 use super::shared::failed;
-use super::{HBaseStore, TableFacts, TableSettings, settings};
+use super::{HBaseStore, TableFacts, TableSettings, history, settings};
 use crate::table::{self, MayGoOn};
 
 /// Informational requests give up early, so that `describe` still answers while HBase is down.
@@ -76,7 +76,9 @@ impl StoreAdmin for HBaseStore {
         Box::pin(async move {
             let (shared, table) = (&self.shared, self.table(name));
             let set = table::set_ttl(&shared.gateways, &table, shared.options.family_ttl(ttl_ms), shared.table_deadline());
-            set.await.map_err(failed("changing the TTL of an HBase table"))
+            set.await.map_err(failed("changing the TTL of an HBase table"))?;
+            history::follow_ttl(shared, &table).await;
+            Ok(())
         })
     }
 

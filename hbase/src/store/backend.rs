@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::HistoryTable;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Chunk, Claim, Partitions, View};
 use hqueue_storage::store::{Count, PartitionStatistics, QueueSpec, ReadBatch, StoreError};
@@ -12,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::count::Counter;
 use super::delayed::{HBaseDelayTable, HBaseWaitingTable};
+use super::history::{self, HBaseHistory};
 use super::intent_log::{IntentLog, lost};
 use super::owner::{self, Owner};
 use super::queue_table::QueueTable;
@@ -96,7 +98,9 @@ impl Backend for HBaseBackend {
     async fn purge(&self, has_lock: MayGoOn<'_>) -> Result<(), StoreError> {
         let shared = &self.table.shared;
         let truncated = table::truncate(&shared.gateways, &self.table.name, shared.table_deadline(), has_lock).await;
-        truncated.map_err(failed("truncating an HBase table"))
+        truncated.map_err(failed("truncating an HBase table"))?;
+        history::truncate(&self.table, has_lock).await;
+        Ok(())
     }
 
     async fn read(&self, view: &View, from: MessageId, max_bytes: usize) -> Result<ReadBatch, StoreError> {
@@ -121,6 +125,10 @@ impl Backend for HBaseBackend {
 
     fn waiting_table(&self, partitions: &Arc<Partitions<Owner>>) -> Option<Arc<dyn DelayTable>> {
         Some(Arc::new(HBaseWaitingTable::new(Arc::clone(&self.table), Arc::clone(partitions))))
+    }
+
+    fn history_table(&self, partitions: &Arc<Partitions<Owner>>) -> Option<Arc<dyn HistoryTable>> {
+        Some(Arc::new(HBaseHistory::new(Arc::clone(&self.table), Arc::clone(partitions))))
     }
 
     fn reconfigured(&self, spec: &QueueSpec) {

@@ -4,6 +4,7 @@ mod admin;
 mod backend;
 mod count;
 mod delayed;
+mod history;
 mod intent;
 mod intent_log;
 mod leftover;
@@ -37,6 +38,7 @@ use hqueue_storage::engine::Engine;
 use hqueue_storage::expiry::GuardedClock;
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use self::backend::HBaseBackend;
@@ -60,6 +62,7 @@ pub struct HBaseStore {
     state_tables: Vec<WatchedTable>,
     /// One queue is opened or removed at a time.
     changing: tokio::sync::Mutex<()>,
+    _orphan_removal: JoinSet<()>,
 }
 
 impl HBaseStore {
@@ -111,7 +114,13 @@ impl HBaseStore {
             shared.records_durability = put_durability(&descriptor);
             shared.gateways.monitor();
             let shared = Arc::new(shared);
-            Ok(Self { state_tables: state_tables::watch(&shared).await, shared, engine, changing: tokio::sync::Mutex::default() })
+            Ok(Self {
+                state_tables: state_tables::watch(&shared).await,
+                _orphan_removal: JoinSet::from_iter([history::remove_orphans(Arc::clone(&shared))]),
+                shared,
+                engine,
+                changing: tokio::sync::Mutex::default(),
+            })
         })
     }
 
@@ -242,6 +251,9 @@ impl HBaseStore {
         let incarnation = removed.await.map_err(failed("removing a queue from HBase"))?;
         // Another broker may just have removed the table, but not its records.
         let incarnation = incarnation.or(known.as_ref().map(|(backend, _)| backend.table.identity.incarnation));
+        if let Some(incarnation) = incarnation {
+            history::remove(&self.shared, incarnation).await;
+        }
         match incarnation.zip(partitions.or(known.map(|(_, partitions)| partitions))) {
             Some((incarnation, partitions)) => records::delete(&self.shared, incarnation, partitions).await,
             None => Ok(()),

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::name::TableName;
 use super::spec::{INCARNATION, Identity, UID};
 use crate::gateway::{GatewayError, Gateways, args, decode, list_field, optional, string_field, struct_field};
-use crate::generated::{THRegionLocation, TTableDescriptor};
+use crate::generated::{THRegionLocation, TTableDescriptor, TTableName};
 use crate::schema::MESSAGE;
 
 /// What HBase has.
@@ -84,6 +84,12 @@ pub async fn describe(gateways: &Gateways, table: &TableName, deadline: Instant)
         families: families.iter().map(|family| family.name.clone()).collect(),
         attributes: attributes.iter().map(|(k, v)| (text(k), text(v))).collect(),
     }))
+}
+
+/// The names of the tables in a namespace.
+pub(crate) async fn list(gateways: &Gateways, namespace: &str, deadline: Instant) -> Result<Vec<String>, GatewayError> {
+    let body = gateways.repeat("getTableNamesByNamespace", args().bytes(1, namespace.as_bytes()).end(), deadline).await?;
+    list_field(&body)?.iter().map(|bytes| Ok(text(&decode::<TTableName>(bytes)?.qualifier))).collect()
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::HistoryTable;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Chunk, Claim, View};
 use hqueue_storage::store::{Count, PartitionStatistics, ReadBatch, StoreError};
@@ -11,6 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::delayed::{self, DelayedRows};
+use super::history::{self, HistorySweep, PostgresHistory};
 use super::owner::{Owned, Owner};
 use super::page::Pages;
 use super::queue::Queue;
@@ -23,11 +25,12 @@ use super::{count, read, save, takeover, write};
 pub(super) struct PostgresBackend {
     pub(super) queue: Arc<Queue>,
     pub(super) sweep: Mutex<Sweep>,
+    pub(super) history_sweep: Mutex<HistorySweep>,
 }
 
 impl PostgresBackend {
     pub(super) fn new(queue: Queue) -> Self {
-        Self { queue: Arc::new(queue), sweep: Mutex::default() }
+        Self { queue: Arc::new(queue), sweep: Mutex::default(), history_sweep: Mutex::default() }
     }
 
     fn pages<'a>(&'a self, view: &'a View) -> Pages<'a> {
@@ -62,6 +65,9 @@ impl Backend for PostgresBackend {
         if let Err(error) = queue.shared.reserve.spend_on(pool, || queue.table.truncate(pool)).await {
             tracing::debug!(%error, "cannot truncate a table; its rows are deleted in the background");
         }
+        if let Err(error) = queue.shared.reserve.spend_on(pool, || history::truncate(queue)).await {
+            tracing::debug!(%error, "cannot truncate a history; its rows are deleted in the background");
+        }
         Ok(())
     }
 
@@ -83,6 +89,10 @@ impl Backend for PostgresBackend {
 
     fn delay_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {
         Some(Arc::new(DelayedRows { queue: Arc::clone(&self.queue), owned: Arc::clone(owned) }))
+    }
+
+    fn history_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn HistoryTable>> {
+        Some(Arc::new(PostgresHistory::new(Arc::clone(&self.queue), Arc::clone(owned))))
     }
 
     fn waiting_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {

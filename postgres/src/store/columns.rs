@@ -45,6 +45,20 @@ impl FromSql<'_> for Id {
     accepts!(BYTEA);
 }
 
+/// A value whose clones share its memory.
+#[derive(Clone, Debug)]
+pub(super) struct Bytea(pub(super) Bytes);
+
+impl ToSql for Bytea {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
+        out.extend_from_slice(&self.0);
+        Ok(IsNull::No)
+    }
+
+    accepts!(BYTEA);
+    to_sql_checked!();
+}
+
 /// Pieces that are sent as one value, without joining them first.
 #[derive(Clone, Debug)]
 pub(super) struct Joined(pub(super) Vec<Bytes>);

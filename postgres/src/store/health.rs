@@ -28,7 +28,7 @@ const MISSING: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regc
 const NOT_OWNED: &str = "
     SELECT current_user::text, pg_get_userbyid(relowner)::text FROM pg_class
     WHERE relkind = 'r' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
-      AND relname ~ '^(hqueue_format|blocks_[0-9a-f]{32})$' AND NOT pg_has_role(relowner, 'USAGE')
+      AND relname ~ '^(hqueue_format|(blocks|history)_[0-9a-f]{32})$' AND NOT pg_has_role(relowner, 'USAGE')
     GROUP BY relowner ORDER BY 2 LIMIT 10";
 
 /// Large bodies are in a table's TOAST relation.

@@ -7,6 +7,7 @@ mod delayed;
 mod expiry;
 mod fence;
 mod health;
+mod history;
 mod insert;
 pub(crate) mod load;
 mod lock;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::RwLock;
 
+use super::history::Appended;
 use super::insert::Inserts;
 use super::lock::TableLock;
 use super::lost::Witness;
@@ -20,12 +21,21 @@ pub(super) struct Queue {
     pub(super) lock: Arc<TableLock>,
     pub(super) inserts: Inserts,
     pub(super) witness: Witness,
+    pub(super) appended_history: Appended,
 }
 
 impl Queue {
     pub(super) fn new(shared: Arc<Shared>, table: Table) -> Self {
         let witness = Witness::new(shared.witness_file.get().map(|file| file.take(table.uid)).unwrap_or_default());
-        Self { shared, inserts: Inserts::new(&table), table, writing: RwLock::default(), lock: Arc::default(), witness }
+        Self {
+            shared,
+            inserts: Inserts::new(&table),
+            table,
+            writing: RwLock::default(),
+            lock: Arc::default(),
+            witness,
+            appended_history: Appended::default(),
+        }
     }
 
     pub(super) fn client(&self) -> Client<'_> {

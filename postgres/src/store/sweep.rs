@@ -14,15 +14,15 @@ use crate::error::Error;
 
 /// Expired messages are deleted once they are a twentieth of the TTL overdue, within these bounds.
 const SLACK_MS: (i64, i64) = (1_000, 60_000);
-const ROWS_PER_DELETE: i64 = 5_000;
+pub(super) const ROWS_PER_DELETE: i64 = 5_000;
 const BYTES_PER_DELETE: i64 = 32 << 20;
 /// How long one queue's deletions may delay the others.
-const TIME_SLICE: Duration = Duration::from_millis(500);
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(500);
 /// What a row takes in addition to its body.
-const ROW_OVERHEAD: u64 = 160;
+pub(super) const ROW_OVERHEAD: u64 = 160;
 /// Autovacuum visits a table at most once a minute, in which a busy queue with a short TTL would grow many times over. The sweep
 /// therefore vacuums small tables itself, after deleting a fifth of their size and at least this much.
-const MIN_VACUUM_BYTES: u64 = 1 << 20;
+pub(super) const MIN_VACUUM_BYTES: u64 = 1 << 20;
 const MAX_VACUUMED_TABLE: u64 = 4 << 30;
 const DISORDER_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -5,6 +5,7 @@
 //! | `queues` | queue whose table was created | on create and drop |
 //! | `owners` | partition | on a takeover, and when retention advances; a put only locks it |
 //! | `blocks_<uid>` | run of messages of a partition, in the stored format | inserted by puts, deleted by retention |
+//! | `history_<uid>` | entry of a queue's history, if it has one | inserted by subscribers, deleted by retention |
 //! | `receipts` | batch of receipts that were copied out of `blocks` | with `owners` |
 //! | `delayed` | row of a partition's delayed or waiting messages | by delayed puts and their release, and with checkpoints |
 
@@ -33,11 +34,18 @@ pub(super) struct Table {
     pub(super) key: Vec<u8>,
     /// The quoted name of its table of blocks.
     pub(super) name: String,
+    /// The quoted name of its table of history, which need not exist.
+    pub(super) history: String,
 }
 
 impl Table {
     pub(super) fn of(uid: Uuid) -> Self {
-        Self { uid, key: uid.as_bytes().to_vec(), name: quoted(&format!("blocks_{}", uid.simple())) }
+        Self {
+            uid,
+            key: uid.as_bytes().to_vec(),
+            name: quoted(&format!("blocks_{}", uid.simple())),
+            history: quoted(&format!("history_{}", uid.simple())),
+        }
     }
 
     /// The value of `delayed.queue` for its waiting messages.
@@ -73,7 +81,6 @@ impl Table {
         )
     }
 
-    /// The table goes to the owner of the shared tables if possible, so that every login role of that group can use it.
     pub(super) fn definition(&self, has_lz4: bool) -> String {
         // The default compression costs four times the CPU of none.
         let storage = if has_lz4 { "COMPRESSION lz4" } else { "STORAGE EXTERNAL" };
@@ -94,39 +101,22 @@ impl Table {
                  PRIMARY KEY (partition, last_id)
              ) WITH (autovacuum_vacuum_scale_factor = 0.05, toast.autovacuum_vacuum_scale_factor = 0.05);
              ALTER TABLE {name} ALTER body SET {storage};
-             DO $$ BEGIN
-                 EXECUTE 'ALTER TABLE {name} OWNER TO ' || (SELECT relowner::regrole FROM pg_class WHERE oid = 'queues'::regclass);
-             EXCEPTION WHEN insufficient_privilege THEN NULL;
-             END $$"
+             {}",
+            give_to_group(name)
         )
     }
 
     async fn create(&self, pool: &Pool) -> Result<(), Error> {
         let client = pool.for_queue(self.uid);
         let sql = self.definition(!client.query(Role::Read, HAS_LZ4, &[]).await?.is_empty());
-        let exists = [SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT, SqlState::UNIQUE_VIOLATION];
-        match client.script(Role::Write, &sql, DEADLINE).await {
-            Err(error) if error.code().is_some_and(|code| exists.contains(code)) => Ok(()),
-            result => result,
-        }
+        create_table(client, Role::Write, &sql).await
     }
 
-    /// Safe to repeat. The table goes first, which makes room on a full disk.
+    /// Safe to repeat. The tables go first, which makes room on a full disk.
     pub(super) async fn destroy(&self, pool: &Pool) -> Result<(), Error> {
-        let (name, client) = (&self.name, pool.for_queue(self.uid));
-        // Autovacuum gives up its lock only for a statement that has waited for a second. No other lock is worth that wait.
-        let sql = format!(
-            "SELECT set_config('lock_timeout', '5s', true) WHERE NOT EXISTS (
-                 SELECT FROM pg_locks WHERE relation = to_regclass('{name}') AND mode <> 'ShareUpdateExclusiveLock');
-             DROP TABLE IF EXISTS {name}"
-        );
-        match client.script(Role::Admin, &sql, LONG_STATEMENT).await {
-            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
-                client.script(Role::Admin, &format!("TRUNCATE {name}"), LONG_STATEMENT).await?;
-                tracing::warn!(table = %name, "a dropped queue leaves an empty table, which only its owner can drop");
-            }
-            result => result?,
-        }
+        let client = pool.for_queue(self.uid);
+        drop_table(client, &self.name).await?;
+        drop_table(client, &self.history).await?;
         client.query(Role::Write, "DELETE FROM queues WHERE uid = $1", &[&self.key]).await?;
         Self::delete_rows(client, &self.key, "true", &[]).await?;
         Self::delete_rows(client, &self.waiting_key(), "true", &[]).await
@@ -157,17 +147,27 @@ impl Table {
         }
     }
 
+    /// The part after `FROM` of a query that has a row for each partition with a block above its floor.
+    pub(super) fn live_blocks(&self) -> String {
+        format!(
+            "owners o, LATERAL (SELECT FROM {} WHERE partition = o.partition AND last_id > o.floor LIMIT 1) b
+            WHERE queue = decode('{}', 'hex')",
+            self.name,
+            self.uid.simple()
+        )
+    }
+
     /// Frees the table's space at once if every row is below its partition's floor. Otherwise retention deletes the rows later.
     ///
     /// The check runs under the table's lock, so a broker that was paused here cannot remove what a later owner has stored.
     pub(super) async fn truncate(&self, pool: &Pool) -> Result<(), Error> {
-        let (name, key) = (&self.name, self.uid.simple());
+        let name = &self.name;
+        let live_blocks = self.live_blocks();
         let sql = format!(
             "DO $$ BEGIN
                  SET LOCAL lock_timeout = '500ms';
                  LOCK TABLE {name};
-                 PERFORM FROM owners o, LATERAL (SELECT FROM {name} WHERE partition = o.partition AND last_id > o.floor LIMIT 1) b
-                 WHERE queue = decode('{key}', 'hex') LIMIT 1;
+                 PERFORM FROM {live_blocks} LIMIT 1;
                  IF NOT FOUND THEN TRUNCATE {name}; END IF;
              EXCEPTION WHEN lock_not_available THEN NULL;
              END $$"
@@ -180,6 +180,43 @@ impl Table {
         let sql = format!("VACUUM (SKIP_LOCKED, TRUNCATE {shrinks}) {}", self.name);
         pool.for_queue(self.uid).script(Role::Upkeep, &sql, LONG_STATEMENT).await
     }
+}
+
+/// A statement that gives a table to the owner of the shared tables if possible, so that every login role of that group can use it.
+pub(super) fn give_to_group(name: &str) -> String {
+    format!(
+        "DO $$ BEGIN
+            EXECUTE 'ALTER TABLE {name} OWNER TO ' || (SELECT relowner::regrole FROM pg_class WHERE oid = 'queues'::regclass);
+        EXCEPTION WHEN insufficient_privilege THEN NULL;
+        END $$"
+    )
+}
+
+/// Runs a table's definition. It is no error if another broker was faster.
+pub(super) async fn create_table(client: Client<'_>, role: Role, sql: &str) -> Result<(), Error> {
+    let exists = [SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT, SqlState::UNIQUE_VIOLATION];
+    match client.script(role, sql, DEADLINE).await {
+        Err(error) if error.code().is_some_and(|code| exists.contains(code)) => Ok(()),
+        result => result,
+    }
+}
+
+/// Drops a table if it exists.
+pub(super) async fn drop_table(client: Client<'_>, name: &str) -> Result<(), Error> {
+    // Autovacuum gives up its lock only for a statement that has waited for a second. No other lock is worth that wait.
+    let sql = format!(
+        "SELECT set_config('lock_timeout', '5s', true) WHERE NOT EXISTS (
+             SELECT FROM pg_locks WHERE relation = to_regclass('{name}') AND mode <> 'ShareUpdateExclusiveLock');
+         DROP TABLE IF EXISTS {name}"
+    );
+    match client.script(Role::Admin, &sql, LONG_STATEMENT).await {
+        Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            client.script(Role::Admin, &format!("TRUNCATE {name}"), LONG_STATEMENT).await?;
+            tracing::warn!(table = %name, "a dropped queue leaves an empty table, which only its owner can drop");
+        }
+        result => result?,
+    }
+    Ok(())
 }
 
 /// Finds messages under a name whose queue is no longer in the metadata.

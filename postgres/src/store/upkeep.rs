@@ -12,17 +12,31 @@ use tokio::time::{Instant, sleep};
 use super::backend::PostgresBackend;
 use super::pool::is_transient;
 use super::shared::Shared;
-use super::waiting;
+use super::{history, waiting};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the time between two renewals of a session, within which a restore is noticed.
 const WITNESS_INTERVAL: Duration = Duration::from_secs(10);
+/// Orphaned rows only take space, so there is no hurry.
+const ORPHAN_RETRY: Duration = Duration::from_secs(10);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Their statements share round trips, and a locked queue does not hold up the others.
 const CONCURRENT_QUEUES: usize = 16;
 
 pub(super) async fn run(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
-    tokio::join!(sweep(&shared, &engine, &*marks), waiting::delete_orphans(&shared, &*marks));
+    tokio::join!(sweep(&shared, &engine, &*marks), delete_orphans(&shared, &*marks));
+}
+
+/// Deletes what is left of dropped queues, as by an older broker. It runs once after each start.
+async fn delete_orphans(shared: &Shared, marks: &dyn Marks) {
+    loop {
+        if marks.current().is_some() {
+            let waiting = waiting::delete_orphans(&shared.pool).await;
+            let Err(error) = history::drop_orphans(&shared.pool).await.and(waiting) else { return };
+            tracing::debug!(%error, "cannot delete what is left of dropped queues");
+        }
+        sleep(ORPHAN_RETRY).await;
+    }
 }
 
 /// Runs retention, keeps the reserve, and looks for lost commits.
@@ -76,7 +90,9 @@ async fn sweep_queue((backend, owned): OpenQueue<PostgresBackend>, marks: &dyn M
     let (queue, name) = (&backend.queue, &owned.spec.name);
     let swept = async {
         queue.witness.verify(&queue.shared.pool, &queue.table, name).await?;
-        backend.sweep.lock().await.run(queue, &owned).await
+        let has_blocks = backend.sweep.lock().await.run(queue, &owned).await?;
+        let has_history = backend.history_sweep.lock().await.run(queue, &owned).await?;
+        Ok(has_blocks || has_history)
     };
     swept.await.unwrap_or_else(|error| {
         if is_transient(&error) || owned.is_closed() || warnings.pass().is_none() {

@@ -6,14 +6,11 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_storage::delayed::{Change, DelayTable, Row};
-use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{IdRuns, StoreError};
-use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::columns::signed;
@@ -22,7 +19,7 @@ use super::owner::{Owned, each_owned, with_owner};
 use super::pool::{Parameters, Pool, Role};
 use super::queue::Queue;
 use super::rows;
-use super::shared::{Shared, failed, fenced};
+use super::shared::{failed, fenced};
 use super::tables::{LONG_STATEMENT, Table};
 use crate::error::Error;
 
@@ -31,8 +28,6 @@ const WRITING: &str = "writing waiting messages to PostgreSQL";
 
 /// A write of more rows takes milliseconds, which puts in the same commit would wait for.
 const MAX_GROUPED_CHANGES: usize = 100;
-/// Orphaned rows only take space, so there is no hurry.
-const ORPHAN_RETRY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct WaitingRows {
@@ -165,18 +160,8 @@ pub(super) async fn forget(pool: &Pool, uid: Uuid) -> Result<(), StoreError> {
     delete_at_once(pool, uid, &format!("owner = ANY('{{{}}}'::int8[])", owners.join(","))).await.map_err(failed(WRITING))
 }
 
-/// Deletes the records that are left of dropped queues, as by an older broker. It runs once after each start.
-pub(super) async fn delete_orphans(shared: &Shared, marks: &dyn Marks) {
-    loop {
-        if marks.current().is_some() {
-            let Err(error) = try_delete_orphans(&shared.pool).await else { return };
-            tracing::debug!(%error, "cannot delete the waiting messages of dropped queues");
-        }
-        sleep(ORPHAN_RETRY).await;
-    }
-}
-
-async fn try_delete_orphans(pool: &Pool) -> Result<(), Error> {
+/// Deletes the records that are left of dropped queues, as by an older broker.
+pub(super) async fn delete_orphans(pool: &Pool) -> Result<(), Error> {
     // Visits one row of each queue.
     const ORPHANS: &str = "
         WITH RECURSIVE keys (name) AS (

@@ -13,6 +13,7 @@ use super::list::{FileList, LIST_FILE, ListedFile};
 use super::omitted::{self, omission};
 use crate::data_format::{self, BROKER_NAME_FILE, FORMAT_FILE, invalid};
 use crate::disk::{Disk, read_exact_at, read_file};
+use crate::history;
 
 const LOCK_FILE: &str = "lock";
 const LEFT_BY_A_BROKER: [&str; 4] = [LOCK_FILE, "checkpoint", "index", "sessions"];
@@ -57,7 +58,7 @@ impl<'a> Listed<'a> {
     }
 
     /// Checks every length, and the checksums of the files that `is_read` selects. `progress` receives the size of each read.
-    pub(crate) fn mismatches(&self, is_read: fn(&Path) -> bool, progress: &mut dyn FnMut(u64)) -> Vec<Mismatch> {
+    pub(crate) fn mismatches(&self, is_read: impl Fn(&Path) -> bool, progress: &mut dyn FnMut(u64)) -> Vec<Mismatch> {
         let compare = |listed: &ListedFile| {
             let path = self.data.join(&listed.path);
             self.compare(&path, listed, is_read(&path), progress).err().map(|error| (path, error.to_string()))
@@ -107,9 +108,12 @@ pub fn missing_from_copy(disk: &dyn Disk, data: &Path) -> io::Result<Option<(Pat
 
 /// Fails if the directory is a backup that is incomplete or differs from its list. Call it before anything is written there, including the lock.
 ///
-/// Segments are not read, so that a start does not take as long as a copy. The log finds and reports damage in them.
+/// Segments are not read, so that a start does not take as long as a copy. The log finds and reports damage in them. History is
+/// not checked at all, because a broker can do without it.
 pub fn check_before_start(disk: &dyn Disk, data: &Path) -> io::Result<()> {
-    let is_read = |path: &Path| path.extension().is_none_or(|extension| extension != "segment");
+    let queues = data.join("queues");
+    let is_history = |path: &Path| path.strip_prefix(&queues).is_ok_and(|rest| rest.iter().nth(1) == Some(history::DIR.as_ref()));
+    let is_read = |path: &Path| !is_history(path) && path.extension().is_none_or(|extension| extension != "segment");
     let mut mismatches = match Listed::read(disk, data) {
         Ok(listed) => listed.map(|listed| listed.mismatches(is_read, &mut |_| {})).unwrap_or_default(),
         Err(error) => vec![(list_path(data), error.to_string())],
@@ -117,7 +121,7 @@ pub fn check_before_start(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     if has_any(disk, data, &IN_A_BACKUP)? || disk.exists(&data.join(FORMAT_FILE))? {
         mismatches.extend(missing_from_copy(disk, data)?);
     }
-    let Some((path, reason)) = mismatches.first() else { return Ok(()) };
+    let Some((path, reason)) = mismatches.iter().find(|(path, _)| !is_history(path)) else { return Ok(()) };
     Err(invalid(format!(
         "it is a damaged backup: {}: {reason}. Nothing was changed, and `hqueue verify` lists all problems. Restore it again or, to \
          start with what is left, create the empty file {}",

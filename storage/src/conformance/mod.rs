@@ -17,6 +17,7 @@ mod clock;
 mod concurrency;
 mod counts;
 mod cursors;
+mod history;
 mod ids;
 mod lifecycle;
 mod limits;

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use uuid::Uuid;
 
+use super::history::{entry, keys};
 use super::scan::open_block;
 use super::waiting::{acquired, row, rows, set};
 use super::{Queue, START_MS, World, batch};
@@ -196,6 +197,19 @@ pub(super) async fn only_the_owner_changes_waiting_rows(world: &mut World) {
     old.clear().await.unwrap();
     assert_eq!(rows(&*new, 0).await.unwrap(), row("before"));
     new.write(0, set("after")).await.unwrap();
+}
+
+pub(super) async fn every_broker_appends_and_scans_history(world: &mut World) {
+    let all: [Broker; 3] = brokers(world).await;
+    let [Some(owner), Some(other), Some(reader)] = all.each_ref().map(|broker| broker.queue.store.history_table()) else {
+        return;
+    };
+    assert!(keys(&*reader, 0).await.is_empty());
+    // Both find that the history does not exist yet.
+    tokio::try_join!(owner.append(entry(0, "a", START_MS)), other.append(entry(0, "b", START_MS))).unwrap();
+    for table in [owner, other, reader] {
+        assert_eq!(keys(&*table, 0).await, ["a", "b"]);
+    }
 }
 
 pub(super) async fn added_partitions_and_a_new_ttl_apply_to_every_owner(world: &mut World) {

@@ -1,6 +1,8 @@
 //! Every case once: from here come the table and the tests of each implementation.
 
-use super::{Case, appends, concurrency, counts, cursors, ids, lifecycle, limits, owners, retention, truncation, ttl, waiting};
+use super::{
+    Case, appends, concurrency, counts, cursors, history, ids, lifecycle, limits, owners, retention, truncation, ttl, waiting,
+};
 
 /// Hands the names of all cases to another macro.
 #[doc(hidden)]
@@ -91,6 +93,11 @@ macro_rules! each_conformance_case {
                 the_largest_put,
                 more_topics_than_are_noted,
             }
+            history::{
+                scans_show_each_row_once_across_reopenings,
+                the_largest_append_is_kept_and_is_no_message,
+                it_goes_away_with_a_truncation_and_with_its_queue,
+            }
             waiting::{
                 scans_show_every_write_across_reopenings,
                 the_largest_write_and_the_outermost_keys_are_kept,
@@ -140,6 +147,7 @@ macro_rules! each_shared_case {
                 the_next_owner_knows_tags_until_a_truncation,
                 a_former_owner_cannot_change_delayed_rows,
                 only_the_owner_changes_waiting_rows,
+                every_broker_appends_and_scans_history,
                 added_partitions_and_a_new_ttl_apply_to_every_owner,
             }
         }

@@ -8,6 +8,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::{Acquired, Chunk, Claim, PartitionState, Partitions, View};
+use crate::HistoryTable;
 use crate::delayed::DelayTable;
 use crate::store::{Count, PartitionStatistics, QueueSpec, ReadBatch, StoreError};
 
@@ -94,6 +95,12 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// may acquire or clear it. The engine keeps the calls for a partition apart, and refuses those that need `acquire` first.
     #[doc(hidden)]
     fn waiting_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn DelayTable>> {
+        None
+    }
+
+    /// The queue's history. It needs no ownership, and must refuse calls once [`Partitions::is_closed`].
+    #[doc(hidden)]
+    fn history_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn HistoryTable>> {
         None
     }
 

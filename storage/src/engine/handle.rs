@@ -9,6 +9,7 @@ use hqueue_protocol::stored::PutBatch;
 use super::queue::Queue;
 use super::reader::Reader;
 use super::{Backend, ownership, truncate, writer};
+use crate::HistoryTable;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
@@ -136,6 +137,10 @@ impl<B: Backend> QueueStore for Handle<B> {
 
     fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
         self.0.backend.waiting_table(&self.0.partitions).map(WaitingTable::around)
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        self.0.backend.history_table(&self.0.partitions)
     }
 
     fn now(&self) -> GuardedTime {

@@ -21,6 +21,7 @@ use crate::delayed::{BODY, DelayTable, Row};
 use crate::disk::{Disk, Overlay};
 use crate::engine::{Evicted, Gone, Summary, Truncated};
 use crate::store::{Block, CommitListener, Cursor, MessageStore, MissingReason, QueueSpec, QueueStore, StoreError};
+use crate::{HistoryRow, HistoryTable};
 
 /// Large enough that the cost of a call does not matter.
 const READ_BYTES: usize = 1 << 20;
@@ -152,6 +153,17 @@ impl ExportedQueue {
     #[must_use]
     pub fn receipts(&self) -> Vec<Receipt> {
         self.handle.committer().receipts()
+    }
+
+    /// The next rows of the history, or none after the last ones.
+    pub async fn history_after(&self, last: Option<&HistoryRow>) -> Result<Vec<HistoryRow>, StoreError> {
+        self.handle.history.rows_after(last, ROWS_PER_SCAN).await
+    }
+
+    /// Describes the latest damage that was skipped in the history.
+    #[must_use]
+    pub fn history_damage(&self) -> Option<String> {
+        self.handle.history.last_loss().map(|(_, reason)| reason)
     }
 
     pub async fn delayed_rows(&self) -> Result<ExportedRows, StoreError> {

@@ -8,6 +8,7 @@ mod counters;
 mod delayed;
 mod export;
 mod format;
+mod history;
 mod index;
 mod layout;
 mod options;

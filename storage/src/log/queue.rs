@@ -13,6 +13,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::oneshot;
 
 use super::delayed::LocalTable;
+use super::history::LocalHistory;
 use super::layout::manifest::Expected;
 use super::layout::table_kind::TableKind;
 use super::pins::Pins;
@@ -27,6 +28,7 @@ use super::write::committer::Committer;
 use super::write::indexing;
 use super::write::intake::Command;
 use super::write::receipts::{self, Receipts};
+use crate::HistoryTable;
 use crate::backup::PinnedFile;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::{DelayTable, WaitingTable};
@@ -85,6 +87,25 @@ impl QueueLog {
         })
     }
 
+    /// Deletes the history of the messages that have gone. Blocks.
+    fn sweep_history(&self, history: &LocalHistory) {
+        history.sweep(&|partition, message_ms| self.is_trimmed(partition, message_ms) || self.has_expired(partition, message_ms));
+    }
+
+    /// Whether all messages up to and including this timestamp are trimmed.
+    fn is_trimmed(&self, partition: i16, message_ms: i64) -> bool {
+        let mark = self.state.mark(partition);
+        let is_empty = mark.trim.number >= mark.committed.next_number;
+        mark.trim.last.is_some_and(|last| message_ms < last.timestamp || (is_empty && message_ms == last.timestamp))
+    }
+
+    /// Messages expire by their arrival, which can be later than their id says, so the log has the last word. Blocks.
+    fn has_expired(&self, partition: i16, message_ms: i64) -> bool {
+        let expiry = self.state.expiry();
+        let starts_later = |found: PartitionStatistics| found.first.is_none_or(|first| first.timestamp > message_ms);
+        expiry.may_delete && expiry.covers(message_ms) && self.counter.statistics(partition).is_ok_and(starts_later)
+    }
+
     /// Runs a blocking read on the read pool.
     async fn read<T: Send + 'static>(self, read: impl FnOnce(&Self) -> io::Result<T> + Send + 'static) -> Result<T, StoreError> {
         let state = Arc::clone(&self.state);
@@ -99,6 +120,7 @@ pub(super) struct QueueHandle {
     log: RwLock<QueueLog>,
     delayed: Arc<LocalTable>,
     waiting: Arc<LocalTable>,
+    pub(super) history: Arc<LocalHistory>,
     pub(super) pins: Arc<Pins>,
     closed: AtomicBool,
 }
@@ -115,7 +137,8 @@ impl QueueHandle {
         let table = |kind| LocalTable::new(Arc::clone(shared), log.state.dir.clone(), log.state.spec.uid, kind);
         let delayed = table(TableKind::Delayed);
         let waiting = table(TableKind::Waiting);
-        Ok(Self { log: RwLock::new(log), delayed, waiting, pins: Arc::default(), closed: AtomicBool::new(false) })
+        let history = LocalHistory::open(shared, &log.state.dir, log.state.spec.uid);
+        Ok(Self { log: RwLock::new(log), delayed, waiting, history, pins: Arc::default(), closed: AtomicBool::new(false) })
     }
 
     pub(super) fn state(&self) -> Arc<LogState> {
@@ -124,6 +147,14 @@ impl QueueHandle {
 
     pub(super) fn committer(&self) -> Arc<Committer> {
         Arc::clone(&self.log().committer)
+    }
+
+    /// Does nothing while expiry is held, as in an export, whose merges would be written to memory. Blocks.
+    pub(super) fn sweep_history(&self) {
+        let log = self.log().clone();
+        if !log.state.shared.now().holds_expiry {
+            log.sweep_history(&self.history);
+        }
     }
 
     /// If a write failed and the disk works again, makes the log writable. Must not overlap with itself or with `close`.
@@ -162,6 +193,7 @@ impl QueueHandle {
         self.closed.store(true, Release);
         self.delayed.close();
         self.waiting.close();
+        self.history.close();
         let is_durable = self.committer().close();
         let log = self.state();
         log.close_files();
@@ -293,7 +325,15 @@ impl QueueStore for QueueHandle {
     }
 
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async move { self.committer().submit(Command::Truncate).await.unwrap_or(Err(StoreError::Closed)) })
+        Box::pin(async move {
+            self.committer().submit(Command::Truncate).await.unwrap_or(Err(StoreError::Closed))?;
+            let log = self.log().clone();
+            let shared = Arc::clone(&log.state.shared);
+            let history = Arc::clone(&self.history);
+            // If the store is closing, the next start does this.
+            let _ = shared.threads.readers.run(move || log.sweep_history(&history)).await;
+            Ok(())
+        })
     }
 
     fn truncated_below(&self, partition: i16) -> u64 {
@@ -331,13 +371,23 @@ impl QueueStore for QueueHandle {
         Some(WaitingTable::around(Arc::clone(&self.waiting) as _))
     }
 
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        Some(Arc::clone(&self.history) as _)
+    }
+
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.committer().sync())
     }
 
     fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         let (delayed, pins) = (Arc::clone(&self.delayed), Arc::clone(&self.pins));
-        self.read_blocking(0, move |log| delayed.pin_with(|| log.committer.between_commits(|| pins.pin(&log.state))))
+        let history = Arc::clone(&self.history);
+        self.read_blocking(0, move |log| {
+            // The history comes first, so that it names no message that the copy lacks.
+            let mut files = history.pin();
+            files.extend(delayed.pin_with(|| log.committer.between_commits(|| pins.pin(&log.state)))?);
+            Ok(files)
+        })
     }
 
     fn pin_waiting_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
@@ -363,6 +413,6 @@ impl QueueStore for QueueHandle {
 
     fn disk_bytes(&self) -> Option<u64> {
         let log = self.log();
-        Some(log.state.segments.file_bytes() + log.committer.recycled_bytes())
+        Some(log.state.segments.file_bytes() + log.committer.recycled_bytes() + self.history.disk_bytes())
     }
 }

@@ -159,6 +159,7 @@ impl Core {
                 if let Err(error) = queue.heal() {
                     tracing::warn!(queue = name, %error, "the log still cannot be written");
                 }
+                queue.sweep_history();
                 queue.committer().sweep();
                 if index_is_new {
                     indexing::index_sealed(&queue.state());

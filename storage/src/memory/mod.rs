@@ -5,6 +5,7 @@
 //! process would with a log.
 
 mod expiry;
+mod history;
 mod partition;
 mod queue;
 mod retention;
@@ -18,6 +19,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::history::{HistoryRows, MemoryHistory};
 use self::queue::{MemoryQueue, QueueData};
 #[doc(hidden)]
 pub use self::table::{MemoryTable, TableRows};

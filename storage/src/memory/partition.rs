@@ -83,6 +83,16 @@ impl Partition {
         Committed { last: self.last, next_number: self.next_number }
     }
 
+    /// The messages with an earlier timestamp have gone for good.
+    pub(super) fn gone_before_ms(&self) -> i64 {
+        let gone = self.entries.iter().take_while(|entry| matches!(entry.state, State::Gone(_))).count();
+        match self.entries.get(gone) {
+            _ if gone == 0 => i64::MIN,
+            Some(kept) => kept.first.timestamp,
+            None => self.last.map_or(i64::MIN, |last| last.timestamp.saturating_add(1)),
+        }
+    }
+
     pub(super) fn raise_ids(&mut self, floor: MessageId) {
         self.floor = self.floor.max(Some(floor));
     }

@@ -12,9 +12,11 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::Shared;
+use super::history::{HistoryRows, MemoryHistory};
 use super::partition::Partition;
 use super::retention;
 use super::table::{MemoryTable, TableRows};
+use crate::HistoryTable;
 use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
 use crate::store::{
@@ -31,11 +33,18 @@ pub(super) struct QueueData {
     /// Partitions are made when they are first spoken of. `None` once the queue is removed.
     partitions: Mutex<Option<BTreeMap<i16, Partition>>>,
     waiting: Arc<TableRows>,
+    history: Arc<HistoryRows>,
 }
 
 impl QueueData {
     pub(super) fn new(uid: Uuid) -> Self {
-        Self { uid, appends: AtomicU64::new(0), partitions: Mutex::new(Some(BTreeMap::new())), waiting: Arc::default() }
+        Self {
+            uid,
+            appends: AtomicU64::new(0),
+            partitions: Mutex::new(Some(BTreeMap::new())),
+            waiting: Arc::default(),
+            history: Arc::default(),
+        }
     }
 
     /// Lets go of the messages; every handle answers `Closed` from now on.
@@ -182,6 +191,12 @@ impl QueueStore for MemoryQueue {
         let shared = Arc::clone(&self.shared);
         let check = move |_| if shared.closed.load(Relaxed) || data.lock().is_none() { Err(StoreError::Closed) } else { Ok(()) };
         Some(WaitingTable::around(Arc::new(MemoryTable::new(Arc::clone(&self.data.waiting), check))))
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        let queue = Self::new(self.spec.clone(), Arc::clone(&self.data), Arc::clone(&self.listener), Arc::clone(&self.shared));
+        let cutoff = move |partition| queue.with(partition, |state, _| state.gone_before_ms());
+        Some(Arc::new(MemoryHistory::new(Arc::clone(&self.data.history), cutoff)))
     }
 
     fn raise_ids(&self, partition: i16, floor: MessageId) -> Result<(), StoreError> {

@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::HistoryTable;
 use hqueue_storage::dedup::Receipt;
 use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Chunk, Claim, PartitionState, Partitions, Summary, View};
-use hqueue_storage::memory::{MemoryTable, TableRows};
+use hqueue_storage::memory::{HistoryRows, MemoryHistory, MemoryTable, TableRows};
 use hqueue_storage::store::{Block, Count, Cursor, Missing, PartitionStatistics, ReadBatch, StoreError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -19,6 +20,7 @@ pub(crate) struct Table {
     partitions: Mutex<HashMap<i16, Stored>>,
     pub(crate) waiting: Arc<TableRows>,
     delayed: Arc<TableRows>,
+    history: Arc<HistoryRows>,
     /// The error of the next write.
     pub(crate) failure: Mutex<Option<StoreError>>,
     /// Writes wait for it.
@@ -169,6 +171,20 @@ impl Backend for Fenced {
 
     fn delay_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
         Some(self.fenced_rows(&self.0.delayed, owned))
+    }
+
+    fn history_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn HistoryTable>> {
+        let table = Arc::clone(&self.0);
+        let owned = Arc::clone(owned);
+        let cutoff = move |partition| {
+            if owned.is_closed() {
+                return Err(StoreError::Closed);
+            }
+            let expired_ms = if owned.spec.may_delete(owned.now()) { owned.cut_ms() } else { i64::MIN };
+            let floor = table.partitions.lock().get(&partition).and_then(|stored| stored.saved.gone.floor());
+            Ok(floor.map_or(expired_ms, |floor| floor.timestamp.max(expired_ms)))
+        };
+        Some(Arc::new(MemoryHistory::new(Arc::clone(&self.0.history), cutoff)))
     }
 
     fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {

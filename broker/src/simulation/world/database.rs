@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hqueue_metadata::paths;
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::HistoryTable;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::budgets::StoreBudgets;
 use hqueue_storage::clock::Clock;
@@ -24,6 +25,7 @@ use uuid::Uuid;
 
 use super::ensemble::Server;
 use super::fenced::{Fenced, Table, Token};
+use super::history::RemoteHistory;
 use super::host::{Host, Stall, millis};
 use super::table::{Faults, Planted, RemoteTable};
 use crate::cluster::SessionBook;
@@ -50,6 +52,7 @@ pub struct Database {
 struct TableFaults {
     delayed: Arc<Mutex<Faults>>,
     waiting: Arc<Mutex<Faults>>,
+    history: Arc<Mutex<Faults>>,
 }
 
 impl Database {
@@ -58,10 +61,10 @@ impl Database {
         Arc::clone(self.locks.lock().entry(queue.to_owned()).or_default())
     }
 
-    /// Makes the next write to each queue, and to its tables of delayed and waiting messages, fail.
+    /// Makes the next write to each queue, and to each of its tables, fail.
     pub fn fail_writes(&self, retryable: bool) {
         self.tables.lock().values().for_each(|table| *table.failure.lock() = Some(failure(retryable)));
-        for faults in self.faults.lock().values().flat_map(|faults| [&faults.delayed, &faults.waiting]) {
+        for faults in self.faults.lock().values().flat_map(|faults| [&faults.delayed, &faults.waiting, &faults.history]) {
             faults.lock().failure = Some(failure(retryable));
         }
     }
@@ -270,6 +273,11 @@ impl Backend for Remote {
     fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
         let rows = self.table.waiting_table(owned)?;
         Some(Arc::new(RemoteTable { rows, link: self.link.clone(), faults: Arc::clone(&self.faults.waiting) }))
+    }
+
+    fn history_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn HistoryTable>> {
+        let rows = self.table.history_table(owned)?;
+        Some(Arc::new(RemoteHistory { rows, link: self.link.clone(), faults: Arc::clone(&self.faults.history) }))
     }
 
     fn delay_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {

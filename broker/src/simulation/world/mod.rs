@@ -5,6 +5,7 @@ pub mod database;
 pub mod ensemble;
 #[path = "../../../../storage/tests/engine/backend.rs"]
 mod fenced;
+mod history;
 pub mod host;
 pub mod network;
 pub mod table;

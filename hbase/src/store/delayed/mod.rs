@@ -22,6 +22,6 @@ mod rows;
 mod table;
 mod waiting;
 
-pub(super) use rows::DelayedRows;
+pub(super) use rows::{DelayedRows, scan_values, value_cell};
 pub(super) use table::HBaseDelayTable;
 pub(super) use waiting::{HBaseWaitingTable, forget_waiting};

@@ -115,14 +115,14 @@ impl DelayedRows {
             return Ok(None);
         }
         let keys = only(self.key(self.kind.head(), partition, &[]));
-        Ok(self.read(&self.table.for_rows(), scan(&keys, 1)).await?.pop().map(StoredHead))
+        Ok(read(&self.shared, &self.table.for_rows(), scan(&keys, 1)).await?.pop().map(StoredHead))
     }
 
     /// Reads the head without its changes. `None` if it is missing or damaged.
     pub(super) async fn current_head(&self, partition: i16) -> Result<Option<Head>, GatewayError> {
         let (keys, columns) =
             (only(self.key(self.kind.head(), partition, &[])), &[Column { family: FAMILY, qualifier: Some(VALUE) }]);
-        let found = self.read(&self.table.for_rows(), Scan { columns, ..scan(&keys, 1) }).await?;
+        let found = read(&self.shared, &self.table.for_rows(), Scan { columns, ..scan(&keys, 1) }).await?;
         Ok(found.first().and_then(|row| column(row, VALUE)).and_then(|value| Head::decode(&value)))
     }
 
@@ -183,18 +183,7 @@ impl DelayedRows {
         limit: usize,
     ) -> Result<Option<Vec<delayed::Row>>, GatewayError> {
         let prefix = self.key(self.kind.data(), partition, &[]);
-        let mut keys = [&prefix[..], &keys.start[..]].concat()..[&prefix[..], &keys.end[..]].concat();
-        let mut found = Vec::new();
-        while found.len() < limit {
-            let wanted = u32::try_from(limit - found.len()).unwrap_or(u32::MAX).min(ROWS_PER_SCAN);
-            let page = self.read(&self.table.for_rows(), Scan { not_before_ms: Some(floor), ..scan(&keys, wanted) }).await?;
-            let next = page.last().filter(|_| page.len() >= wanted as usize).map(|last| [&last.key[..], &[0]].concat());
-            found.extend(page);
-            let Some(next) = next.filter(|next| *next < keys.end) else { break };
-            keys.start = next;
-        }
-        let decode = |row: &Row| Some((row.key.slice_ref(row.key.strip_prefix(&prefix[..])?), column(row, VALUE)?));
-        Ok(found.iter().map(decode).collect())
+        Ok(scan_values(&self.shared, &self.table, &prefix, keys, Some(floor), limit).await?.into_iter().collect())
     }
 
     /// Hides all rows of the partitions that `is_ours` selects, and frees their space in the background. It is asked after a
@@ -265,12 +254,8 @@ impl DelayedRows {
     }
 
     async fn keys(&self, table: &[u8], keys: &Range<Vec<u8>>, limit: u32) -> Result<Vec<Vec<u8>>, GatewayError> {
-        let found = self.read(table, Scan { values: Values::None, ..scan(keys, limit) }).await?;
+        let found = read(&self.shared, table, Scan { values: Values::None, ..scan(keys, limit) }).await?;
         Ok(found.iter().map(|row| row.key.to_vec()).collect())
-    }
-
-    async fn read(&self, table: &[u8], scan: Scan<'_>) -> Result<Vec<Row>, GatewayError> {
-        rows(&self.shared.gateways.repeat(Scan::METHOD, scan.args(table), self.shared.read_deadline()).await?)
     }
 
     async fn write(&self, method: &'static str, call: Bytes) -> Result<Bytes, GatewayError> {
@@ -295,6 +280,33 @@ impl DelayedRows {
     }
 }
 
+/// The first `limit` rows in `keys` under a prefix, which is removed from their keys. A row that cannot be decoded is `None`.
+pub(in crate::store) async fn scan_values(
+    shared: &Shared,
+    table: &TableName,
+    prefix: &[u8],
+    keys: Range<Bytes>,
+    not_before_ms: Option<i64>,
+    limit: usize,
+) -> Result<Vec<Option<delayed::Row>>, GatewayError> {
+    let mut keys = [prefix, &keys.start[..]].concat()..[prefix, &keys.end[..]].concat();
+    let mut found = Vec::new();
+    while found.len() < limit {
+        let wanted = u32::try_from(limit - found.len()).unwrap_or(u32::MAX).min(ROWS_PER_SCAN);
+        let page = read(shared, &table.for_rows(), Scan { not_before_ms, ..scan(&keys, wanted) }).await?;
+        let next = page.last().filter(|_| page.len() >= wanted as usize).map(|last| [&last.key[..], &[0]].concat());
+        found.extend(page);
+        let Some(next) = next.filter(|next| *next < keys.end) else { break };
+        keys.start = next;
+    }
+    let decode = |row: &Row| Some((row.key.slice_ref(row.key.strip_prefix(prefix)?), column(row, VALUE)?));
+    Ok(found.iter().map(decode).collect())
+}
+
+async fn read(shared: &Shared, table: &[u8], scan: Scan<'_>) -> Result<Vec<Row>, GatewayError> {
+    rows(&shared.gateways.repeat(Scan::METHOD, scan.args(table), shared.read_deadline()).await?)
+}
+
 fn only(key: Vec<u8>) -> Range<Vec<u8>> {
     let end = [&key[..], &[0]].concat();
     key..end
@@ -305,7 +317,7 @@ fn scan(keys: &Range<Vec<u8>>, limit: u32) -> Scan<'_> {
     Scan { start: &keys.start, stop: &keys.end, columns, not_before_ms: None, values: Values::Whole, limit, reversed: false }
 }
 
-fn value_cell(value: &[u8]) -> impl Iterator<Item = Cell<'_>> {
+pub(in crate::store) fn value_cell(value: &[u8]) -> impl Iterator<Item = Cell<'_>> {
     std::iter::once(Cell { family: FAMILY, qualifier: VALUE, value })
 }
 

@@ -56,7 +56,8 @@ impl Loader {
         // One transaction would run out of locks with thousands of queues.
         for row in self.query("SELECT uid FROM queues", &[]).await? {
             let Ok(uid) = Uuid::from_slice(row.get(0)) else { continue };
-            self.script(&format!("DROP TABLE IF EXISTS {}", Table::of(uid).name)).await?;
+            let Table { name, history, .. } = Table::of(uid);
+            self.script(&format!("DROP TABLE IF EXISTS {name}, {history}")).await?;
         }
         self.script("TRUNCATE queues, owners, receipts, delayed; DELETE FROM nodes WHERE path <> '/'").await
     }

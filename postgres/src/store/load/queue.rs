@@ -1,5 +1,6 @@
 //! Stores one queue as if its owner had just released every partition.
 
+use hqueue_storage::HistoryRow;
 use hqueue_storage::dedup::Receipt;
 use hqueue_storage::delayed::Row;
 use hqueue_storage::engine::Summary;
@@ -11,6 +12,7 @@ use super::blocks::{self, BlockRow};
 use crate::connection::Parameters;
 use crate::error::{Error, ErrorKind};
 use crate::store::columns::{Id, column, encode_topics, signed};
+use crate::store::history::{self, Columns};
 use crate::store::saved::Saved;
 use crate::store::tables::{HAS_LZ4, Table};
 
@@ -40,8 +42,10 @@ pub struct QueueLoader<'a> {
     partitions: Vec<Summary>,
     unsent_blocks: Vec<BlockRow>,
     unsent_rows: Vec<TableRow>,
+    unsent_history: Vec<HistoryRow>,
     unsent_bytes: usize,
     added_rows: u64,
+    added_history: u64,
 }
 
 impl<'a> QueueLoader<'a> {
@@ -50,7 +54,17 @@ impl<'a> QueueLoader<'a> {
         let table = Table::of(uid);
         let has_lz4 = !loader.query(HAS_LZ4, &[]).await?.is_empty();
         loader.script(&table.definition(has_lz4)).await?;
-        Ok(Self { loader, table, partitions, unsent_blocks: Vec::new(), unsent_rows: Vec::new(), unsent_bytes: 0, added_rows: 0 })
+        Ok(Self {
+            loader,
+            table,
+            partitions,
+            unsent_blocks: Vec::new(),
+            unsent_rows: Vec::new(),
+            unsent_history: Vec::new(),
+            unsent_bytes: 0,
+            added_rows: 0,
+            added_history: 0,
+        })
     }
 
     /// The blocks of a partition must be added in order.
@@ -79,6 +93,17 @@ impl<'a> QueueLoader<'a> {
         self.count_unsent(size_of::<TableRow>() + key.len() + value.len()).await
     }
 
+    /// Each row must be added only once.
+    pub async fn add_history(&mut self, row: HistoryRow) -> Result<(), Error> {
+        if self.added_history == 0 {
+            self.loader.script(&history::definition(&self.table)).await?;
+        }
+        let bytes = size_of::<HistoryRow>() + row.key.len() + row.value.len();
+        self.unsent_history.push(row);
+        self.added_history += 1;
+        self.count_unsent(bytes).await
+    }
+
     /// Stores all receipts of the queue.
     pub async fn store_receipts(&self, mut receipts: Vec<Receipt>) -> Result<(), Error> {
         const INSERT: &str = "INSERT INTO receipts VALUES ($1, $2, $3, $4, $5)";
@@ -102,7 +127,10 @@ impl<'a> QueueLoader<'a> {
     pub async fn finish(mut self, messages: u64) -> Result<(), Error> {
         self.send().await?;
         self.store_owners().await?;
-        let Self { loader, table, added_rows, .. } = self;
+        let Self { loader, table, added_rows, added_history, .. } = self;
+        if added_history > 0 {
+            loader.compare("rows of history", added_history, "count(*)", &table.history, &[]).await?;
+        }
         loader.compare("messages", messages, "sum(messages)", &table.name, &[]).await?;
         let keys: Parameters<'_> = &[&table.key, &table.waiting_key()];
         loader
@@ -127,6 +155,7 @@ impl<'a> QueueLoader<'a> {
     async fn send(&mut self) -> Result<(), Error> {
         self.unsent_bytes = 0;
         self.send_blocks().await?;
+        self.send_history().await?;
         self.send_rows().await
     }
 
@@ -155,6 +184,14 @@ impl<'a> QueueLoader<'a> {
             &column(&rows, |row| &row.body),
         ];
         self.loader.query(&sql, parameters).await.map(drop)
+    }
+
+    async fn send_history(&mut self) -> Result<(), Error> {
+        if self.unsent_history.is_empty() {
+            return Ok(());
+        }
+        let Columns { times, partitions, keys, values } = Columns::of(&std::mem::take(&mut self.unsent_history));
+        self.loader.query(&history::insert_statement(&self.table), &[&times, &partitions, &keys, &values]).await.map(drop)
     }
 
     async fn send_rows(&mut self) -> Result<(), Error> {

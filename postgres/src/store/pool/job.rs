@@ -15,6 +15,8 @@ use crate::error::Error;
 pub(in crate::store) enum Role {
     Write,
     Read,
+    WriteHistory,
+    ReadHistory,
     /// Retention and vacuum.
     Upkeep,
     /// Creating, emptying and dropping queues.

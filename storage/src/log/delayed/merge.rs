@@ -5,10 +5,18 @@ use std::io;
 use crate::delayed::{Change, Value};
 use crate::log::layout::table_kind::TableKind;
 
-pub(super) type Source<'a> = Box<dyn Iterator<Item = io::Result<Change>> + 'a>;
+pub(crate) type Source<'a> = Box<dyn Iterator<Item = io::Result<Change>> + 'a>;
 
 /// Yields the newest change of each key, in key order. `sources` are ordered from oldest to newest.
 pub(super) fn merge<'a>(sources: impl Iterator<Item = Source<'a>>, kind: TableKind) -> impl Iterator<Item = io::Result<Change>> {
+    merge_with(sources, move |newer| Change { value: superseding(newer.value, kind), ..newer })
+}
+
+/// Like [`merge`], and applies `supersede` to each change that replaces another.
+pub(crate) fn merge_with<'a>(
+    sources: impl Iterator<Item = Source<'a>>,
+    supersede: impl Fn(Change) -> Change,
+) -> impl Iterator<Item = io::Result<Change>> {
     let mut sources: Vec<_> = sources.map(Iterator::peekable).collect();
     std::iter::from_fn(move || {
         if let Some(error) = sources.iter_mut().find_map(|source| source.next_if(Result::is_err)) {
@@ -17,7 +25,7 @@ pub(super) fn merge<'a>(sources: impl Iterator<Item = Source<'a>>, kind: TableKi
         let key = sources.iter_mut().filter_map(|source| Some(&source.peek()?.as_ref().ok()?.key)).min()?.clone();
         let has_key = |change: &io::Result<Change>| change.as_ref().is_ok_and(|change| change.key == key);
         let versions = sources.iter_mut().filter_map(|source| source.next_if(has_key)?.ok());
-        versions.reduce(|_, newer| Change { value: superseding(newer.value, kind), ..newer }).map(Ok)
+        versions.reduce(|_, newer| supersede(newer)).map(Ok)
     })
 }
 

@@ -27,6 +27,9 @@ mod tree;
 mod view;
 
 pub(super) use inspect::{pending_messages, verify};
+pub(super) use merge::{Source, merge_with};
+pub(super) use run::NO_LOG;
 pub(super) use table::LocalTable;
+pub(super) use view::{ALL_KEYS, key_in};
 
 const JOURNAL: &str = "journal";

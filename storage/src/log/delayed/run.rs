@@ -31,7 +31,7 @@ const MIN_BLOCK_BYTES: usize = 512;
 /// The partition and the kind of a row.
 const SECTION_BYTES: usize = 3;
 /// Stands for the log in the cache key of a run.
-const NO_LOG: u64 = u64::MAX;
+pub(crate) const NO_LOG: u64 = u64::MAX;
 /// A large run is synced in steps, so that other syncs never wait for all of it.
 const SYNC_BYTES: u64 = 4 << 20;
 

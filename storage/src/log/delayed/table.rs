@@ -254,8 +254,15 @@ impl LocalTable {
         if !group.iter().any(|write| write.is_growing) {
             return group;
         }
-        let Ok(free_bytes) = self.shared.data.disk.free_bytes(&self.queue_dir) else { return group };
-        let mut left = self.shared.data.drain_room.left(free_bytes, journal_bytes(&self.shared));
+        let data = &self.shared.data;
+        let wanted: u64 = group.iter().filter(|write| write.is_growing).map(|write| write.bytes as u64).sum();
+        let (free_bytes, mut left) = loop {
+            let Ok(free_bytes) = data.disk.free_bytes(&self.queue_dir) else { return group };
+            let left = data.drain_room.left(free_bytes, journal_bytes(&self.shared));
+            if left >= wanted || !data.make_room(&self.queue_dir) {
+                break (free_bytes, left);
+            }
+        };
         let mut admitted = Vec::with_capacity(group.len());
         for write in group {
             let growth = if write.is_growing { write.bytes as u64 } else { 0 };
@@ -294,6 +301,10 @@ impl LocalTable {
             tree.write(changes)
         };
         let result = if changes.is_empty() { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
+        if matches!(result, Err(StoreError::NoSpace { .. })) {
+            // The callers try again.
+            self.shared.data.make_room(&self.queue_dir);
+        }
         replies.into_iter().for_each(|done| drop(done.send(result.clone())));
         self.shared.caches.delayed.enforce(&self.shared.budgets().journals);
         if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {

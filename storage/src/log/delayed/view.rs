@@ -28,9 +28,9 @@ use crate::log::layout::table_kind::TableKind;
 const VERSION: u8 = 1;
 
 /// Partitions are not negative, so this covers every key.
-pub(super) static ALL_KEYS: Range<Bytes> = Bytes::new()..Bytes::from_static(&[0xff]);
+pub(crate) static ALL_KEYS: Range<Bytes> = Bytes::new()..Bytes::from_static(&[0xff]);
 
-pub(super) fn key_in(partition: i16, key: &[u8]) -> Bytes {
+pub(crate) fn key_in(partition: i16, key: &[u8]) -> Bytes {
     [&partition.to_be_bytes(), key].concat().into()
 }
 

@@ -6,6 +6,7 @@
 //! <data>/queues/<name>/<epoch, 16 hex digits>.spare    has been a segment, or is about to become one
 //! <data>/queues/<name>/delayed/                  delayed messages
 //! <data>/queues/<name>/waiting/                  the record of the messages that wait for subscribers
+//! <data>/queues/<name>/history/                  what became of the messages
 //! <data>/queues/<name>/<epoch, 16 hex digits>.receipts  the idempotency keys of a sealed segment
 //! <data>/queues/.removed-<number>/               what is being removed
 //! <data>/queues/.journal/                        recent writes whose segments are not synced yet

@@ -12,7 +12,6 @@ use crate::backup::{self, Listed};
 use crate::data_format;
 use crate::disk::Disk;
 use crate::log::cache::source::Source;
-use crate::log::delayed;
 use crate::log::index::closed_queues;
 use crate::log::layout::ending::Ending;
 use crate::log::layout::folder;
@@ -21,6 +20,7 @@ use crate::log::layout::scan::{block_at, body_of, next_block, original};
 use crate::log::layout::segment::Segment;
 use crate::log::layout::table_kind::TableKind;
 use crate::log::shared_sync::journal;
+use crate::log::{delayed, history};
 use crate::store::StoredQueue;
 
 /// The result of [`verify`].
@@ -32,7 +32,7 @@ pub struct Report {
     pub queues: Vec<VerifiedQueue>,
     /// Data that is damaged, missing or unreadable.
     pub problems: Vec<Finding>,
-    /// Bytes that are not part of a log, as a crash or a full disk leaves them.
+    /// Bytes that are not part of a log, as a crash or a full disk leaves them, and damaged history.
     pub notes: Vec<Finding>,
 }
 
@@ -96,6 +96,9 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
     for stored in queues {
         let ending = if closed.contains(&stored.uid) { Ending::Clean } else { Ending::Killed };
         let expected = manifest.get(&stored.name, stored.uid).unwrap_or_default();
+        for damage in history::damage(disk, &stored.path, stored.uid).unwrap_or_else(|error| vec![error.to_string()]) {
+            verifier.report.notes.push(Finding::new(&stored.path, format_args!("a part of the history is lost: {damage}")));
+        }
         verifier.check_queue(stored, expected, ending, &manifest);
     }
     for entry @ ((_, name), _) in &absent {

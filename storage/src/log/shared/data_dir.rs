@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::drain_room::DrainRoom;
+use super::expendable::ExpendableSpace;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::log::format::header::{MAX_LEN, PAGE};
 use crate::log::index::Index;
@@ -25,6 +26,7 @@ pub(crate) struct DataDir {
     /// Space for the header of a new segment, so that a queue can be emptied on a full disk.
     pub(crate) reserve: Reserve,
     pub(crate) drain_room: DrainRoom,
+    pub(crate) expendable: ExpendableSpace,
 }
 
 impl DataDir {
@@ -39,7 +41,21 @@ impl DataDir {
         let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, &manifest, Arc::clone(&downgrade))?);
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
         let reserve = Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes);
-        Ok(Self { disk, journal, index, manifest, downgrade, reserve, drain_room: DrainRoom::default() })
+        Ok(Self {
+            disk,
+            journal,
+            index,
+            manifest,
+            downgrade,
+            reserve,
+            drain_room: DrainRoom::default(),
+            expendable: ExpendableSpace::default(),
+        })
+    }
+
+    /// Deletes some history on the volume of `dir`. Returns false if there is none.
+    pub(crate) fn make_room(&self, dir: &Path) -> bool {
+        self.expendable.release(&*self.disk, dir)
     }
 
     /// Classifies an error of the file system.

@@ -4,6 +4,7 @@ mod caches;
 pub(super) mod compressor;
 mod data_dir;
 pub(super) mod drain_room;
+pub(super) mod expendable;
 pub(super) mod table_memory;
 mod threads;
 

@@ -1,4 +1,4 @@
-//! Bounds the memory that the tables of delayed and waiting messages of all queues use together.
+//! Bounds the memory that the tables of delayed messages, waiting messages and history of all queues use together.
 
 use std::cmp::Reverse;
 use std::sync::{Arc, Weak};

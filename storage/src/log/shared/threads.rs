@@ -1,8 +1,8 @@
 //! The threads of a store. Their number does not depend on the number of queues.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use super::compressor::CompressorThreads;
 use crate::log::options::StoreOptions;
@@ -20,6 +20,7 @@ pub(crate) struct Threads {
     pub(crate) upkeep: ThreadPool,
     /// Compacts the tables of all queues. Its size bounds the memory of their buffers.
     pub(crate) merges: ThreadPool,
+    history: OnceLock<ThreadPool>,
     pub(crate) compressor: CompressorThreads,
     /// The number of queues that `io` is committing, or that wait for it.
     pub(crate) committing_alone: AtomicUsize,
@@ -39,6 +40,7 @@ impl Threads {
             readers: ThreadPool::start("hqueue-read", options.read_threads)?,
             upkeep: ThreadPool::start("hqueue-upkeep", 1)?,
             merges: ThreadPool::start("hqueue-merge", 3)?,
+            history: OnceLock::new(),
             compressor: CompressorThreads::new(options.io_threads),
             committing_alone: AtomicUsize::new(0),
             commits_at_once: std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1),
@@ -47,10 +49,22 @@ impl Threads {
         })
     }
 
+    /// Appends history, so that a slow append never takes a thread from puts. The first call starts it.
+    pub(crate) fn history(&self) -> io::Result<&ThreadPool> {
+        if let Some(pool) = self.history.get() {
+            return Ok(pool);
+        }
+        let pool = ThreadPool::start("hqueue-history", 2)?;
+        Ok(self.history.get_or_init(|| pool))
+    }
+
     /// Waits for the queued jobs, and ends all threads.
     pub(crate) fn stop(&self) {
         self.stopping.store(true, Relaxed);
         self.readers.stop();
+        if let Some(pool) = self.history.get() {
+            pool.stop();
+        }
         self.merges.stop();
         self.upkeep.stop();
         self.io.stop();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// From the top down.
-const LAYERS: &str = "mod export store queue pins write read state recover delayed shared shared_sync index layout cache format \
+const LAYERS: &str = "mod export store queue pins write read state recover history delayed shared shared_sync index layout cache format \
                       thread_pool counters options";
 
 fn sources(path: PathBuf) -> Vec<PathBuf> {

@@ -122,14 +122,15 @@ impl LogWriter {
         &mut self,
         control: Option<&Control>,
         blocks: Vec<Contribution>,
-        round: Option<&mut SyncRound>,
+        mut round: Option<&mut SyncRound>,
     ) -> Result<Written, Failure> {
         let body = control.map(Control::encode);
         let control_len = body.as_ref().map_or(0, |body| (FIXED_LEN + body.len()) as u64);
-        let start = self.reserve(control_len + blocks.iter().map(Contribution::disk_len).sum::<u64>())?;
+        let len = control_len + blocks.iter().map(Contribution::disk_len).sum::<u64>();
+        let start = self.with_room(|writer| writer.reserve(len))?;
         let arrival_ms = if blocks.is_empty() { self.last_arrival_ms } else { self.arrival_ms() };
         let mut group = self.encode(start, body, blocks, arrival_ms);
-        let start = match self.append(&group, round) {
+        let start = match self.with_room(|writer| writer.append(&group, round.as_deref_mut())) {
             Err(Failure::Rejected(StoreError::NoSpace { .. })) if self.recycler.has_spares() => {
                 // A spare file has its space already.
                 let start = self.roll(self.floor_epoch, &self.log.marks())?;
@@ -229,6 +230,16 @@ impl LogWriter {
     /// See [`Syncer::rewrite_unsynced`].
     pub(super) fn rewrite_unsynced(&self) -> io::Result<()> {
         self.syncer.rewrite_unsynced()
+    }
+
+    /// Repeats a step that finds the disk full, for as long as there is history to delete.
+    fn with_room<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
+        loop {
+            match step(self) {
+                Err(Failure::Rejected(StoreError::NoSpace { .. })) if self.log.shared.data.make_room(&self.log.dir) => {}
+                result => return result,
+            }
+        }
     }
 
     /// Returns where a group of `len` bytes goes, and rolls if it does not fit.

@@ -1,0 +1,41 @@
+//! The rows that are in no run yet.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::row::{NewestMessages, message_of};
+use crate::delayed::{Change, Value};
+
+/// The memory of an entry in a map whose nodes are half full.
+const ROW_BYTES: usize = 160;
+
+#[derive(Debug, Default)]
+pub(super) struct Recent {
+    rows: BTreeMap<Bytes, Value>,
+    pub(super) bytes: u64,
+    /// The partition and the timestamp of the row that was added first.
+    pub(super) first: Option<(i16, i64)>,
+    pub(super) newest: NewestMessages,
+}
+
+impl Recent {
+    pub(super) fn add(&mut self, changes: Vec<Change>) {
+        self.first = self.first.or_else(|| message_of(changes.first()?));
+        for change in changes {
+            self.bytes += change.encoded_len() as u64;
+            self.newest.add(&change);
+            self.rows.insert(change.key, change.value);
+        }
+    }
+
+    pub(super) fn scan(&self, keys: &Range<Bytes>, limit: usize) -> Vec<Change> {
+        let rows = self.rows.range(keys.clone()).take(limit);
+        rows.map(|(key, value)| Change { key: key.clone(), value: value.clone() }).collect()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.bytes as usize + self.rows.len() * ROW_BYTES
+    }
+}
