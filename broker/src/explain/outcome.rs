@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::released::Release;
 use super::verdict::{Reason, Verdict, Wait, of_gone};
 use crate::catalog::letter_format::Removal;
-use crate::subscription::{Call, MessageState, Mover, What};
+use crate::subscription::{Call, Doubt, MessageState, Mover, What};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -135,6 +135,11 @@ impl JobOutcome {
                 self.worker = Some(Arc::clone(&call.endpoint));
                 self.started = Some(call.began);
             }
+            Verdict::Waiting(_) if self.state == JobState::Running => {
+                self.attempts = self.attempts.saturating_add(1);
+                self.worker = None;
+                self.started = None;
+            }
             Verdict::Waiting(_) => {
                 let Some(own) = facts.own_obstacle() else { return };
                 self.attempts = self.attempts.max(own.attempts.saturating_add(own.uncounted));
@@ -226,7 +231,9 @@ fn is_certainly_excluded(facts: &Facts) -> bool {
 }
 
 fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
+    let doubt = facts.standing.as_ref().and_then(|standing| standing.doubt);
     let reason = match wait.reason {
+        _ if matches!(doubt, Some(Doubt::Takeover | Doubt::Running)) => Some("recovering"),
         Reason::Next | Reason::Messages | Reason::Call => None,
         Reason::Retrying if wait.behind.is_none() => None,
         Reason::Postponed if wait.behind.is_none() => Some("deferred"),
@@ -236,6 +243,7 @@ fn of_waiting(facts: &Facts, wait: &Wait) -> (JobState, Option<&'static str>) {
     match facts.own_obstacle() {
         Some(own) if own.state == MessageState::Blocked => (JobState::Dead, Some("blocked")),
         Some(own) if own.state == MessageState::DeadLettering => (JobState::Dead, Some("dead_letter_queue")),
+        _ if doubt == Some(Doubt::Running) => (JobState::Running, reason),
         Some(own) if own.attempts > 0 || own.uncounted > 0 || own.is_postponed => (JobState::Retrying, reason),
         _ if has_just_failed(facts) => (JobState::Retrying, reason),
         _ => (JobState::Queued, reason),

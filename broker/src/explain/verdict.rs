@@ -147,7 +147,7 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
     if let Some(call) = under_way(facts, standing) {
         return Verdict::InFlight(call.clone());
     }
-    if standing.is_finished {
+    if standing.is_finished || (standing.doubt.is_some() && has_ended_since(facts, standing.replayed)) {
         return finished(facts, standing);
     }
     if facts.wanted == Some(false) {
@@ -157,6 +157,11 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
         Some(why) => Verdict::Gone(why),
         None => Verdict::Waiting(waiting(facts, standing)),
     }
+}
+
+fn has_ended_since(facts: &Facts, replayed: Option<Moment>) -> bool {
+    let is_ending = |past: &Past| ended(facts, past).is_some() || matches!(past.event.what, What::Skipped { .. });
+    facts.past.iter().any(|past| Some(past.event.at) > replayed && is_ending(past))
 }
 
 fn unread(facts: &Facts) -> Verdict {

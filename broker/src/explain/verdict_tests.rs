@@ -10,7 +10,7 @@ use super::facts::{Facts, Held, Letter, Past};
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
-use crate::subscription::{Call, CallResult, InFlightCall, LogEntry, Mover, Obstacle, Standing, What};
+use crate::subscription::{Call, CallResult, Doubt, InFlightCall, LogEntry, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
 fn id(ms: i64) -> MessageId {
@@ -20,6 +20,8 @@ fn id(ms: i64) -> MessageId {
 fn standing(checkpoint: i64) -> Standing {
     Standing {
         is_finished: checkpoint >= 10,
+        doubt: None,
+        replayed: None,
         is_after_checkpoint: checkpoint < 10,
         place_in_lane: None,
         began: None,
@@ -245,6 +247,53 @@ fn a_call_does_not_carry_the_messages_of_other_keys() {
     let in_call = |gaps| with(facts(5), |_, s| s.calls = vec![InFlightCall { gaps, ..on_its_way(8, 12) }]);
     assert_eq!(state(&in_call(vec![id(9)..=id(9)])), "in_flight");
     assert_eq!(state(&in_call(vec![id(9)..=id(10)])), "waiting next");
+}
+
+fn outcome(facts: &Facts) -> String {
+    let told = words::standing(b"s", facts, &explanation(facts));
+    [told.outcome, told.outcome_reason].into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_history_settles_a_doubt_unless_the_message_was_replayed() {
+    let ran = Facts { past: vec![consumed(8, 12, 12)], ..facts(5) };
+    assert_eq!(outcome(&ran), "queued");
+    let in_doubt = with(ran, |_, s| s.doubt = Some(Doubt::Record));
+    assert_eq!(outcome(&in_doubt), "succeeded");
+    assert_eq!(outcome(&with(in_doubt, |_, s| s.replayed = Some(Moment(i64::MAX)))), "queued");
+    assert_eq!(outcome(&with(facts(5), |_, s| s.doubt = Some(Doubt::Running))), "running recovering");
+}
+
+#[test]
+fn a_final_state_needs_evidence() {
+    let skipped = past(What::Skipped { by: Mover::Seek, ids: [id(10)..=id(15)].into_iter().collect() });
+    let excluded = Facts { wanted: Some(false), was_excluded: true, ..facts(20) };
+    let gone = Facts { gone: Some(MissingReason::Expired), wanted: None, past: vec![consumed(8, 12, 12)], ..facts(20) };
+    for (facts, wanted) in [
+        (facts(20), "unknown no_history"),
+        (Facts { history_away: Some("locked".to_owned()), ..facts(20) }, "unknown unavailable"),
+        (Facts { standing: None, reads_partition: true, ..facts(20) }, "unknown unavailable"),
+        (Facts { past: vec![moved(Mover::Seek, 4, 20)], ..facts(20) }, "unknown no_history"),
+        (Facts { past: vec![skipped, moved(Mover::Seek, 4, 20)], ..facts(20) }, "skipped seek"),
+        (excluded.clone(), "unknown no_history"),
+        (Facts { knows_filters: true, ..excluded }, "skipped filtered"),
+        (gone.clone(), "succeeded"),
+        (Facts { may_be_unwanted: true, ..gone }, "unknown gone"),
+    ] {
+        assert_eq!(outcome(&facts), wanted, "{facts:?}");
+    }
+}
+
+#[test]
+fn only_its_own_failure_changes_the_state_of_a_waiting_job() {
+    for (at, state, wanted) in [
+        (10, Ready, "retrying"),
+        (6, Ready, "queued earlier_job"),
+        (10, Blocked, "dead blocked"),
+        (6, Blocked, "queued earlier_job"),
+    ] {
+        assert_eq!(outcome(&with(facts(5), |_, s| s.obstacle = obstacle(at, state, 2))), wanted);
+    }
 }
 
 /// Whatever the facts are.

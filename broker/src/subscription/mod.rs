@@ -84,7 +84,7 @@ pub use report::{
     Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, FailureFile, Failures, InFlightCall, Job, Jobs, LogEntry,
     Mover, Observed, Stage, Standing, SubscriberKey, Watchlist, Watchlists, What, listed_topic,
 };
-pub use report::{AttemptCursor, Journal, MAX_TASK_ROWS, StoredPast, TaskRow, keep_newest};
+pub use report::{AttemptCursor, Doubt, Journal, MAX_TASK_ROWS, StoredPast, TaskRow, keep_newest};
 pub use resumes::ResumeVia;
 pub use status::{Status, SubscriptionState};
 pub use subscription::Subscription;

@@ -27,6 +27,8 @@ use crate::tasks::{TopicId, Unserved};
 #[non_exhaustive]
 pub struct MessageReport {
     pub is_finished: bool,
+    /// The lanes in memory cannot tell whether it is finished.
+    pub is_in_doubt: bool,
     /// If its lane is held back: the first message of that lane, and how many precede it there, at most.
     pub place_in_lane: Option<(MessageId, u64)>,
     /// What delays it, which may be the message itself.
@@ -178,12 +180,12 @@ impl<'a> Details<'a> {
         let mut candidates = holder.into_iter().chain(name.and_then(|name| overflow::lane_for(lanes, record, name)));
         let is_unsorted = candidates.any(|lane| lane.is_unsorted() && lane.backlog.may_hold(ordinal(id)));
         let lane = holder.filter(|lane| !lane.is_unsorted()).or(own);
+        let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
         let is_finished = if id <= self.floor.checkpoint().id {
             true
         } else if id > cursor.end().id {
             cursor.restored().is_some_and(|restored| restored.fate(id, key) == Fate::Finished)
         } else {
-            let is_known = record.is_none_or(|record| record.absent().is_empty()) || (is_loaded && !must_search);
             is_known && !is_unsorted && lane.is_none_or(|lane| lane.is_resolved && !lane.backlog.may_hold(ordinal(id)))
         };
         let main = key.map(|key| lanes.rules().lane_of_key(key));
@@ -192,6 +194,7 @@ impl<'a> Details<'a> {
         let mut topics = message.map(|message| message.topic).into_iter().chain(awaited);
         MessageReport {
             is_finished,
+            is_in_doubt: id <= cursor.end().id && (!is_known || is_unsorted || lane.is_some_and(|lane| !lane.is_resolved)),
             unserved: topics.find_map(|topic| Some((lanes.roster().why_unserved(TopicId::of(topic))?, topic.into()))),
             awaited_job: main.and_then(|main| awaited_job(lanes, Group::of_parallel(main)?)),
             place_in_lane: lane.and_then(|lane| place_in_lane(lanes, lane, id)),

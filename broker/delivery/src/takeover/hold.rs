@@ -284,6 +284,16 @@ impl Hold {
         self.stamp(request, first);
     }
 
+    /// Whether a worker or a former owner may yet report that this message is running or finished.
+    pub fn may_hear_of(&self, id: MessageId) -> bool {
+        (self.is_waiting() || self.former.is_some()) && ordinal(id) <= self.started_to.max(self.inherited_to)
+    }
+
+    /// Whether this job was running when the partition was taken over, and its worker has yet to report.
+    pub fn lists(&self, id: MessageId) -> bool {
+        self.awaited.iter().any(|job| job.message == Some(id))
+    }
+
     /// Whether a job has missed the grace period, so that an earlier message of its key may have run again after it.
     pub(super) fn is_too_late(&self) -> bool {
         self.is_repeating && !self.is_waiting()

@@ -31,10 +31,24 @@ impl InFlightCall {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// The record of waiting messages is being read or sorted.
+    Record,
+    /// It may have started under the partition's former owner.
+    Takeover,
+    /// It was running under that owner.
+    Running,
+}
+
 /// The delivery status of one message.
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub is_finished: bool,
+    /// Set if it counts as unfinished only because the partition's worker cannot tell yet.
+    pub doubt: Option<Doubt>,
+    /// When a command has last made finished messages up to this one run again.
+    pub replayed: Option<Moment>,
     /// An earlier message is unfinished, or the message itself is.
     pub is_after_checkpoint: bool,
     /// The subscription started after this id, if known.

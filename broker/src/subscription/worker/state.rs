@@ -21,7 +21,7 @@ use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
-use crate::subscription::report::{InFlightCall, Standing};
+use crate::subscription::report::{Doubt, InFlightCall, Standing};
 use crate::time::Moment;
 
 /// How often a worker that is stuck for lack of memory checks whether others have freed some.
@@ -285,8 +285,12 @@ impl WorkerState {
         // A key at its limit waits only for its own calls.
         let is_relevant = |call: &&InFlightCall| message.awaited_job.is_none_or(|job| call.carries(job) || call.carries(id));
         let paced_until = self.timers.rate_limited_until.max(message.paced_until);
+        let is_unread = message.is_in_doubt || !report.phase.uses_record();
+        let replayed = self.checkpoint.past().replayed.filter(|replayed| replayed.from <= id.timestamp);
         Standing {
             is_finished: message.is_finished,
+            doubt: self.doubt_after_takeover(id).or(is_unread.then_some(Doubt::Record)),
+            replayed: replayed.map(|replayed| Moment(replayed.at)),
             is_after_checkpoint: id > report.checkpoint.id,
             began: self.checkpoint.current().began,
             place_in_lane: message.place_in_lane,
@@ -299,6 +303,17 @@ impl WorkerState {
             awaits_former_calls: self.delivery.hold().awaits_former_calls(),
             calls: self.calls.iter().map(|(_, call)| call).filter(is_relevant).cloned().collect(),
         }
+    }
+
+    fn doubt_after_takeover(&self, id: MessageId) -> Option<Doubt> {
+        /// If no worker has returned within the default `--worker-timeout`, none is likely to be running a job.
+        const RETURN_TIME: Duration = Duration::from_secs(30);
+        let hold = self.delivery.hold();
+        let is_deserted = hold.is_due() && !hold.awaits_former_calls() && self.timers.created.elapsed() >= RETURN_TIME;
+        if is_deserted || !hold.may_hear_of(id) {
+            return None;
+        }
+        Some(if hold.lists(id) { Doubt::Running } else { Doubt::Takeover })
     }
 
     /// Whether calls may be in flight of which this worker knows nothing.

@@ -8,6 +8,8 @@
 //! 'F'   8 subscriber   8 inverted period  The other calls
 //! ```
 //!
+//! `delayed/history.rs` has the rows that begin with 'P' and 'X'.
+//!
 //! A *cell* is a set of at most 512 possible ids. A lookup reads one cell, so its cost depends neither on the size of the history nor
 //! on the order in which the messages were finished. Most milliseconds have few messages and some have thousands, so a cell of low
 //! sequence numbers is long, and one of high numbers is tall:
