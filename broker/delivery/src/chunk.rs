@@ -20,10 +20,23 @@ pub struct Chunk {
     pub end: Position,
     /// Messages may have been skipped, so running numbers cannot be derived from `end`.
     pub is_filtered: bool,
-    /// The running number after the messages that were found to be expired.
-    pub expired_to: Option<u64>,
+    pub missing: Missing,
     /// The partition had no further messages.
     pub at_end: bool,
+}
+
+/// The messages that a read has passed because the log does not have them.
+#[derive(Clone, Debug, Default)]
+pub struct Missing {
+    /// Where they were: from the first id of each pair on, and before the second.
+    pub holes: Vec<(MessageId, MessageId)>,
+    pub expired: u64,
+    pub damaged: u64,
+    pub truncated: u64,
+    /// The running number after those that have expired.
+    pub expired_to: Option<u64>,
+    /// The log is a dead-letter queue, whose removed letters leave no hole.
+    pub may_be_hidden: bool,
 }
 
 impl Chunk {

@@ -12,12 +12,13 @@ use hqueue_storage::delayed::Row;
 use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::adoption::Unadopted;
 use crate::chunk::Chunk;
+use crate::ending::{How, LogStart};
 use crate::endpoints::EndpointIds;
 use crate::fail::Letter;
 use crate::lanes::Parallelism;
-use crate::record::{Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
-use crate::takeover::{ClaimEvent, HoldEvent, Recovery};
-use crate::tasks::{Recipient, Roster, Stale, TaskPolicy};
+use crate::record::{Census, Damaged, KeyPage, Occasion, Query, RecordWrite, Token};
+use crate::takeover::{Applied, ClaimEvent, HoldEvent, Recovery};
+use crate::tasks::{Recipient, Roster, TaskPolicy};
 use crate::upkeep::Rows;
 
 /// Where delivery begins.
@@ -67,8 +68,10 @@ pub enum Event<'a> {
     },
     /// The result of [`Action::Search`].
     Searched(Chunk),
-    /// Every message below this id has expired.
-    Expired(MessageId),
+    /// The oldest messages of the log are gone.
+    Removed(LogStart),
+    /// A seek or a new filter has passed this many messages that were never read, and that only the log could count.
+    Bypassed(How, u64),
     /// The unfinished messages below this id are too old, and become dead letters unless a call in flight consumes them.
     GiveUp(MessageId),
     /// Those of them below this id are about to expire, so they cannot wait for a running job that is ordered before them.
@@ -132,8 +135,10 @@ pub enum Event<'a> {
     /// A checkpoint at this id is durable.
     CheckpointStored(MessageId),
 
-    /// One letter of [`Action::StoreLetters`] is stored, or its message no longer exists.
+    /// One letter of [`Action::StoreLetters`] is stored.
     DeadLettered(MessageId),
+    /// One cannot be stored, because its message no longer exists.
+    LetterMissed(MessageId),
     /// Dead letters cannot be stored at the moment, so later messages stop waiting for them.
     DeadLettersDelayed,
     /// The result of [`Action::RemoveLetters`].
@@ -150,8 +155,9 @@ pub enum Event<'a> {
     /// The command has the results of these messages.
     ResultsTaken(&'a [MessageId]),
 
-    /// The checkpoint was moved. Calls in flight no longer affect it.
-    Seek(Checkpoint),
+    /// The checkpoint was moved. Calls in flight no longer affect it. The census names the messages that are only in the record, which
+    /// must have been neither written nor loaded since.
+    Seek(Checkpoint, Option<&'a Census>),
     /// Everything after this position is delivered again, and what is before it stays as it is. The phase has to
     /// [use the record](crate::Phase::uses_record).
     Replay(Checkpoint),
@@ -187,7 +193,7 @@ pub enum Event<'a> {
 #[non_exhaustive]
 pub enum Demand<'a> {
     /// Use a free connection. This gives [`Action::Send`], or one of the steps before it: [`Action::Read`], [`Action::Reload`],
-    /// [`Action::Search`], [`Action::Skipped`] or [`Action::Again`].
+    /// [`Action::Search`] or [`Action::Again`].
     Call { capacity: Capacity, can_read: bool, recipient: Recipient<'a> },
     /// Continue the open claim. This gives [`Action::Read`], [`Action::Scan`], [`Action::Fetch`], [`Action::FindLetter`],
     /// [`Action::Applied`] or [`Action::Again`] until it ends. A job ends in an [`Action::Send`] without bodies, and results end without
@@ -246,18 +252,12 @@ pub enum Action {
     Fetch(MessageId),
     /// Find out whether this message has a dead letter.
     FindLetter(MessageId),
-    /// A claimed result has been applied with this reply. Repeat the demand.
-    Applied(Reply),
+    /// A claimed result has been applied. Repeat the demand.
+    Applied(Applied),
     Recover(Recovery),
     /// Read some messages from this id on, to find later occurrences of schedules.
     Search(MessageId),
-    /// Count these jobs, which were finished without running, and repeat the demand.
-    Skipped {
-        ids: RangeInclusive<MessageId>,
-        count: u64,
-        why: Stale,
-    },
-    /// Repeat the demand. A message has begun to wait for another worker or for the end of its topic's pause, or a claim has had its turn.
+    /// Repeat the demand. A message was stale or has begun to wait for its topic, or a claim has had its turn.
     Again,
     Send(Request),
     Refuse(Unadopted),
@@ -268,16 +268,10 @@ pub enum Action {
     RemoveLetters(Vec<MessageId>),
 }
 
-/// What an event has shown to be lost, which the caller has to report.
+/// What a scan has shown to be wrong with the record, which the caller has to report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Losses {
-    /// Messages that have expired in their lanes.
-    pub expired: u64,
-    /// Unfinished messages that were not in the log when they were read again.
-    pub missing: u64,
-    /// Unfinished messages that a new filter excludes, or that were truncated.
-    pub excluded: u64,
     /// The rows of a scan are unusable.
     pub damage: Option<Damaged>,
     /// The checkpoint names a record that does not exist or has another format, so delivery starts at the checkpoint.

@@ -72,6 +72,37 @@ impl Run {
     }
 }
 
+/// A [`Run`] in half the memory, for long lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Span {
+    pub first: Ordinal,
+    pub count: u32,
+    /// The lower half of its offset, which is enough to recognise its neighbours.
+    offset: u32,
+}
+
+impl Span {
+    pub const fn of(run: Run) -> Self {
+        let [a, b, c, d, ..] = run.start.offset.to_le_bytes();
+        Self { first: run.first, count: run.count, offset: u32::from_le_bytes([a, b, c, d]) }
+    }
+
+    pub const fn end(self) -> Ordinal {
+        self.first + self.count as u64
+    }
+
+    /// Whether it was read directly after the other one.
+    pub const fn follows(self, other: Self) -> bool {
+        self.offset == other.offset.wrapping_add(other.count)
+    }
+
+    /// The part with ids in `from..to`, which may be empty.
+    pub fn within(self, from: Ordinal, to: Ordinal) -> Self {
+        let start = Mark { after: 0, offset: self.offset.into() };
+        Self::of(Run { start, first: self.first, count: self.count }.below(to).from(from))
+    }
+}
+
 /// Whether the messages of a slice have consecutive ids.
 pub fn is_dense(slice: &StoredSlice) -> bool {
     ordinal(slice.last).checked_sub(ordinal(slice.first)).map(|distance| distance + 1) == Some(slice.count.into())

@@ -4,6 +4,9 @@
 //! [`Demand`], which says what the caller could do now, and returns the [`Action`] to carry out. The result of an action comes back as
 //! another event. The same inputs always give the same actions. The caller is the broker's `SubscriptionWorker`.
 //!
+//! After either, [`Delivery::next_ending`] says which messages have ended, and how. That is the only source of the broker's counts of
+//! messages and of their history.
+//!
 //! A message that has been read and is not finished waits in a *lane*: a queue of ids, of which only the first can lead a call. Bodies
 //! stay in the log. Lanes that wait for long, or do not fit in memory, are stored in the *record*. The *checkpoint* is the point before
 //! the oldest message of any lane.
@@ -61,6 +64,7 @@
 //! | Module | Owns |
 //! |---|---|
 //! | `machine`, `event` | Events in, actions out |
+//! | `account` | Which messages have ended, and how |
 //! | `takeover` | Jobs and results from elsewhere, and the wait for them |
 //! | `upkeep` | When the record is scanned, written and evicted |
 //! | `report` | What the broker and its operators are told |
@@ -70,11 +74,13 @@
 //! | `fail` | Replies, backoff and poison |
 //! | `record` | Loading, writing, eviction and the format |
 //! | `lanes` | What waits, and what is in a call |
-//! | `call`, `chunk`, `epoch`, `ids`, `phase`, `tasks` | Types that several of these share |
+//! | `call`, `chunk`, `ending`, `epoch`, `ids`, `phase`, `tasks` | Types that several of these share |
 
+mod account;
 mod call;
 mod choose;
 mod chunk;
+mod ending;
 mod endpoints;
 mod epoch;
 mod event;
@@ -96,7 +102,8 @@ mod upkeep;
 
 pub use call::{CallId, Capacity, Failure, Reply, Request, Suspicion};
 pub use choose::adoption::Unadopted;
-pub use chunk::{Chunk, Position};
+pub use chunk::{Chunk, Missing, Position};
+pub use ending::{Ending, How, IdRanges, LogStart, Loss, UnreadLoss};
 pub use endpoints::EndpointIds;
 pub use epoch::Epoch;
 pub use event::{Action, Demand, Event, Losses, Need, Start};
@@ -112,7 +119,7 @@ pub use report::{
     Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
     Whereabouts, Workload,
 };
-pub use takeover::{Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
+pub use takeover::{Applied, Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
 pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
 pub use topic_runs::TopicRuns;
 pub use upkeep::Rows;

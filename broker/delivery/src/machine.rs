@@ -1,14 +1,19 @@
 //! Passes each event and demand to the parts that it concerns, and moves between the phases.
 
+mod positions;
+
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
+use hqueue_metadata::{Ordering, Progress, SubscriptionOptions};
+use hqueue_protocol::id::MessageId;
 use hqueue_storage::delayed::Row;
 use tokio::time::Instant;
 
-use crate::call::{CallId, Capacity, Request};
+use crate::account::Account;
+use crate::call::{CallId, Capacity, Reply, Request};
 use crate::choose::{self, CallLimits, Occurrences, Plan, Policy, Room, Selector, Step};
 use crate::chunk::Position;
+use crate::ending::{Ending, How, IdRanges, Loss};
 use crate::endpoints::KnownEndpoints;
 use crate::event::{Action, Demand, Event, Losses, Need, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison, single};
@@ -34,6 +39,7 @@ pub struct Delivery {
     lanes: Lanes,
     bodies: Bodies,
     calls: Calls,
+    account: Account,
     hold: Hold,
     claim: Option<Box<OpenClaim>>,
     cursor: Cursor,
@@ -82,6 +88,7 @@ impl Delivery {
             lanes: Lanes::new(rules, floor.mark()),
             bodies: Bodies::default(),
             calls: Calls::default(),
+            account: Account::default(),
             hold,
             claim: None,
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
@@ -110,34 +117,30 @@ impl Delivery {
             Event::Review { wall_ms } => self.review(wall_ms),
             Event::Evict => self.bodies = Bodies::default(),
 
-            Event::Read(chunk) => self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes, self.allowance),
+            Event::Read(chunk) => {
+                self.account.add_missing(&chunk.missing, &self.cursor);
+                self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes, self.allowance);
+            }
             Event::Reloaded { from, chunk } => {
-                losses.missing = reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
+                reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
             }
-            Event::Regrouped { from, chunk } => {
-                let dropped = regroup::apply(intake, from, chunk, self.allowance, self.cursor.replay_mut());
-                losses.missing = dropped.missing;
-                losses.excluded = dropped.excluded;
-            }
+            Event::Regrouped { from, chunk } => regroup::apply(intake, from, chunk, self.allowance, self.cursor.replay_mut()),
             Event::Searched(chunk) => self.occurrences.observe(&chunk, self.allowance / 4),
-            Event::Expired(below) => {
-                self.lanes.expire(ordinal(below));
-                self.bodies.forget_below(ordinal(below));
-            }
+            Event::Removed(start) => self.follow_log(start),
+            Event::Bypassed(how, messages) => self.account.add(how, IdRanges::new(), messages),
             Event::GiveUp(below) => self.lanes.give_up(ordinal(below)),
             Event::Expiring(below) => poison::set_running_aside(&mut self.lanes, &mut self.calls, ordinal(below)),
-            Event::Renumbered(number) => {
-                self.cursor.renumber(number);
-                if let Some(record) = self.recorder.record_mut() {
-                    record.outdate_head();
-                }
-            }
+            Event::Renumbered(number) => self.renumber(number),
 
             Event::Completed { call, reply, error, time_left, task } => {
+                self.account.add_reply(&self.calls, call, reply);
                 self.hold.on_reply(&self.calls, call, reply);
                 self.replies(call).apply(call, reply, error, time_left, &task);
             }
-            Event::Acknowledged { call, count } => self.replies(call).acknowledge(call, count),
+            Event::Acknowledged { call, count } => {
+                self.account.add_reply(&self.calls, call, Reply::First(count));
+                self.replies(call).acknowledge(call, count);
+            }
             Event::Kept { call, count } => self.replies(call).keep(call, count),
             Event::Late(call) => self.replies(call).note_late(call),
             Event::EndpointsChanged { current, has_removed } => {
@@ -182,13 +185,11 @@ impl Delivery {
                 }
             }
 
-            Event::DeadLettered(id) => {
-                poison::finish_letter(&mut self.lanes, id);
-                self.retry.reset();
-                if let Some(redrives) = &mut self.redrives {
-                    redrives.results_mut().forget(id);
-                }
+            Event::DeadLettered(id) => self.end_letter(id, How::Dead),
+            Event::LetterMissed(id) if ordinal(id) < intake.lanes.truncated_below() => {
+                self.end_letter(id, How::Gone(Loss::Truncated))
             }
+            Event::LetterMissed(id) => self.end_letter(id, How::Gone(Loss::Expired)),
             Event::DeadLettersDelayed => poison::set_aside(&mut self.lanes),
             Event::Offered { refusal: None, .. } if !self.phase.sends() => {}
             Event::Offered { slice, are_letters, refusal } => {
@@ -211,12 +212,9 @@ impl Delivery {
                 }
             }
 
-            Event::Seek(to) => self.restart(to),
+            Event::Seek(to, census) => self.seek(to, census),
             Event::Replay(to) => self.replay(to),
-            Event::Rescan { filter, may_exclude } => {
-                self.cursor.set_next_filter(filter);
-                self.begin(if may_exclude { Change::Regroup } else { Change::Rewind });
-            }
+            Event::Rescan { filter, may_exclude } => self.rescan(filter, may_exclude),
             Event::Reconfigured(options, parallelism) => self.reconfigure(options, parallelism),
             Event::KeyInterval(interval) => self.limit_keys(interval),
             Event::Resume(time) => {
@@ -254,7 +252,6 @@ impl Delivery {
         } else if !is_tick {
             self.settle();
         }
-        losses.expired = self.lanes.take_expired();
         losses
     }
 
@@ -287,6 +284,18 @@ impl Delivery {
                 (!ids.is_empty()).then(|| Action::RemoveLetters(ids.iter().copied().collect()))
             }
         }
+    }
+
+    /// Takes the next entry of the account. The caller takes all of them after each event and demand, before it stores any progress.
+    #[inline]
+    pub fn next_ending(&mut self) -> Option<Ending> {
+        self.account.take(&mut self.lanes)
+    }
+
+    /// Caches the result of a [`Details::workload_scan`]. Only reports use it, so it changes no action.
+    pub fn cache_workload(&mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
+        let record = self.recorder.record_mut().filter(|record| record.token() == query.token);
+        record.map_or(Ok(()), |record| record::count_due(record, &self.lanes, query, rows))
     }
 
     /// Whether a demand is worth making, as of the latest event.
@@ -562,7 +571,6 @@ impl Delivery {
             Step::Send(request) => return self.send(request),
             Step::Search(from) => Action::Search(from),
             Step::Again => Action::Again,
-            Step::Skipped(ids, count, why) => Action::Skipped { ids, count, why },
         };
         self.settle();
         action
@@ -608,10 +616,11 @@ impl Delivery {
                 let redrives = self.redrives.get_or_insert_with(|| Redrives::new(intake.lanes, self.retry.fork()));
                 redrives.adopt(&slice, &mut self.calls, intake).map_or_else(Action::Refuse, Action::Send)
             }
-            Found::Result { call, reply, task, source } => {
-                self.replies(call).apply(call, reply, &source.error, Duration::MAX, &task);
+            Found::Result { call, task, result } => {
+                self.account.add_reply(&self.calls, call, result.reply);
+                self.replies(call).apply(call, result.reply, &result.source.error, Duration::MAX, &task);
                 self.settle();
-                Action::Applied(reply)
+                Action::Applied(result)
             }
             Found::End => return None,
             Found::Refused(why) => Action::Refuse(why),
@@ -637,6 +646,16 @@ impl Delivery {
         match &mut self.redrives {
             Some(redrives) if calls.is_redelivery(call) => redrives.replies(calls, pacer),
             _ => Replies { lanes, bodies, calls, retry, pacer, poison: *poison },
+        }
+    }
+
+    fn end_letter(&mut self, id: MessageId, how: How) {
+        if let Some(run) = poison::finish_letter(&mut self.lanes, id) {
+            self.lanes.note_discarded(how, run);
+        }
+        self.retry.reset();
+        if let Some(redrives) = &mut self.redrives {
+            redrives.results_mut().forget(id);
         }
     }
 
@@ -737,7 +756,7 @@ impl Delivery {
         }
     }
 
-    // New limits, options and positions.
+    // New limits and options.
 
     /// The lanes get at least half of the memory.
     fn limit_memory(&mut self, bytes: usize) {
@@ -765,50 +784,5 @@ impl Delivery {
         self.poison.reconfigure(options);
         self.retry.reconfigure(options);
         self.wake(Cause::NewOptions);
-    }
-
-    fn begin(&mut self, change: Change) {
-        self.phase = self.phase.with(change);
-        self.hold.void();
-    }
-
-    fn apply(&mut self, change: Change) {
-        let end = record::passed(&self.lanes, self.recorder.record());
-        self.lanes.rewind(end);
-        self.cursor.rewind(end);
-        self.occurrences = Occurrences::default();
-        self.bodies = Bodies::default();
-        if change == Change::Regroup {
-            self.lanes.begin_generation(self.policy.ordering, self.policy.parallelism.sorting());
-        }
-        match self.recorder.record_mut() {
-            Some(record) if change == Change::Regroup => record.find_former(),
-            Some(record) => record.outdate_head(),
-            None => {}
-        }
-        self.phase = Phase::Running;
-    }
-
-    fn replay(&mut self, to: Checkpoint) {
-        self.hold.reposition(self.cursor.mark().after);
-        if to.id <= self.floor.checkpoint().id {
-            self.restart(to);
-        } else if replay::begin(to, &mut self.lanes, self.recorder.record_mut(), &mut self.cursor) {
-            self.phase = self.phase.with(Change::Regroup);
-        }
-    }
-
-    fn restart(&mut self, to: Checkpoint) {
-        self.hold.reposition(self.cursor.mark().after);
-        let rules =
-            Rules { ordering: self.policy.ordering, sorting: self.policy.parallelism.sorting(), ..self.lanes.rules().afresh() };
-        self.phase = Phase::Running;
-        self.floor = Floor::new(to);
-        self.lanes = self.lanes.emptied(rules, self.floor.mark());
-        self.cursor = Cursor::new(Position { id: to.id, number: to.number }, self.cursor.filter().next, None);
-        self.bodies = Bodies::default();
-        self.calls.untrack_all();
-        self.recorder.restart();
-        self.retry = self.retry.fork();
     }
 }

@@ -73,7 +73,7 @@ pub enum Wanted {
 }
 
 /// Why a task's policy has finished a job without running it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Stale {
     Expired,

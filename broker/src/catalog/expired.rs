@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::queue::Queue;
-use crate::subscription::{SubscriptionWorker, lag};
+use crate::subscription::{SubscriptionWorker, expiry};
 
 pub async fn count_unread(queue: &Queue, worker: &Arc<SubscriptionWorker>) {
     let last = queue.store.committed(worker.partition()).ok().and_then(|committed| committed.last);
@@ -15,10 +15,8 @@ pub async fn count_unread(queue: &Queue, worker: &Arc<SubscriptionWorker>) {
     if last <= Some(read.id) || !report.phase.reads() {
         return;
     }
-    match queue.number_after(worker.partition(), read.id).await {
-        Ok(Some(first)) if read.number.is_some() => lag::count_expired(worker, read, first),
-        Ok(Some(first)) => lag::count_expired_unnumbered(worker, read, first).await,
-        _ => {}
+    if let Ok(Some(first_stored)) = queue.number_after(worker.partition(), read.id).await {
+        expiry::count_unread(worker, read, first_stored).await;
     }
 }
 
@@ -27,7 +25,7 @@ pub async fn count_before_seek(queue: &Queue, worker: &Arc<SubscriptionWorker>) 
     let report = worker.report();
     if report.oldest.is_some() || report.token.is_some() {
         let first_stored = queue.number_after(worker.partition(), report.checkpoint.id).await.unwrap_or_default();
-        lag::count_expired_before_seek(worker, first_stored.unwrap_or(0)).await;
+        expiry::count_before_seek(worker, first_stored.unwrap_or(0)).await;
     }
     count_unread(queue, worker).await;
 }

@@ -29,7 +29,7 @@ pub use filter::{HiddenMessages, TopicFilter};
 pub use guide::Guide;
 pub use lookup::{Found, look_up};
 pub use readers::{Finished, Unwanted, Wake};
-pub use scanner::{Fill, Hole, MessageScanner, MissingCounts};
+pub use scanner::{Fill, MessageScanner, MissingCounts};
 pub use survey::JointStart;
 pub use tally::{Shortcut, Tally, count_between};
 pub use waiters::CommitWaiters;

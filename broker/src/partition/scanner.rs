@@ -226,6 +226,12 @@ impl MessageScanner {
         self.fill_within(messages, bytes, usize::MAX).await
     }
 
+    /// Returns the next message, and reads no further ahead than its block.
+    pub async fn next_message(&mut self) -> Result<Option<StoredSlice>, StoreError> {
+        self.fill_cold(1, 1).await?;
+        Ok(self.take(1, usize::MAX)?.pop())
+    }
+
     /// Like `fill_cold`, but returns [`Fill::Cold`] after this many store reads.
     pub async fn fill_within(&mut self, messages: u32, bytes: usize, reads: usize) -> Result<Fill, StoreError> {
         for _ in 0..reads {

@@ -92,6 +92,7 @@ pub use transport::{
     AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder, Worker,
 };
 pub use worker::{
-    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SkippedKey, SubscriptionWorker,
-    Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, count_due, lag, list_jobs,
+    Commands, Interrupted, KeyUnskippable, NO_ANSWER, PullCursor, REDELIVERY_PATIENCE, Retention, SeekPlan, SkippedKey,
+    SubscriptionWorker, Unfinished, Uninterrupted, Unreplayable, Unskippable, Workload, count_due, expiry, forecast, lag,
+    list_jobs,
 };

@@ -18,11 +18,11 @@ use super::gate::Gate;
 use super::health::Evidence;
 use super::letter::LetterCounts;
 use super::parts::{BrokerParts, QueueParts, assemble};
-use super::report::{Calls, Reporter, What};
+use super::report::{Calls, Reporter};
 use super::resumes::{ResumeVia, Resumes};
 use super::status::{Conditions, Status};
 use super::transport::{EndpointSpec, Link, Takes};
-use super::worker::{Commands, SubscriptionWorker, WorkerContext, count_excluded};
+use super::worker::{SubscriptionWorker, WorkerContext, apply_filter};
 use crate::memory::Budget;
 use crate::partition::TopicFilter;
 
@@ -232,19 +232,12 @@ impl Subscription {
     pub fn set_filter(&self, next: TopicFilter) {
         let before = self.filter();
         if before != next {
-            if !next.includes(&before) {
-                count_excluded(&self.workers(), before.clone(), next.clone());
-            }
             for worker in &self.workers() {
                 self.queue.waiters.add(worker.partition(), worker, &next);
             }
-            *self.context.filter.lock() = next;
+            *self.context.filter.lock() = next.clone();
             self.reporter().pull_notice.set(None);
-            for worker in &self.workers() {
-                let change = What::Topics { before: before.clone(), to: Commands(worker).passed() };
-                self.reporter().calls.note(worker.partition(), change);
-                worker.rescan(false);
-            }
+            apply_filter(&self.workers(), before, next);
         }
     }
 
@@ -261,7 +254,7 @@ impl Subscription {
     pub fn truncated(&self) {
         self.group().end_streak();
         for worker in &self.workers() {
-            worker.rescan(true);
+            worker.truncated();
         }
         self.digest.clear();
     }

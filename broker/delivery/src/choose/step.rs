@@ -1,7 +1,5 @@
 //! What becomes of the lane that the selector has chosen: it leads a call, waits for its topic, or loses a stale job.
 
-use std::ops::RangeInclusive;
-
 use hqueue_protocol::id::MessageId;
 
 use super::gather::{CallLimits, gather};
@@ -9,6 +7,7 @@ use super::missed::{Occurrences, Successor};
 use super::screen::{Finding, Screen, await_topic};
 use super::selector::{Leader, Selector};
 use crate::call::{CallId, Request};
+use crate::ending::How;
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
 use crate::lanes::{Bodies, Calls, LaneId, Lanes, OpenCall};
@@ -29,7 +28,6 @@ pub enum Plan {
 pub enum Step {
     Send(Request),
     Again,
-    Skipped(RangeInclusive<MessageId>, u64, Stale),
     Search(MessageId),
 }
 
@@ -83,8 +81,9 @@ impl Plan {
             }
             Self::Skip(id, run, why) => {
                 bodies.take(run.first, run.count, usize::MAX);
-                let count = lanes.finish(id, run.end(), |_, _| ());
-                Step::Skipped(id_of(run.first)..=id_of(run.end() - 1), count, why)
+                lanes.finish(id, run.end(), |_, _| ());
+                lanes.note_discarded(How::Stale(why), run);
+                Step::Again
             }
             Self::Search(from) => Step::Search(id_of(from)),
         })

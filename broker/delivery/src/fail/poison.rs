@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hqueue_metadata::{OnPoison, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 
-use crate::ids::{Mark, Ordinal, id_of, ordinal};
+use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Calls, Class, GIVEN_UP, Kind, Lane, LaneId, Lanes};
 use crate::tasks::TaskPolicy;
 
@@ -112,14 +112,13 @@ pub fn letters(lanes: &Lanes, limit: usize) -> Vec<Letter> {
     letters
 }
 
-/// Finishes a message whose dead letter is stored, unless a seek has taken it out of its lane.
-pub fn finish_letter(lanes: &mut Lanes, message: MessageId) {
-    let first = lanes.filed(Class::DEAD, ordinal(message)).next();
-    if let Some((id, lane)) = first
-        && lane.first() == ordinal(message)
-    {
-        lanes.finish(id, ordinal(message) + 1, |_, _| ());
-    }
+/// Finishes and returns a message that has waited for its dead letter, unless a seek has taken it out of its lane.
+pub fn finish_letter(lanes: &mut Lanes, message: MessageId) -> Option<Run> {
+    let message = ordinal(message);
+    let (id, lane) = lanes.filed(Class::DEAD, message).next().filter(|(_, lane)| lane.first() == message)?;
+    let run = lane.backlog.head().below(message + 1);
+    lanes.finish(id, message + 1, |_, _| ());
+    Some(run)
 }
 
 /// Moves the next dead letters of each lane into a loose lane, so that later messages can overtake them.

@@ -90,6 +90,9 @@ impl Replies<'_> {
 
     /// Finishes the first `count` messages of a call.
     pub fn acknowledge(&mut self, id: CallId, count: u32) {
+        if let Some(call) = self.calls.obsolete_mut(id) {
+            call.drop_below(call.id_after(count).unwrap_or(Ordinal::MAX));
+        }
         let Some(call) = self.calls.get_mut(id) else { return };
         self.retry.reset();
         finish(call, count, self.lanes, self.pacer.as_deref_mut());
@@ -105,16 +108,15 @@ impl Replies<'_> {
 
     /// Takes back all but the first `count` messages of a call.
     pub fn keep(&mut self, id: CallId, count: u32) {
+        if let Some(call) = self.calls.obsolete_mut(id) {
+            call.truncate(count);
+        }
         let Some(call) = self.calls.get_mut(id) else { return };
         if self.lanes.rules().ordering != Ordering::Partition {
             let returned = u32::try_from(call.messages()).unwrap_or(u32::MAX).saturating_sub(count);
             self.retry.on_given_back(call.parts.last().map_or(0, |(_, end)| *end), returned);
         }
-        let Some(limit) = call.id_after(count) else { return };
-        call.parts.retain_mut(|(first, end)| {
-            *end = limit.min(*end);
-            first < end
-        });
+        let Some(limit) = call.truncate(count) else { return };
         // An interrupted message may have left an ordered lane, which has to wait for as long as its handler runs.
         let is_aside = |lane: &Lane| lane.kind == Kind::Loose && lane.first() < lane.dead_to().min(limit);
         let keeps_aside = call.lanes.iter().filter_map(|(id, _)| self.lanes.get(*id)).any(is_aside);

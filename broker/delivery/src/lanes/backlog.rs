@@ -121,6 +121,16 @@ impl Backlog {
         self.loaded().any(|run| (run.first..run.end()).contains(&id))
     }
 
+    /// The runs before the gap, as far as they are below `limit`.
+    pub fn front_below(&self, limit: Ordinal) -> impl Iterator<Item = Run> + '_ {
+        self.front.iter().take_while(move |run| run.first < limit).map(move |run| run.below(limit))
+    }
+
+    /// The point after the last message below `limit` that is in memory.
+    pub fn mark_below(&self, limit: Ordinal) -> Option<Mark> {
+        self.loaded().take_while(|run| run.first < limit).last().map(|run| run.from(limit).start)
+    }
+
     /// The runs from `limit` on, newest first. `limit` must not lie before the end of the gap.
     pub fn newest_from(&self, limit: Ordinal) -> impl Iterator<Item = Run> + '_ {
         self.loaded().rev().take_while(move |run| run.end() > limit).map(move |run| run.from(limit))

@@ -10,7 +10,7 @@ use super::lane::Kind;
 use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
-use crate::ids::Ordinal;
+use crate::ids::{Mark, Ordinal};
 
 /// A job that can outlast its call, so that the checkpoint has to list it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +59,8 @@ pub struct Calls {
     /// The calls up to this one began before a seek, and no longer affect the checkpoint.
     untracked_to: CallId,
     untracked: u32,
-    untracked_jobs: Vec<(CallId, Job)>,
+    /// The ordinary ones among them, which have no lanes any more.
+    obsolete: Vec<OpenCall>,
     has_job_change: bool,
 }
 
@@ -97,6 +98,16 @@ impl OpenCall {
             *first = limit.max(*first);
         }
         self.lanes.retain(|(_, to)| *to > limit);
+    }
+
+    /// Leaves it only its first `count` messages. Returns the id of the next one, if it had more.
+    pub fn truncate(&mut self, count: u32) -> Option<Ordinal> {
+        let limit = self.id_after(count)?;
+        self.parts.retain_mut(|(first, end)| {
+            *end = limit.min(*end);
+            first < end
+        });
+        Some(limit)
     }
 
     /// Stops counting for the groups that it has no more messages of.
@@ -191,8 +202,23 @@ impl Calls {
         self.tracked.iter_mut().find(|call| call.id == id)
     }
 
+    pub fn obsolete_mut(&mut self, id: CallId) -> Option<&mut OpenCall> {
+        self.obsolete.iter_mut().find(|call| call.id == id)
+    }
+
+    /// Finds a call, whether or not it is obsolete.
+    pub fn find(&self, id: CallId) -> Option<&OpenCall> {
+        self.tracked.iter().chain(&self.obsolete).find(|call| call.id == id)
+    }
+
+    /// The point after the newest message of these lanes that is in a call.
+    pub fn sent_to(&self, lanes: &Lanes) -> Mark {
+        let members = self.tracked.iter().filter(|call| !call.is_redelivery).flat_map(|call| &call.lanes);
+        members.filter_map(|(id, to)| lanes.get(*id)?.backlog.mark_below(*to)).max().unwrap_or_default()
+    }
+
     pub fn jobs(&self) -> impl Iterator<Item = (CallId, Job)> {
-        self.tracked.iter().filter_map(|call| Some((call.id, call.state.job()?))).chain(self.untracked_jobs.iter().copied())
+        self.tracked.iter().chain(&self.obsolete).filter_map(|call| Some((call.id, call.state.job()?)))
     }
 
     pub fn job_of(&self, id: CallId) -> Option<Job> {
@@ -202,14 +228,11 @@ impl Calls {
     /// Says which worker has a call in flight. Redriven messages are finished, so their jobs are not listed.
     pub fn set_job(&mut self, id: CallId, next: Option<Job>) {
         let former = self.job_of(id);
-        match self.get_mut(id) {
+        match self.tracked.iter_mut().chain(&mut self.obsolete).find(|call| call.id == id) {
             Some(call) if call.is_redelivery => return,
             Some(OpenCall { state: CallState::Ahead { job, .. }, .. }) => *job = next,
             Some(call) => call.state = next.map_or(CallState::Sent, CallState::Running),
-            None => {
-                self.untracked_jobs.retain(|(call, _)| *call != id);
-                self.untracked_jobs.extend(next.map(|job| (id, job)));
-            }
+            None => return,
         }
         self.has_job_change |= former != next;
     }
@@ -224,6 +247,7 @@ impl Calls {
         if id <= self.untracked_to {
             self.untracked -= 1;
             self.set_job(id, None);
+            self.obsolete.retain(|call| call.id != id);
         }
         let index = self.tracked.iter().position(|call| call.id == id)?;
         let call = self.tracked.swap_remove(index);
@@ -235,8 +259,8 @@ impl Calls {
     }
 
     pub fn untrack_all(&mut self) {
-        self.untracked_jobs = self.jobs().collect();
-        self.tracked.retain(|call| call.is_redelivery);
+        let ordinary = self.tracked.extract_if(.., |call| !call.is_redelivery);
+        self.obsolete.extend(ordinary.map(|call| OpenCall { lanes: SmallVec::new(), groups: SmallVec::new(), ..call }));
         self.untracked_to = self.last;
         self.untracked = self.count;
     }

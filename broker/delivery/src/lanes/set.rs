@@ -17,7 +17,8 @@ use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
 use super::wait_end::WaitEnd;
-use crate::ids::{Mark, Ordinal};
+use crate::ending::{How, Loss};
+use crate::ids::{Mark, Ordinal, Run, Span};
 use crate::tasks::{Roster, TaskList, TopicId, Unserved};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
@@ -32,8 +33,10 @@ pub struct Lanes {
     roster: Option<Arc<Roster>>,
     /// No later message is finished, has failed or waits for a time. So the record can end here without losing anything.
     touched: Mark,
-    /// Messages that have expired, and are not reported yet.
-    expired: u64,
+    /// Messages that have left without a call, and are not in the account yet.
+    discarded: Vec<(How, Span)>,
+    /// The messages below this id were read before a truncation, which explains why they are gone.
+    truncated_below: Ordinal,
     /// The overflow lane, and the times of its first and its latest append.
     overflow: Option<(LaneId, Range<Instant>)>,
     /// That of the partition's earlier lanes, which have held back the unread messages too.
@@ -50,7 +53,8 @@ impl Lanes {
             rules,
             roster: None,
             touched: start,
-            expired: 0,
+            discarded: Vec::new(),
+            truncated_below: 0,
             overflow: None,
             partition_wait_end: WaitEnd::NONE,
             revision: 0,
@@ -95,9 +99,26 @@ impl Lanes {
         self.touched = self.touched.max(to);
     }
 
-    /// Returns how many messages have expired since the last call.
-    pub const fn take_expired(&mut self) -> u64 {
-        std::mem::replace(&mut self.expired, 0)
+    /// Says how messages have ended that the caller takes out of their lane.
+    pub fn note_discarded(&mut self, how: How, run: Run) {
+        self.discarded.push((how, Span::of(run)));
+    }
+
+    pub const fn has_discarded(&self) -> bool {
+        !self.discarded.is_empty()
+    }
+
+    pub fn take_discarded(&mut self) -> Vec<(How, Span)> {
+        std::mem::take(&mut self.discarded)
+    }
+
+    pub const fn truncated_below(&self) -> Ordinal {
+        self.truncated_below
+    }
+
+    pub fn note_truncation(&mut self, below: Ordinal) {
+        self.truncated_below = self.truncated_below.max(below);
+        self.touch_below(below);
     }
 
     pub const fn partition_wait_end(&self) -> WaitEnd {
@@ -333,9 +354,10 @@ impl Lanes {
         lane.into_iter().chain(self.next_paced().map(|(due, _)| due)).min()
     }
 
-    /// Finishes the messages that have expired. Those in a call, or not in memory, follow when the call ends or they are loaded.
+    /// Finishes the messages that the log has lost. Those in a call, or not in memory, follow when the call ends or they are loaded.
     pub fn expire(&mut self, below: Ordinal) {
         self.rules.expired_below = self.rules.expired_below.max(below);
+        self.touch_below(below);
         self.review_below(below);
     }
 
@@ -383,6 +405,13 @@ impl Lanes {
         Some((self.rules.interval.map_or(self.rules.now, |interval| since + interval), group))
     }
 
+    /// Keeps a rewind from taking these messages out of their lanes, because no read would find them again.
+    fn touch_below(&mut self, limit: Ordinal) {
+        let lanes = self.by_place(0).take_while(|(_, lane)| lane.first() < limit);
+        let end = lanes.filter_map(|(_, lane)| lane.backlog.mark_below(limit)).max();
+        self.touch(end.unwrap_or_default());
+    }
+
     fn review_below(&mut self, limit: Ordinal) {
         let ids: Vec<LaneId> = self.by_place(0).take_while(|(_, lane)| lane.first() < limit).map(|(id, _)| id).collect();
         for id in ids {
@@ -397,9 +426,13 @@ impl Lanes {
         let Rules { finished_below, expired_below, .. } = self.rules;
         if lane.flight.is_none() && lane.first() < finished_below.max(expired_below) {
             lane.finish_below(finished_below);
-            let (expired, end) = lane.finish_below(expired_below).unwrap_or_default();
+            for run in lane.backlog.front_below(expired_below) {
+                let parts = [(Loss::Truncated, run.below(self.truncated_below)), (Loss::Expired, run.from(self.truncated_below))];
+                let parts = parts.into_iter().filter(|(_, part)| part.count > 0);
+                self.discarded.extend(parts.map(|(why, part)| (How::Gone(why), Span::of(part))));
+            }
+            let (_, end) = lane.finish_below(expired_below).unwrap_or_default();
             lane.needed_to = lane.needed_to.max(finished_below).max(expired_below);
-            self.expired += expired;
             self.touched = self.touched.max(end);
         }
         if lane.first() < self.rules.given_up_below {

@@ -11,7 +11,7 @@ use super::overflow::{self, Overflow};
 use super::restored::{Fate, Restored};
 use crate::chunk::{Chunk, Position};
 use crate::fail::poison::condemn;
-use crate::ids::{Mark, Run, id_of, ordinal};
+use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Bodies, Lane};
 use crate::record::{self, Head, Replay};
 
@@ -133,6 +133,12 @@ impl Cursor {
         Mark { after: ordinal(self.end.id), offset: self.offset }
     }
 
+    /// The id from which every message has yet to be read and delivered.
+    pub fn unfinished_from(&self) -> Ordinal {
+        let read_to = self.replay().map_or(self.mark().after, |replay| replay.after);
+        read_to.max(self.restored().map_or(0, |restored| ordinal(restored.end()))).saturating_add(1)
+    }
+
     pub fn position_at(&self, mark: Mark) -> Position {
         if mark.after == ordinal(self.end.id) {
             return self.end;
@@ -149,13 +155,15 @@ impl Cursor {
         self.anchor = self.end;
     }
 
-    /// Goes back, and uses the next filter from there.
     pub fn rewind(&mut self, to: Mark) {
         self.end = self.position_at(to);
         self.offset = to.offset;
+    }
+
+    pub const fn use_next_filter(&mut self) {
         if self.filter.fingerprint != self.filter.next {
             self.filter.fingerprint = self.filter.next;
-            self.filter.since = to.offset;
+            self.filter.since = self.offset;
         }
     }
 
@@ -195,7 +203,7 @@ impl Cursor {
         self.is_filtered = chunk.is_filtered;
         if unfinished == 0 {
             let counted = chunk.end.number.and_then(|end| end.checked_sub(messages.into()));
-            let number = if chunk.is_filtered { chunk.expired_to.or(self.end.number) } else { counted };
+            let number = if chunk.is_filtered { chunk.missing.expired_to.or(self.end.number) } else { counted };
             self.anchor = Position { id: self.end.id, number };
         }
         if !is_keyed || !FloodWatch::is_needed(intake.lanes, self.has_unread) {

@@ -1,5 +1,6 @@
 //! Turns what is read from the log into lanes and bodies, and keeps the two positions in it: the cursor and the checkpoint.
 
+mod absence;
 mod cursor;
 mod flood;
 mod floor;

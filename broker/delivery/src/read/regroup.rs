@@ -8,8 +8,9 @@ use tokio::time::Instant;
 
 use super::intake::{Intake, from_id, split};
 use super::overflow::Overflow;
-use super::reload;
+use super::{absence, reload};
 use crate::chunk::Chunk;
+use crate::ending::{How, Loss};
 use crate::ids::{Ordinal, Run, id_of, ordinal};
 use crate::lanes::{Class, Classes, Lane, LaneId, Lanes, Setback};
 use crate::record::{Record, Replay};
@@ -35,24 +36,11 @@ pub fn range(lanes: &Lanes, record: Option<&Record>, depth: u64) -> Option<Range
     Some(first..=id_of(ordinal(last).min(limit)))
 }
 
-/// The messages that a step has finished, because its chunk lacks them.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Dropped {
-    /// Those of the overflow lane, where no new filter can be the reason.
-    pub missing: u64,
-    pub excluded: u64,
-}
-
 /// Moves messages until the lanes take `max_bytes`. Those that a replay is going to read again are left out.
-pub fn apply(
-    mut intake: Intake<'_>,
-    from: MessageId,
-    chunk: Chunk,
-    max_bytes: usize,
-    mut replay: Option<&mut Replay>,
-) -> Dropped {
+pub fn apply(mut intake: Intake<'_>, from: MessageId, mut chunk: Chunk, max_bytes: usize, mut replay: Option<&mut Replay>) {
     let overflow = Overflow::new(intake.lanes, intake.record, max_bytes);
-    let mut dropped = Dropped::default();
+    // Without a filter, a message is missing for no reason only if the log is older than the record.
+    let unexplained = if chunk.is_filtered { How::Excluded } else { How::Gone(Loss::Truncated) };
     let end = ordinal(chunk.end.id).saturating_add(1);
     let parts = split(chunk.slices, intake.lanes.rules(), None);
     while let Some((source, lane)) = next_lane(intake.lanes, intake.record)
@@ -69,8 +57,10 @@ pub fn apply(
             lane.is_linked = true;
             lane.finish_below(taken.end());
         });
-        let count = if is_overflow { &mut dropped.missing } else { &mut dropped.excluded };
-        *count += u64::from(taken.count - run.count);
+        let absent = taken.below(run.first).below(replay.as_ref().map_or(Ordinal::MAX, |replay| replay.after + 1));
+        // The overflow lane was formed under the present filter.
+        let otherwise = if is_overflow { How::Gone(Loss::Expired) } else { unexplained };
+        absence::discard(intake.lanes, absent, &mut chunk.missing, otherwise);
         if let Some(replay) = &mut replay {
             run = run.below(replay.after + 1);
             if run.count > 0 {
@@ -88,7 +78,6 @@ pub fn apply(
             break;
         }
     }
-    dropped
 }
 
 /// `former` is the setback of the lane that the run comes from, and that lane's first message. `sent` is that lane's pace.

@@ -4,8 +4,10 @@ use std::ops::RangeInclusive;
 
 use hqueue_protocol::id::MessageId;
 
+use super::absence;
 use super::intake::{CACHED_CALLS, NEAR_MESSAGES, Part, from_id, split};
 use crate::chunk::Chunk;
+use crate::ending::{How, Loss};
 use crate::ids::{Ordinal, id_of, ordinal};
 use crate::lanes::{Bodies, Class, Classes, Lane, LaneId, Lanes};
 use crate::record::Record;
@@ -28,28 +30,29 @@ pub fn range(lanes: &Lanes, (id, head): (LaneId, &Lane), company: Classes, depth
     id_of(first.first)..=id_of(end - 1)
 }
 
-/// Keeps the bodies that lanes will need soon. Returns how many of their first messages are no longer in the log.
+/// Keeps the bodies that lanes will need soon, and ends those of their first messages that are no longer in the log.
 pub fn restore(
     lanes: &mut Lanes,
     bodies: &mut Bodies,
     record: Option<&Record>,
     from: MessageId,
-    chunk: Chunk,
+    mut chunk: Chunk,
     call_bytes: usize,
-) -> u64 {
+) {
     let end = ordinal(chunk.end.id).saturating_add(1);
     let bytes = chunk.bytes();
     let parts = split(chunk.slices, lanes.rules(), None);
     let begins_here = |(_, lane): &(LaneId, &Lane)| lane.first() >= ordinal(from) && lane.flight.is_none();
-    let mut lost = 0;
     let reached = lanes.by_place(ordinal(from)).take_while(|(_, lane)| lane.first() < end).filter(begins_here);
     for id in reached.filter(|(_, lane)| lane.class != Class::FORMER).map(|(id, _)| id).collect::<Vec<_>>() {
-        while let Some(first) = lanes.get(id).and_then(|lane| lane.backlog.front().front()).map(|run| run.first) {
-            let present = from_id(&parts, first).first().map_or(end, |(_, slice)| ordinal(slice.first));
-            if present <= first {
+        while let Some(&run) = lanes.get(id).and_then(|lane| lane.backlog.front().front()) {
+            let present = from_id(&parts, run.first).first().map_or(end, |(_, slice)| ordinal(slice.first));
+            if present <= run.first {
                 break;
             }
-            lost += lanes.finish(id, present, |_, _| ());
+            let lost = run.below(present);
+            lanes.finish(id, lost.end(), |_, _| ());
+            absence::discard(lanes, lost, &mut chunk.missing, How::Gone(Loss::Expired));
         }
     }
     let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::RANKED).is_empty());
@@ -77,5 +80,4 @@ pub fn restore(
         bodies.shrink_to(CACHED_CALLS * call_bytes);
     }
     bodies.keep(kept, bytes);
-    lost
 }

@@ -11,7 +11,7 @@ use super::head::Damaged;
 use super::keys::{Cursor, Index, Token, piece_key};
 use super::loading::Query;
 use super::state::Record;
-use crate::ids::{Ordinal, Run, id_of, ordinal};
+use crate::ids::{Ordinal, Run, Span, id_of, ordinal};
 use crate::lanes::{Lane, LaneId, Lanes, Timeline};
 
 /// The list takes 4 MiB at this length.
@@ -25,7 +25,9 @@ const PIECES_PER_SCAN: usize = 16;
 pub struct Census {
     token: Option<Token>,
     timeline: Timeline,
-    ranges: Vec<Range<Ordinal>>,
+    in_memory: Vec<Span>,
+    /// What the scans have added.
+    stored: Vec<Span>,
     /// The lanes whose rows are passed over, because memory had them.
     known: BTreeSet<LaneId>,
     /// The parts of backlogs that are only in pieces.
@@ -33,29 +35,50 @@ pub struct Census {
     next_lane: Option<Cursor>,
     /// Messages with lower ids are finished, even if a row still names them.
     start: Ordinal,
+    /// Messages from this id on are not listed.
+    stop: Ordinal,
 }
 
 impl Census {
-    pub(crate) fn new(lanes: &Lanes, record: Option<&Record>, checkpoint: MessageId) -> Self {
+    pub(crate) fn new(lanes: &Lanes, record: Option<&Record>, checkpoint: MessageId, stop: MessageId) -> Self {
         let mut census = Self {
             token: record.map(Record::token),
             timeline: lanes.rules().timeline,
-            ranges: Vec::new(),
+            in_memory: Vec::new(),
+            stored: Vec::new(),
             known: lanes.iter().filter(|(_, lane)| lane.is_resolved).map(|(id, _)| id).collect(),
             gaps: Vec::new(),
             next_lane: record.and_then(|record| record.absent.oldest),
             start: ordinal(checkpoint).saturating_add(1),
+            stop: ordinal(stop),
         };
         for (id, lane) in lanes.by_place(0) {
             census.add_lane(id, lane);
         }
+        census.in_memory = std::mem::take(&mut census.stored);
         census
+    }
+
+    /// Takes over the scans of an earlier census, since which the record has been neither written nor loaded.
+    pub(crate) fn complete_from(&mut self, earlier: &Self) {
+        if self.token == earlier.token {
+            self.stored = earlier.stored.iter().map(|span| span.within(self.start, self.stop)).collect();
+            self.gaps.clone_from(&earlier.gaps);
+            self.next_lane = earlier.next_lane;
+        }
+    }
+
+    /// The listed messages in ascending order.
+    pub(crate) fn spans(&self) -> Vec<Span> {
+        let mut spans = [&self.in_memory[..], &self.stored].concat();
+        spans.sort_unstable();
+        spans
     }
 
     /// The scan whose rows [`add`](Self::add) expects, unless the list is complete or full.
     pub fn next_scan(&self) -> Option<Query> {
         let token = self.token?;
-        if self.ranges.len() >= MAX_RANGES {
+        if self.in_memory.len() + self.stored.len() >= MAX_RANGES {
             return None;
         }
         Some(match self.gaps.last() {
@@ -81,21 +104,22 @@ impl Census {
     /// How many of the listed messages are up to this id, and how many are after it.
     pub fn split_at(&self, id: MessageId) -> (u64, u64) {
         let limit = ordinal(id).saturating_add(1);
-        let before = self.ranges.iter().map(|range| range.end.min(limit).saturating_sub(range.start)).sum();
-        let after = self.ranges.iter().map(|range| range.end.saturating_sub(range.start.max(limit))).sum();
-        (before, after)
+        let count = |from, to| self.in_memory.iter().chain(&self.stored).map(|span| u64::from(span.within(from, to).count)).sum();
+        (count(0, limit), count(limit, Ordinal::MAX))
     }
 
     /// Prepares the list for [`next_from`](Self::next_from).
     pub fn sort(&mut self) {
-        self.ranges.sort_unstable_by_key(|range| range.start);
+        self.in_memory.sort_unstable();
+        self.stored.sort_unstable();
         self.known.clear();
     }
 
     /// The first listed message from this id on.
     pub fn next_from(&self, id: MessageId) -> Option<MessageId> {
-        let range = self.ranges.get(self.ranges.partition_point(|range| range.end <= ordinal(id)))?;
-        Some(id_of(range.start).max(id))
+        let next_in = |spans: &Vec<Span>| spans.get(spans.partition_point(|span| span.end() <= ordinal(id))).copied();
+        let span = [&self.in_memory, &self.stored].into_iter().filter_map(next_in).min()?;
+        Some(id_of(span.first).max(id))
     }
 
     fn add_lanes(&mut self, rows: &[Row]) -> Option<()> {
@@ -106,7 +130,7 @@ impl Census {
                 self.add_lane(id, &decode_lane(value, self.timeline)?.0);
             }
         }
-        if rows.len() < LANES_PER_SCAN {
+        if rows.len() < LANES_PER_SCAN || self.next_lane.is_some_and(|(place, _)| place >= self.stop) {
             self.next_lane = None;
         }
         Some(())
@@ -119,7 +143,7 @@ impl Census {
                 gap.start = gap.start.max(run.end());
             }
         }
-        if !gap.is_empty() {
+        if gap.start < gap.end.min(self.stop) {
             self.gaps.push((id, gap));
         }
         (!rows.is_empty()).then_some(())
@@ -129,15 +153,16 @@ impl Census {
         for run in lane.backlog.loaded() {
             self.add_run(run);
         }
-        self.gaps.extend(lane.backlog.gap().map(|gap| (id, gap.gap_start.first..gap.gap_end)));
+        let gap = lane.backlog.gap().filter(|gap| gap.gap_start.first < self.stop);
+        self.gaps.extend(gap.map(|gap| (id, gap.gap_start.first..gap.gap_end)));
     }
 
     fn add_run(&mut self, run: Run) {
-        let run = run.from(self.start);
-        match self.ranges.last_mut() {
-            _ if run.count == 0 => {}
-            Some(last) if last.end == run.first => last.end = run.end(),
-            _ => self.ranges.push(run.first..run.end()),
+        let span = Span::of(run).within(self.start, self.stop);
+        match self.stored.last_mut() {
+            _ if span.count == 0 => {}
+            Some(last) if last.end() == span.first && span.follows(*last) => last.count += span.count,
+            _ => self.stored.push(span),
         }
     }
 }

@@ -242,6 +242,23 @@ pub fn queries_for_first(record: &Record, lanes: &Lanes, classes: Classes, count
     parts.filter_map(query).collect()
 }
 
+/// Adds the rows of a [count](Query::count) to the record's cache of it.
+pub fn count_due(record: &mut Record, lanes: &Lanes, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
+    let Purpose::Count(class, to) = query.purpose else { return Ok(()) };
+    for (key, value) in rows {
+        let (order, id) = Index::Class(class).cursor_of(key).ok_or(Damaged("a row has an invalid key"))?;
+        record.due.advance(class, (order, id.saturating_add(1)));
+        if lanes.get(id).is_none_or(|lane| !lane.is_resolved) {
+            let (lane, _) = decode_lane(value, lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
+            record.due.add(id, &lane);
+        }
+    }
+    if rows.len() < query.limit {
+        record.due.advance(class, to);
+    }
+    Ok(())
+}
+
 /// Applies the result of a scan.
 pub struct Loader<'a, F> {
     pub record: &'a mut Record,
@@ -254,21 +271,17 @@ pub struct Loader<'a, F> {
 impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
     pub fn apply(mut self, query: &Query, rows: &[Row]) -> Result<(), Damaged> {
         let index = match query.purpose {
-            Purpose::Head => return Ok(()),
+            Purpose::Head | Purpose::Count(..) => return Ok(()),
             Purpose::Pieces(id) => return self.fill(id, rows),
             Purpose::Next(index) | Purpose::Group(index, ..) => index,
             Purpose::Pool(..) => Index::Class(Class::PARKED),
-            Purpose::Sweep(class, _) | Purpose::Count(class, _) => Index::Class(class),
+            Purpose::Sweep(class, _) => Index::Class(class),
             Purpose::Lookup(_) | Purpose::Keys => Index::Key,
             Purpose::Inspect => Index::Age,
         };
         let cursors: Option<Vec<Cursor>> = rows.iter().map(|(key, _)| index.cursor_of(key)).collect();
         let cursors = cursors.ok_or(Damaged("a row has an invalid key"))?;
         let next = if rows.len() < query.limit { None } else { cursors.last().map(|(order, id)| (*order, id.saturating_add(1))) };
-        if let Purpose::Count(class, to) = query.purpose {
-            self.record.due.advance(class, next.unwrap_or(to));
-            return self.count(&cursors, rows);
-        }
         if query.purpose == Purpose::Keys {
             self.record.keys.build(cursors.iter().map(|(_, id)| *id), next.map(|(_, id)| id));
             if next.is_none() {
@@ -312,16 +325,6 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
         }
         self.record.is_finding_former &= !self.record.absent.sweeps().is_empty();
         self.record.review_keys(self.lanes, self.allowance);
-        Ok(())
-    }
-
-    fn count(&mut self, cursors: &[Cursor], rows: &[Row]) -> Result<(), Damaged> {
-        for ((_, id), (_, value)) in cursors.iter().zip(rows) {
-            if self.lanes.get(*id).is_none_or(|lane| !lane.is_resolved) {
-                let (lane, _) = decode_lane(value, self.lanes.rules().timeline).ok_or(Damaged("a lane cannot be decoded"))?;
-                self.record.due.add(*id, &lane);
-            }
-        }
         Ok(())
     }
 

@@ -34,7 +34,7 @@ pub use head::{Damaged, Head, Replay, subscriber_of};
 pub use inspect::finished_ids;
 pub use key_page::KeyPage;
 pub use keys::{Token, head_key, rows_of, token_of};
-pub use loading::{Loader, Query, page_size, queries, queries_for, queries_for_first};
+pub use loading::{Loader, Query, count_due, page_size, queries, queries_for, queries_for_first};
 pub use recorder::Recorder;
 pub use state::{Record, RecordWrite, has_earlier_generation, has_former, passed, unfinished};
 pub use writing::{Extent, HeadContext, Occasion, has_changes, refresh};

@@ -94,9 +94,18 @@ impl<'a> Details<'a> {
             && self.pacer.is_none_or(|pacer| !pacer.holds_any(now))
     }
 
-    /// A new filter adds no message up to this id.
+    /// No later message is finished, has failed or waits for a time.
     pub fn passed(&self) -> MessageId {
         id_of(record::passed(self.room.lanes, self.room.record).after).max(self.floor.checkpoint().id)
+    }
+
+    /// How many messages have been read. Only the difference between two values has a meaning.
+    pub const fn read_count(&self) -> u64 {
+        self.room.cursor.offset()
+    }
+
+    pub const fn is_read_to_end(&self) -> bool {
+        self.room.cursor.is_read_to_end()
     }
 
     /// How many more messages fit in the memory and in `--max-span`.
@@ -114,9 +123,9 @@ impl<'a> Details<'a> {
         self.pacer.is_some_and(|pacer| !pacer.is_slow() && pacer.holds_any(now))
     }
 
-    /// Begins a list of the unfinished messages that have been read.
-    pub fn census(&self) -> Census {
-        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id)
+    /// Begins a list of the unfinished messages below this id that have been read.
+    pub fn census(&self, stop: MessageId) -> Census {
+        Census::new(self.room.lanes, self.room.record, self.floor.checkpoint().id, stop)
     }
 
     /// Absent lanes count as waiting until [`workload_scan`](Self::workload_scan) has covered them.
@@ -142,6 +151,11 @@ impl<'a> Details<'a> {
     /// Whether delivery could go on without the rows of a record that has been opened.
     pub fn is_in_memory(&self) -> bool {
         self.room.record.is_none_or(|record| record.is_in_memory(self.room.lanes))
+    }
+
+    /// Whether this message was read before a truncation. A shared store cannot tell that from expiry when it reads by id.
+    pub fn is_truncated(&self, id: MessageId) -> bool {
+        ordinal(id) < self.room.lanes.truncated_below()
     }
 
     /// Whether some expired messages have yet to be loaded and counted.

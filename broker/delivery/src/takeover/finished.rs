@@ -41,8 +41,21 @@ pub struct Finished {
     /// Unless this is 0, the result counts only if it is the next attempt of its first message.
     pub attempt: u32,
     pub error: Box<str>,
+    /// The address of the worker that has reported it.
+    pub worker: Option<Arc<str>>,
     /// In ascending order, and without overlaps.
     pub(super) runs: Box<[IdRun]>,
+}
+
+/// A result that a claim has applied, as if it were the reply to a call.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Applied {
+    pub first: MessageId,
+    /// The earlier attempts of that message.
+    pub attempts: u32,
+    pub reply: Reply,
+    pub source: Arc<Finished>,
 }
 
 impl IdRun {
@@ -67,7 +80,7 @@ impl Finished {
             }
             is_joined
         });
-        Self { proof, end, attempt, error: error.into(), runs: runs.into() }
+        Self { proof, end, attempt, error: error.into(), worker: None, runs: runs.into() }
     }
 
     pub const fn is_consumed(&self) -> bool {

@@ -81,7 +81,8 @@ impl RunningJob {
                 let mut request = search.begin_call(scope, &held, |_| true)?;
                 scope.hold.note_ahead(scope.calls, request.call, &self.ids);
                 // Reports show the job, and not the messages that wait for it.
-                request.gaps.clear();
+                let between = self.ids.iter().zip(self.ids.iter().skip(1)).map(|(a, b)| a.successor()..=b.predecessor());
+                request.gaps = between.filter(|gap| !gap.is_empty()).collect();
                 request.is_ahead = true;
                 request
             }

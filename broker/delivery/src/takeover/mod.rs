@@ -20,7 +20,7 @@ mod results;
 mod search;
 
 pub use claim::{Claim, ClaimEvent, OpenClaim};
-pub use finished::{End, Finished, IdRun, Proof};
+pub use finished::{Applied, End, Finished, IdRun, Proof};
 pub use hold::{Hold, HoldEvent, JOB_GRACE, Jobs, Recovery};
 pub use search::{Found, Scope};
 

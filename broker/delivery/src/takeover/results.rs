@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 
-use super::finished::{End, Finished};
+use super::finished::{Applied, End, Finished};
 use super::search::{Found, Scope, Search, Step};
 use crate::call::{Failure, Reply};
 use crate::choose::adoption::Unadopted;
@@ -106,7 +106,9 @@ impl Results {
             self.eviction_waits += 1;
             return Err(Found::NeedsPause);
         }
-        Ok(Found::Result { call: begun?.call, reply, task, source: Arc::clone(result) })
+        let request = begun?;
+        let result = Applied { first: id, attempts: request.attempts, reply, source: Arc::clone(result) };
+        Ok(Found::Result { call: request.call, task, result })
     }
 
     fn judge(&self, scope: &Scope<'_>, search: &Search, first: Ordinal, result: &Finished) -> Step<(Reply, TaskPolicy)> {

@@ -1,14 +1,13 @@
 //! Finds claimed messages in the record and the log, one read at a time.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
-use super::finished::Finished;
+use super::finished::Applied;
 use super::hold::Hold;
-use crate::call::{CallId, Reply, Request};
+use crate::call::{CallId, Request};
 use crate::choose::adoption::{self, Adoption, Unadopted};
 use crate::choose::{Policy, Room};
 use crate::fail::Poison;
@@ -49,12 +48,11 @@ pub enum Found {
     Job(Box<Request>),
     /// The running job is the redrive of this message.
     Redrive(StoredSlice),
-    /// A call has begun, to which this reply has to be applied.
+    /// A call has begun, to which this result has to be applied.
     Result {
         call: CallId,
-        reply: Reply,
         task: TaskPolicy,
-        source: Arc<Finished>,
+        result: Applied,
     },
     /// No result is left.
     End,

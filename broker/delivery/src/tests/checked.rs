@@ -2,6 +2,8 @@
 
 use std::ops::Deref;
 
+use hqueue_storage::delayed::Row;
+
 use super::*;
 
 /// Repeats one input, and returns its output as text.
@@ -18,6 +20,7 @@ pub(super) struct Checked {
     pub(super) memory: usize,
     /// Messages that have expired or disappeared.
     pub(super) lost: u64,
+    pub(super) endings: Vec<Ending>,
 }
 
 impl Deref for Checked {
@@ -39,6 +42,7 @@ impl Checked {
             inputs: 0,
             memory: usize::MAX,
             lost: 0,
+            endings: Vec::new(),
         }
     }
 
@@ -72,7 +76,7 @@ impl Checked {
     /// Handles an event that borrows from `data`.
     pub(super) fn handle_with<T: 'static>(&mut self, data: T, event: fn(&T) -> Event<'_>, now: Instant) -> Losses {
         let losses = self.delivery.handle(event(&data), now);
-        self.lost += losses.expired + losses.missing;
+        self.take_endings();
         if losses.damage.is_none() {
             self.check_after(&event(&data));
         }
@@ -84,6 +88,7 @@ impl Checked {
 
     pub(super) fn poll(&mut self, demand: Demand<'static>, now: Instant) -> Option<Action> {
         let action = self.delivery.poll(demand, now);
+        self.take_endings();
         self.check_after(&demand);
         if let Some(tape) = &mut self.tape {
             tape.push((Box::new(move |copy| format!("{:?}", copy.poll(demand, now))), format!("{action:?}")));
@@ -97,6 +102,22 @@ impl Checked {
 
     pub(super) fn queries(&mut self, rows: Rows<'static>, now: Instant) -> Vec<Query> {
         if let Some(Action::Scan(queries)) = self.poll(Demand::Scan(rows), now) { queries } else { Vec::new() }
+    }
+
+    pub(super) fn cache_workload(&mut self, query: Query, rows: Vec<Row>) {
+        self.delivery.cache_workload(&query, &rows).unwrap();
+        if let Some(tape) = &mut self.tape {
+            tape.push((Box::new(move |copy| format!("{:?}", copy.cache_workload(&query, &rows))), "Ok(())".to_owned()));
+        }
+    }
+
+    fn take_endings(&mut self) {
+        while let Some(ending) = self.delivery.next_ending() {
+            if let How::Gone(_) = ending.how {
+                self.lost += ending.messages;
+            }
+            self.endings.push(ending);
+        }
     }
 
     fn check_after(&mut self, input: &dyn std::fmt::Debug) {

@@ -111,12 +111,15 @@ impl Disk {
         self.store_node(delivery, now);
     }
 
+    pub(super) fn rows_of(&mut self, query: &Query) -> Vec<Row> {
+        self.scans += 1;
+        self.lookups += usize::from(query.is_lookup());
+        self.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect()
+    }
+
     pub(super) fn scan(&mut self, delivery: &mut Checked, queries: Vec<Query>, now: Instant) -> Result<(), Damaged> {
         for query in queries {
-            self.scans += 1;
-            self.lookups += usize::from(query.is_lookup());
-            let rows: Vec<Row> =
-                self.rows.range(query.keys.clone()).take(query.limit).map(|(k, v)| (k.clone(), v.clone())).collect();
+            let rows = self.rows_of(&query);
             let result = (query, rows, self.wall_ms(now));
             let losses =
                 delivery.handle_with(result, |(query, rows, wall_ms)| Event::Scanned { query, rows, wall_ms: *wall_ms }, now);

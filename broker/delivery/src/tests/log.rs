@@ -37,6 +37,11 @@ pub(super) fn number(id: MessageId) -> usize {
     usize::try_from(id.timestamp).unwrap() * PER_TIMESTAMP + usize::try_from(id.sequence).unwrap().min(PER_TIMESTAMP - 1)
 }
 
+/// The numbers of the messages in these ranges.
+pub(super) fn numbers(ids: &IdRanges) -> Vec<usize> {
+    ids.iter().flat_map(|range| number(range.start().predecessor()) + 1..=number(*range.end())).collect()
+}
+
 /// Reads up to `messages` from `first` on, but none after `limit`.
 pub(super) fn read(log: &[Stored], first: usize, limit: usize, messages: usize, is_narrow: bool) -> Chunk {
     let last = limit.min(first + messages - 1);
@@ -51,5 +56,5 @@ pub(super) fn read(log: &[Stored], first: usize, limit: usize, messages: usize, 
     }
     let slices = batch.seal(0, || id_of(wanted.next().unwrap())).into_iter().collect();
     let end = Position { id: id_of(last), number: None };
-    Chunk { slices, end, is_filtered: is_narrow, expired_to: None, at_end: last == limit }
+    Chunk { slices, end, is_filtered: is_narrow, missing: Missing::default(), at_end: last == limit }
 }

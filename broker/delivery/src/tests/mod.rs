@@ -1,3 +1,4 @@
+mod account;
 mod checked;
 mod disk;
 mod endpoints;
@@ -92,7 +93,7 @@ impl Fixture {
             slices,
             end: Position { id: id(last.min(*self.stored.end())), number: None },
             is_filtered: false,
-            expired_to: None,
+            missing: Missing::default(),
             at_end: last >= *self.stored.end(),
         }
     }
@@ -226,7 +227,7 @@ fn a_call_from_before_a_seek_keeps_its_keys_and_moves_nothing() {
     for ordering in [Ordering::Partition, Ordering::Key] {
         let mut fixture = Fixture::new(ordering, 10, 1);
         let (call, _) = fixture.next_call().unwrap();
-        fixture.delivery.handle(Event::Seek(Checkpoint::at(id(3))), fixture.now);
+        fixture.delivery.handle(Event::Seek(Checkpoint::at(id(3)), None), fixture.now);
         assert_eq!(fixture.next_call(), None);
         fixture.complete(call, Reply::All);
         assert_eq!(fixture.next_call().unwrap().1, (4..=10).map(id).collect::<Vec<_>>());
@@ -345,7 +346,7 @@ fn expiry_finishes_cached_and_waiting_messages_at_once() {
     let mut fixture = Fixture::new(Ordering::Key, 500, 100);
     let (call, _) = fixture.next_call().unwrap();
     fixture.complete(call, FAILED);
-    fixture.delivery.handle(Event::Expired(id(491)), fixture.now);
+    fixture.delivery.handle(Event::Removed(LogStart::expired_below(id(491))), fixture.now);
     assert_eq!(fixture.delivery.lost, 490);
     assert_eq!(fixture.checkpoint(), id(490));
 }

@@ -218,14 +218,20 @@ impl Model {
 
     /// Seeks back to just after this message.
     pub(super) fn replay(&mut self, after: usize) {
-        let after = after.min(number(self.delivery.report().checkpoint.id));
-        self.handle(Event::Seek(Checkpoint::at(id_of(after))));
+        self.seek(after.min(number(self.delivery.report().checkpoint.id)), self.census());
+    }
+
+    /// Seeks in either direction.
+    pub(super) fn seek(&mut self, after: usize, census: Census) {
+        let seek = (Checkpoint::at(id_of(after)), census);
+        self.delivery.handle_with(seek, |(to, census)| Event::Seek(*to, Some(census)), self.now);
+        self.unfinished.retain(|(_, number)| *number > after);
         self.disk.store_node(&mut self.delivery, self.now);
         self.end_calls();
         self.owe_after(after);
     }
 
-    /// The same, but earlier messages keep waiting.
+    /// Seeks back, but earlier messages keep waiting.
     pub(super) fn replay_keeping(&mut self, after: usize) {
         self.end_calls();
         self.handle(Event::Replay(Checkpoint::at(id_of(after))));
@@ -242,7 +248,7 @@ impl Model {
 
     /// The unfinished messages that have been read, in memory or not.
     pub(super) fn census(&self) -> Census {
-        let mut census = self.delivery.details().census();
+        let mut census = self.delivery.details().census(MessageId::MAX);
         while let Some(query) = census.next_scan() {
             let rows = self.disk.rows.range(query.keys).take(query.limit);
             census.add(&rows.map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()).unwrap();
@@ -303,10 +309,14 @@ impl Model {
     }
 
     pub(super) fn expire(&mut self, messages: usize) {
+        self.remove(messages);
+        self.handle(Event::Removed(LogStart::expired_below(id_of(self.live))));
+    }
+
+    /// Takes the oldest messages out of the log.
+    pub(super) fn remove(&mut self, messages: usize) {
         self.live = self.log.len().min(self.live + messages);
         self.unfinished.retain(|(_, number)| *number >= self.live);
-        let read_to = self.delivery.report().read_position.id;
-        self.handle(Event::Expired(id_of(self.live).min(read_to.successor())));
     }
 
     /// Runs while the table cannot be written.
@@ -467,20 +477,15 @@ impl Model {
             let can_read = self.has_unread();
             let wanted = self.delivery.wanted(can_read);
             let Some((worker, recipient)) = self.workers.free(wanted.as_ref()) else { return false };
+            let known = self.delivery.endings.len();
             let action = self.delivery.poll(Demand::Call { capacity, can_read, recipient }, self.now);
             assert_eq!(action.is_some(), wanted.is_some_and(|wanted| wanted.includes(recipient.tasks)));
             match action {
                 None => return false,
-                Some(Action::Again) => self.observe(),
+                Some(Action::Again) => self.note_stale(known),
                 Some(Action::Search(from)) => {
                     let chunk = self.chunk(number(from.predecessor()) + 1, self.log.len() - 1, 100);
                     self.handle(Event::Searched(chunk));
-                }
-                Some(Action::Skipped { ids, why, .. }) => {
-                    for number in number(*ids.start())..=number(*ids.end()) {
-                        self.unfinished.remove(&(self.log[number].key, number));
-                        self.skipped.insert(number, why);
-                    }
                 }
                 Some(Action::Read(count)) => self.read(count),
                 Some(Action::Reload(ids, bytes)) => {
@@ -497,6 +502,18 @@ impl Model {
             }
         }
         panic!("reading does not end");
+    }
+
+    /// Notes the jobs that were skipped after the first `known` endings.
+    fn note_stale(&mut self, known: usize) {
+        for ending in &self.delivery.endings[known..] {
+            let How::Stale(why) = ending.how else { continue };
+            for number in log::numbers(&ending.ids) {
+                self.unfinished.remove(&(self.log[number].key, number));
+                self.skipped.insert(number, why);
+            }
+        }
+        self.observe();
     }
 
     fn size() -> usize {
@@ -631,7 +648,7 @@ impl Model {
             self.unfinished.remove(&(message.key, number));
         }
         if let Some((count @ 1.., _)) = declined {
-            self.handle(Event::Acknowledged { call, count });
+            self.handle_result(Event::Acknowledged { call, count }, &numbers[..count as usize]);
         }
         let reply = declined.map_or(Reply::All, |(_, reply)| reply);
         if let Some(message) = rest.first().map(|number| &mut self.log[*number]) {
@@ -640,6 +657,15 @@ impl Model {
             message.declined = Some((self.now, self.now + wait, attempts));
         }
         let task = self.workers.running.remove(&call).map(|(_, task)| task).unwrap_or_default();
-        self.handle(Event::Completed { call, reply, error: "", time_left: Duration::MAX, task });
+        let remaining = &numbers[declined.map_or(0, |(count, _)| count as usize)..];
+        self.handle_result(Event::Completed { call, reply, error: "", time_left: Duration::MAX, task }, remaining);
+    }
+
+    /// Fails unless the account names exactly the messages that the result applies to.
+    fn handle_result(&mut self, event: Event<'static>, numbers: &[usize]) {
+        let known = self.delivery.endings.len();
+        self.handle(event);
+        let ending = &self.delivery.endings[known];
+        assert_eq!((&log::numbers(&ending.ids)[..], ending.messages), (numbers, numbers.len() as u64));
     }
 }

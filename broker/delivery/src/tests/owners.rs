@@ -120,7 +120,7 @@ impl Owners {
     /// Delivers everything again. The jobs that are running do not have to start again.
     pub(super) fn seek(&mut self) {
         let Fixture { disk, delivery, now, stored, .. } = &mut self.fixture;
-        delivery.handle(Event::Seek(Checkpoint::at(id(0))), *now);
+        delivery.handle(Event::Seek(Checkpoint::at(id(0)), None), *now);
         disk.store_node(delivery, *now);
         self.owed = stored.clone().map(id).collect();
         self.may_overlap = true;

@@ -6,7 +6,7 @@ use super::record::SMALL;
 use super::*;
 use crate::lanes::MISCOUNTS_FAILURES;
 
-fn model(seed: u32) -> Model {
+pub(super) fn model(seed: u32) -> Model {
     fastrand::seed(seed.into());
     let mut model = Model::with(ORDERINGS[1 + seed as usize % 2], fastrand::u32(1..8));
     model.delivery.check_every = 1;
@@ -54,7 +54,7 @@ fn heal(model: &mut Model) {
     model.declines = Box::new(|_| None);
 }
 
-fn recover(model: &mut Model) {
+pub(super) fn recover(model: &mut Model) {
     heal(model);
     model.drain();
 }

@@ -11,7 +11,8 @@ impl Model {
     /// Also checks the count of the absent lanes against all rows.
     pub(super) fn workload(&mut self) -> Workload {
         while let Some(query) = self.delivery.details().workload_scan(self.now) {
-            self.disk.scan(&mut self.delivery, vec![query], self.now).unwrap();
+            let rows = self.disk.rows_of(&query);
+            self.delivery.cache_workload(query, rows);
         }
         self.delivery.check_due(&self.disk.rows, self.now);
         let workload = self.delivery.details().workload(self.now, self.disk.wall_ms(self.now));

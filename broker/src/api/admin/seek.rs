@@ -224,10 +224,7 @@ impl Seeks {
             }
             let is_stored = match worker {
                 Some(worker) if args.keep_waiting => self.replay(queue, &worker, checkpoint).await,
-                Some(worker) => {
-                    skipped = counter.skipped(&worker, checkpoint.id).await;
-                    self.move_checkpoint(queue, &worker, checkpoint, &mut skipped).await
-                }
+                Some(worker) => self.move_checkpoint(queue, &worker, checkpoint, counter, &mut skipped).await,
                 // The caller asks again. Overwriting the node would discard the record of the waiting messages.
                 None if args.keep_waiting || queue.worker(name, partition).is_some() => Ok(false),
                 None => {
@@ -276,17 +273,21 @@ impl Seeks {
         queue: &Queue,
         worker: &Arc<SubscriptionWorker>,
         checkpoint: Checkpoint,
+        counter: &SeekCounter<'_>,
         skipped: &mut Skipped,
     ) -> Result<bool, Refusal> {
+        let (counted, plan) = counter.skipped(worker, checkpoint.id).await;
         if worker.is_closed() {
             // It was replaced during the count, and the next round counts again.
-            *skipped = Skipped::default();
             return Ok(false);
         }
+        *skipped = counted;
         {
             let _exclusive = queue.checkpoint_moves.lock();
-            worker.seek(checkpoint);
-            worker.count_skipped(skipped.messages);
+            match plan {
+                Some(plan) => plan.carry_out(checkpoint),
+                None => worker.seek(checkpoint),
+            }
         }
         self.confirm(self.store_checkpoint(queue, worker).await)
     }

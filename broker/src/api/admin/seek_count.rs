@@ -13,7 +13,7 @@ use crate::api::subscribers::unfinished::CONCURRENT_SNAPSHOTS;
 use crate::catalog::Queue;
 use crate::partition::count_between;
 use crate::peer::calls::Skipped;
-use crate::subscription::{SubscriptionWorker, Unfinished};
+use crate::subscription::{SeekPlan, SubscriptionWorker, Unfinished};
 
 /// Half of the time for which the broker that runs the command waits for another.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,29 +58,36 @@ impl<'a> SeekCounter<'a> {
     }
 
     /// Does not fail, because a seek is also the way past messages that cannot be read.
-    pub(super) async fn skipped(&self, worker: &Arc<SubscriptionWorker>, target: MessageId) -> Skipped {
+    pub(super) async fn skipped<'w>(
+        &self,
+        worker: &'w Arc<SubscriptionWorker>,
+        target: MessageId,
+    ) -> (Skipped, Option<SeekPlan<'w>>) {
         let checkpoint = worker.checkpoint().id;
         if target <= checkpoint {
-            return Skipped::default();
+            return (Skipped::default(), None);
         }
         let mut effect = Effect::default();
         let mut oldest = None;
+        let mut plan = None;
         let count = async {
             let _permit = self.snapshots.acquire().await;
-            let unfinished = Unfinished::of(worker).await;
+            let SeekPlan { unfinished, unread, .. } = plan.insert(SeekPlan::new(worker).await);
             let split = unfinished.split_at(target);
             effect.skipped = split.before;
             if target <= split.end {
                 effect.is_exact = split.is_exact;
             } else {
-                effect = self.effect(worker, &unfinished, target).await?;
+                effect = self.effect(worker, unfinished, target).await?;
+                *unread = effect.skipped - split.before;
             }
             unfinished.visit(MAX_READ_FOR_OLDEST, |message| oldest = oldest.or(Some(message.id))).await
         };
         if let Ok(Err(error)) = timeout_at(self.deadline, count).await {
             tracing::debug!(queue = %self.queue.name, "cannot count what a seek skips: {error}");
         }
-        Skipped::in_partition(worker.partition(), oldest.unwrap_or(checkpoint.successor()), effect.skipped, effect.is_exact)
+        let oldest = oldest.unwrap_or(checkpoint.successor());
+        (Skipped::in_partition(worker.partition(), oldest, effect.skipped, effect.is_exact), plan)
     }
 
     /// Of the messages that were read, those that are not unfinished are finished. All later ones are unfinished.

@@ -120,7 +120,6 @@ impl<'a> GapCheck<'a> {
     async fn is_still_stored(&self) -> Result<bool, StoreError> {
         let (store, all) = (Arc::clone(&self.queue.store), self.queue.filter(Vec::new(), Filter::default()));
         let mut scanner = MessageScanner::new(store, self.partition, all, self.from, self.from.successor());
-        scanner.fill_cold(1, 1).await?;
-        Ok(self.starts_at_position(&scanner.take(1, usize::MAX)?))
+        Ok(self.starts_at_position(scanner.next_message().await?.as_slice()))
     }
 }

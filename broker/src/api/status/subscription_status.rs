@@ -14,7 +14,7 @@ use super::{keys, tasks, workers};
 use crate::catalog::Queue;
 use crate::problem;
 use crate::refusal::Refusal;
-use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, count_due, lag};
+use crate::subscription::{Behind, Status, Subscription, SubscriptionWorker, Workload, count_due, forecast, lag};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
@@ -116,7 +116,7 @@ fn to_wire(subscription: &Subscription, status: &Status<'_>, lag: &Lag) -> TSubs
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
         delivered: read(&counters.delivered),
         failed: read(&counters.failed),
-        expired_messages: read(&counters.expired),
+        expired_messages: Some(to_i64(forecast::expired_since_start(reporter, &workers))),
         total_expired: Some(to_i64(workers.iter().map(|worker| worker.discards().expired).fold(0, u64::saturating_add))),
         total_skipped: Some(to_i64(workers.iter().map(|worker| worker.discards().skipped).fold(0, u64::saturating_add))),
         dead_lettered: Some(to_i64(counters.dead_lettered.load(Ordering::Relaxed))),
@@ -145,7 +145,7 @@ pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refu
     lag_among(queue, subscription, queue.subscription_count()).await
 }
 
-/// The lag in a report on this many subscribers. Also brings the count of expired messages up to date.
+/// The lag in a report on this many subscribers. Also finds the expired messages that the workers have yet to count.
 pub async fn lag_among(queue: &Queue, subscription: &Subscription, subscribers: usize) -> Result<Lag, Refusal> {
     // Nothing below waits if the subscriber has caught up, and a report on thousands must not keep the thread.
     tokio::task::coop::consume_budget().await;
@@ -209,14 +209,14 @@ async fn partition_lag(
         });
     }
     let backlog = queue.backlog(worker, max_inspected).await?;
-    lag::drop_missing(worker, backlog.oldest).await;
+    forecast::of_waiting(worker, backlog.oldest).await;
     let report = worker.report();
     let read = report.read_position;
     if read.number.is_some()
         && report.phase.reads()
         && let Some(first) = queue.number_after(worker.partition(), read.id).await?
     {
-        lag::count_expired(worker, read, first);
+        forecast::of_unread(worker, read, first);
     }
     let messages = lag::count(worker, backlog.count.messages, backlog.oldest).await?;
     Ok(Lag {

@@ -158,6 +158,12 @@ impl Batch {
         &self.ids
     }
 
+    /// The same, together with the tally.
+    pub fn ids_and_tally(&mut self) -> (&[MessageId], &mut CallTally) {
+        self.free_bodies();
+        (&self.ids, &mut self.tally)
+    }
+
     /// Sets the topic of this message and the later ones.
     pub fn note_topic(&mut self, from: MessageId, topic: &[u8]) {
         self.topics.push((from, listed_topic(topic).into(), TopicId::of(topic)));

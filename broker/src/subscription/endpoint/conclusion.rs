@@ -30,8 +30,8 @@ pub async fn conclude(
     }
     let group = &context.group;
     let partition = source.partition();
-    let tasks = &context.reporter.tasks;
     let age = active.trial.started.elapsed();
+    batch.tally.age = age;
     context.reporter.counters.record_call(outcome, age);
     if matches!(outcome, Outcome::Consumed(_)) || acknowledged > 0 {
         context.reporter.trouble.on_accepted();
@@ -47,15 +47,12 @@ pub async fn conclude(
         context.reporter.trouble.on_call_failed(outcome.error().unwrap_or("the endpoint is busy"));
     }
     let _claim = inquire(context, endpoint, partition, &mut batch, outcome).await;
-    if let Outcome::Consumed(count) = outcome {
-        tasks.count_finished(&mut batch.tally, *count, false, age);
+    if let Outcome::Consumed(_) = outcome {
         group.on_consumed(endpoint, active);
     } else if acknowledged > 0 {
-        tasks.count_finished(&mut batch.tally, acknowledged, true, age);
         group.on_consumed(endpoint, active);
         Arc::clone(source).acknowledge(&mut batch, acknowledged);
     }
-    tasks.count_unfinished(&batch.tally, batch.messages, (partition, batch.first), outcome, age);
     group.end_call(endpoint, source, active, batch, outcome);
     if outcome.is_failure() {
         group.on_failed(endpoint, source);

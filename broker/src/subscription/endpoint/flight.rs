@@ -34,12 +34,7 @@ impl Flight<'_> {
             room.fit(kept, room.bytes() / messages * kept as usize);
         }
         if consumed > 0 {
-            self.context.reporter.tasks.count_finished(
-                &mut self.batch.tally,
-                consumed,
-                true,
-                self.active.trial.started.elapsed(),
-            );
+            self.batch.tally.age = self.active.trial.started.elapsed();
             self.context.group.on_consumed(self.endpoint, self.active);
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }

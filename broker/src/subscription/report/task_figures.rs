@@ -22,15 +22,17 @@ pub struct CallTally {
     topics: TopicRuns,
     finished: u32,
     micros: u64,
+    /// How long the call had run at its latest result.
+    pub age: Duration,
 }
 
 impl CallTally {
     pub const fn new(topics: TopicRuns) -> Self {
-        Self { topics, finished: 0, micros: 0 }
+        Self { topics, finished: 0, micros: 0, age: Duration::ZERO }
     }
 
-    fn uncounted_micros(&self, age: Duration) -> u64 {
-        u64::try_from(age.as_micros()).unwrap_or(u64::MAX).saturating_sub(self.micros)
+    fn uncounted_micros(&self) -> u64 {
+        u64::try_from(self.age.as_micros()).unwrap_or(u64::MAX).saturating_sub(self.micros)
     }
 
     /// The task of the next `count` messages, if they have the same.
@@ -90,10 +92,10 @@ impl TaskFigures {
         }
     }
 
-    /// Counts the next jobs of a call of this age. They share its time equally, also with the job after them if that has started.
-    pub fn count_finished(&self, tally: &mut CallTally, jobs: u32, has_next_started: bool, age: Duration) {
+    /// Counts the next jobs of a call. They share its time equally, also with the job after them if that has started.
+    pub fn count_finished(&self, tally: &mut CallTally, jobs: u32, has_next_started: bool) {
         let Some(mut table) = self.table() else { return };
-        let each = tally.uncounted_micros(age) / (u64::from(jobs) + u64::from(has_next_started)).max(1);
+        let each = tally.uncounted_micros() / (u64::from(jobs) + u64::from(has_next_started)).max(1);
         for (topic, count) in tally.topics.within(tally.finished..tally.finished + jobs) {
             let counts = &mut table.row(topic).counts;
             counts.finished += u64::from(count);
@@ -104,7 +106,7 @@ impl TaskFigures {
     }
 
     /// Counts the end of a call that leaves these many jobs unfinished, of which `first` is the partition and id of the first.
-    pub fn count_unfinished(&self, tally: &CallTally, jobs: u32, first: (i16, MessageId), outcome: &Outcome, age: Duration) {
+    pub fn count_unfinished(&self, tally: &CallTally, jobs: u32, first: (i16, MessageId), outcome: &Outcome) {
         if matches!(outcome, Outcome::Consumed(_) | Outcome::GivenBack | Outcome::Unsent(_)) {
             return;
         }
@@ -113,7 +115,7 @@ impl TaskFigures {
         let Some(topic) = tally.sole_task(if is_unanswered { jobs } else { 1 }) else { return };
         let Some(mut table) = self.table() else { return };
         let row = table.row(topic);
-        row.counts.run_micros += tally.uncounted_micros(age);
+        row.counts.run_micros += tally.uncounted_micros();
         if is_unanswered || matches!(outcome, Outcome::Failed(_) | Outcome::Rejected(_)) {
             let (partition, id) = first;
             let text = short(outcome.error().unwrap_or_default());

@@ -347,7 +347,7 @@ impl Link {
                 self.has_news.notify_one();
             }
             Announcement::Finished(jobs) if is_worker => {
-                self.state.lock().results.report(&jobs, self.tasks());
+                self.state.lock().results.report(&jobs, self.worker());
                 self.has_news.notify_one();
             }
             Announcement::Running(_) | Announcement::Finished(_) => {}

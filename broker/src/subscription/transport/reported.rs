@@ -9,6 +9,7 @@ use hqueue_protocol::generated::{TFinishedJobs, TPushFailure};
 use tokio::time::Instant;
 
 use super::frames::one_line;
+use super::worker::Worker;
 use crate::subscription::outcome::Outcome;
 
 /// How long results are kept, in case this broker takes over their partition.
@@ -30,8 +31,10 @@ pub(super) struct Reported {
 
 impl Reported {
     /// Ignores results that are invalid, or for which `charge` has no memory. It gets the size of the whole table.
-    pub(super) fn add(&mut self, jobs: &TFinishedJobs, tasks: Option<&Arc<TaskList>>, charge: impl FnOnce(usize) -> bool) {
-        let Some((partition, finished)) = jobs.partition_i_d.zip(parse(jobs, tasks)) else { return };
+    pub(super) fn add(&mut self, jobs: &TFinishedJobs, worker: Option<&Worker>, charge: impl FnOnce(usize) -> bool) {
+        let tasks = worker.and_then(|worker| worker.tasks.as_ref());
+        let Some((partition, mut finished)) = jobs.partition_i_d.zip(parse(jobs, tasks)) else { return };
+        finished.worker = worker.and_then(|worker| worker.address.clone());
         let messages = self.messages + finished.messages();
         let bytes = self.bytes + finished.bytes() + ENTRY_BYTES;
         if messages <= MAX_MESSAGES && charge(bytes) {

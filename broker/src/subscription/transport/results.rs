@@ -1,16 +1,15 @@
 //! The results that a stream is waiting for, and the running and finished jobs that its worker has named.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use hqueue_delivery::TaskList;
 use hqueue_protocol::generated::TFinishedJobs;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::frames::{NamedJob, PushResult};
 use super::reported::{KEEP_RESULTS, Reported};
+use super::worker::Worker;
 use crate::memory::Reservation;
 
 /// Further names are ignored, so those jobs may run again.
@@ -133,9 +132,9 @@ impl Results {
         }
     }
 
-    pub(super) fn report(&mut self, jobs: &TFinishedJobs, tasks: Option<&Arc<TaskList>>) {
+    pub(super) fn report(&mut self, jobs: &TFinishedJobs, worker: Option<&Worker>) {
         let named = named_bytes(self.named.len(), self.named_ids());
-        self.reported.add(jobs, tasks, |bytes| self.memory.as_mut().is_none_or(|memory| memory.try_set(named + bytes)));
+        self.reported.add(jobs, worker, |bytes| self.memory.as_mut().is_none_or(|memory| memory.try_set(named + bytes)));
     }
 
     pub(super) const fn reported(&self) -> &Reported {

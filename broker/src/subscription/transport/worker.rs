@@ -14,6 +14,8 @@ use hqueue_protocol::duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::spec::EndpointSpec;
+
 /// After this many missed heartbeats a worker gets no more pushes, since each would have to wait for its timeout.
 const SILENT_AFTER: u32 = 3;
 
@@ -23,6 +25,8 @@ pub struct Worker {
     pub id: u64,
     /// What all workers of its process have in common. Those of other processes on its host may share it too.
     pub process: String,
+    /// The address of its endpoint, unless it is absent.
+    pub(super) address: Option<Arc<str>>,
     /// `None` if it takes every topic.
     pub tasks: Option<Arc<TaskList>>,
     /// Sorted.
@@ -37,13 +41,15 @@ impl Worker {
         let id = id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
         // The SDKs name a consumer HOST-PID-RANDOM.
         let process = consumer_id.rsplit_once('-').map_or(consumer_id, |(process, _)| process);
-        Self { process: format!("{host}-{process}"), ..Self::absent(id) }
+        let address = Some(EndpointSpec::attached(consumer_id, 0).address.into());
+        Self { process: format!("{host}-{process}"), address, ..Self::absent(id) }
     }
 
     pub(super) const fn absent(id: u64) -> Self {
         Self {
             id,
             process: String::new(),
+            address: None,
             tasks: None,
             task_names: Vec::new(),
             timeout: Mutex::new(Duration::MAX),

@@ -1,18 +1,14 @@
 //! Reads without a sender: past backlogs while every connection is busy, and to regroup messages.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Event, KeyPage, Need};
 use hqueue_protocol::id::MessageId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::host::Host;
+use super::host::{Host, until};
 use super::reader::BatchReader;
 use super::state::{Turn, WorkerState};
-
-/// How often a command that reads to the end checks whether an eviction has made room.
-const ROOM_CHECK: Duration = Duration::from_millis(10);
 
 /// Why a command could not read every message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,36 +85,44 @@ async fn run(worker: Arc<impl Host>) {
 pub(super) async fn collect_key(worker: &Arc<impl Host>, key: &[u8], last: MessageId, deadline: Instant) -> Result<(), Unread> {
     let _mode = ReadingToEnd(worker);
     read_to(worker, last, deadline).await?;
-    let is_sorted = |state: &mut WorkerState| {
-        state.handle(Event::ReadToEnd(true));
+    let is_sorted = |state: &WorkerState| {
         state.delivery.report().phase.reads()
             && state.delivery.details().key(KeyPage::first(key)).unsorted_from.is_none_or(|first| first > last)
     };
-    while !worker.update(is_sorted) {
-        if Instant::now() >= deadline {
-            return Err(Unread::TimedOut);
+    wait_reading(worker, deadline, is_sorted).await
+}
+
+/// Waits for a condition in the mode for reading to the end, which a seek or another command may turn off.
+async fn wait_reading(worker: &Arc<impl Host>, deadline: Instant, is_met: impl Fn(&WorkerState) -> bool) -> Result<(), Unread> {
+    loop {
+        worker.update(|state| state.handle(Event::ReadToEnd(true)));
+        let changed = until(worker, |state| is_met(state) || !state.delivery.details().is_read_to_end());
+        timeout_at(deadline, changed).await.map_err(|_| Unread::TimedOut)?;
+        if is_met(&worker.lock()) {
+            return Ok(());
         }
-        sleep(ROOM_CHECK).await;
     }
-    Ok(())
+}
+
+/// How many messages can be read now on the way to `last`, or `None` if that has been read.
+fn next_read(state: &WorkerState, last: MessageId) -> Result<Option<u32>, Unread> {
+    let report = state.delivery.report();
+    if report.read_position.id >= last && report.phase.reads() {
+        return Ok(None);
+    } else if report.is_span_full {
+        return Err(Unread::SpanIsFull);
+    }
+    let is_free = report.phase.reads() && !state.reading.is_reading && !state.delivery.has_claim();
+    Ok(Some(if is_free { state.delivery.details().room_left() } else { 0 }))
 }
 
 async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) -> Result<(), Unread> {
     let reader = BatchReader::without_sender(worker);
     while Instant::now() < deadline {
+        wait_reading(worker, deadline, |state| next_read(state, last) != Ok(Some(0))).await?;
         let memory = reader.reserve().await;
-        let (messages, epoch) = worker.update(|state| {
-            state.handle(Event::ReadToEnd(true));
-            let report = state.delivery.report();
-            if report.read_position.id >= last && report.phase.reads() {
-                return Ok((None, 0));
-            } else if report.is_span_full {
-                return Err(Unread::SpanIsFull);
-            }
-            let is_free = report.phase.reads() && !state.reading.is_reading && !state.delivery.has_claim();
-            Ok((Some(if is_free { state.delivery.details().room_left() } else { 0 }), state.reading.epoch))
-        })?;
-        let Some(messages) = messages else { return Ok(()) };
+        let (messages, epoch) = worker.update(|state| (next_read(state, last), state.reading.epoch));
+        let Some(messages) = messages? else { return Ok(()) };
         let mut has_read = messages > 0;
         if has_read && let Err(error) = reader.read(messages, epoch).await {
             reader.on_error(&error);
@@ -130,10 +134,12 @@ async fn read_to(worker: &Arc<impl Host>, last: MessageId, deadline: Instant) ->
             let state = worker.lock();
             state.reading.epoch == epoch && !state.reading.is_behind && !state.reading.is_reading && !state.reading.has_unread
         };
-        if !has_read {
-            sleep(ROOM_CHECK).await;
-        } else if is_at_end() {
+        if has_read && is_at_end() {
             return Ok(());
+        }
+        let backoff = worker.lock().timers.suspended_until;
+        if let Some(until) = backoff.filter(|_| !has_read) {
+            sleep_until(until.min(deadline)).await;
         }
         tokio::task::yield_now().await;
     }

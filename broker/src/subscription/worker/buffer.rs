@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use hqueue_delivery::{Chunk, Position};
+use hqueue_delivery::{Chunk, Missing, Position};
 use hqueue_storage::store::StoreError;
 
-use crate::partition::{Fill, Hole, MessageScanner, MissingCounts};
+use crate::partition::{Fill, MessageScanner, MissingCounts};
 
 /// Chunks that the scanner may be ahead of the sender. Each is at most one full batch.
 const CAPACITY: usize = 1;
@@ -17,8 +17,6 @@ const MAX_READS: usize = 64;
 #[derive(Debug)]
 pub struct Scan {
     pub chunk: Chunk,
-    pub missing: MissingCounts,
-    pub holes: Vec<Hole>,
     /// It needed the disk or a remote store.
     was_cold: bool,
 }
@@ -39,10 +37,11 @@ impl Scan {
             _ => scanner.scanned_to().predecessor(),
         };
         let end = Position { id, number: scanner.number() };
-        let missing = scanner.take_missing();
+        let MissingCounts { expired, damaged, truncated, expired_to } = scanner.take_missing();
+        let missing = Missing { holes: scanner.take_holes(), expired, damaged, truncated, expired_to, may_be_hidden: false };
         let at_end = is_drained && fill == Fill::End;
-        let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), expired_to: missing.expired_to, at_end };
-        Ok(Self { chunk, missing, holes: scanner.take_holes(), was_cold })
+        let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), missing, at_end };
+        Ok(Self { chunk, was_cold })
     }
 
     pub fn bytes(&self) -> usize {

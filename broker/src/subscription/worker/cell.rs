@@ -13,6 +13,7 @@ use hqueue_protocol::id::MessageId;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::account::Account;
 use super::context::WorkerContext;
 use super::state::WorkerState;
 use crate::memory::{Charge, Size};
@@ -26,6 +27,7 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct StateCell {
     context: Arc<WorkerContext>,
+    partition: i16,
     slot: Mutex<Slot>,
 }
 
@@ -66,21 +68,23 @@ pub(super) struct StateGuard<'a> {
 impl StateCell {
     pub(super) fn new(
         context: Arc<WorkerContext>,
+        partition: i16,
         checkpoint: Checkpoint,
         progress: Progress,
         last: Option<MessageId>,
         last_resume: i64,
     ) -> Self {
-        let awake = Some(awaken(&context, checkpoint, progress, last, last_resume));
+        let awake = Some(awaken(&context, partition, checkpoint, progress, last, last_resume));
         let resting = Resting { checkpoint: CheckpointState::new(checkpoint, None), is_closed: false, epoch: 0, last_resume };
-        Self { context, slot: Mutex::new(Slot { awake, resting, woken: None }) }
+        Self { context, partition, slot: Mutex::new(Slot { awake, resting, woken: None }) }
     }
 
     pub(super) fn lock(&self) -> StateGuard<'_> {
         let mut slot = self.slot.lock();
         let awake = slot.awake.take().unwrap_or_else(|| {
             let resting = &mut slot.resting;
-            let mut awake = awaken(&self.context, resting.checkpoint.current(), Progress::default(), None, resting.last_resume);
+            let checkpoint = resting.checkpoint.current();
+            let mut awake = awaken(&self.context, self.partition, checkpoint, Progress::default(), None, resting.last_resume);
             std::mem::swap(&mut awake.state.checkpoint, &mut resting.checkpoint);
             awake.state.is_closed = resting.is_closed;
             awake.state.reading.epoch = resting.epoch;
@@ -103,7 +107,8 @@ impl StateCell {
 }
 
 fn awaken(
-    context: &WorkerContext,
+    context: &Arc<WorkerContext>,
+    partition: i16,
     checkpoint: Checkpoint,
     progress: Progress,
     last: Option<MessageId>,
@@ -135,7 +140,8 @@ fn awaken(
     let mut memory = context.footprint.charge();
     // A worker without a filter never rests, so its subscriber is charged for this all the time.
     memory.set(if filter.is_selective() { Size::WORKER_STATE } else { Size::default() });
-    let mut state = WorkerState::new(delivery, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)));
+    let account = Account::new(Arc::clone(context), partition);
+    let mut state = WorkerState::new(delivery, account, checkpoint, filter, Lookahead::new(Arc::clone(&context.lookahead)));
     state.checkpoint.set_past(past);
     Box::new(Awake { state, is_busy: false, _memory: memory })
 }

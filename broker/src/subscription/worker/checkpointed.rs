@@ -78,10 +78,10 @@ impl Checkpointed for SubscriptionWorker {
     }
 
     fn moved(self: Arc<Self>, node: Checkpoint) {
-        skipped::count_passed(&self, node.id);
         self.update(|state| {
+            skipped::count_passed(&self, state, node.id);
             self.context.stored(self.partition(), node.id);
-            self.move_to(state, node, Mover::Hand);
+            self.move_to(state, node, Mover::Hand, None);
         });
         self.context.group().on_moved();
     }

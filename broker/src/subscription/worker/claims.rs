@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Claim, ClaimEvent, Demand, Event, Finished, Reply, Request, Unadopted};
+use hqueue_delivery::{Action, Applied, Claim, ClaimEvent, Demand, Event, Finished, Reply, Request, TopicRuns, Unadopted};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::task::{coop, yield_now};
 use tokio::time::timeout;
 
-use super::host::Host;
+use super::account::{is_from_former_owner, outcome_of};
+use super::host::{Host, until};
 use super::keeper::Keeper;
 use super::reader::{BatchReader, OWN_READ_BYTES};
 use super::state::WorkerState;
 use crate::partition::{MessageScanner, TopicFilter};
+use crate::subscription::report::CallTally;
 
 /// A worker's jobs are adopted in turn, and must not wait for a dead-letter queue that is offline.
 const LETTER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -24,6 +26,8 @@ struct Claimant<'a, W: Host> {
     worker: &'a Arc<W>,
     /// The scanner of the latest fetch, with the id that it has reached.
     scanner: Option<(MessageScanner, MessageId)>,
+    /// The message that it has returned last.
+    fetched: Option<StoredSlice>,
     /// The replies that have finished messages.
     consumed: u64,
 }
@@ -54,10 +58,16 @@ pub(super) async fn claim_results(
     (claimant.consumed, refusal)
 }
 
+/// Waits until results that were refused with [`Unadopted::NotYet`] are worth claiming again, or for at most `limit`.
+pub(super) async fn await_regrouping(worker: &Arc<impl Host>, limit: Duration) {
+    // Some of them may fit before regrouping has ended.
+    let _ = timeout(limit, until(worker, |state| state.delivery.report().phase.reads())).await;
+}
+
 impl<'a, W: Host> Claimant<'a, W> {
     fn open(worker: &'a Arc<W>, claim: Claim<'_>) -> Self {
         worker.update(|state| state.handle(Event::Claim(ClaimEvent::Opened(claim))));
-        Self { worker, scanner: None, consumed: 0 }
+        Self { worker, scanner: None, fetched: None, consumed: 0 }
     }
 
     async fn run<T>(&mut self, start: impl FnOnce(&mut WorkerState, Request) -> T) -> Result<Option<T>, Unadopted> {
@@ -80,8 +90,9 @@ impl<'a, W: Host> Claimant<'a, W> {
                     Some(self.fetch(id).await.map_or(ClaimEvent::StoreFailed, |slice| ClaimEvent::Fetched(id, slice)))
                 }
                 Action::FindLetter(id) => Some(ClaimEvent::HasLetter(has_letter(&**worker, id).await)),
-                Action::Applied(reply) => {
-                    self.consumed += u64::from(reply == Reply::All);
+                Action::Applied(applied) => {
+                    self.consumed += u64::from(applied.reply == Reply::All);
+                    self.count_by_task(&applied).await;
                     None
                 }
                 _ => {
@@ -99,6 +110,25 @@ impl<'a, W: Host> Claimant<'a, W> {
         }
     }
 
+    /// A result does not name its task, so the message has to be read. If that fails, the job is counted with those of no task.
+    async fn count_by_task(&mut self, applied: &Applied) {
+        let worker = self.worker;
+        let tasks = &worker.context().reporter.tasks;
+        if !tasks.is_enabled() || is_from_former_owner(applied) {
+            return;
+        }
+        let slice = self.fetch(applied.first).await.unwrap_or_default();
+        let message = slice.iter().flat_map(StoredSlice::messages).flatten().next();
+        let mut topics = TopicRuns::default();
+        topics.push(tasks.admit(message.map(|message| message.topic).unwrap_or_default()));
+        let mut tally = CallTally::new(topics);
+        if applied.reply == Reply::All {
+            tasks.count_finished(&mut tally, 1, false);
+        } else {
+            tasks.count_unfinished(&tally, 1, (worker.partition(), applied.first), &outcome_of(applied));
+        }
+    }
+
     async fn read(&mut self, messages: u32, epoch: u64) -> Result<(), StoreError> {
         let reader = BatchReader::without_sender(self.worker);
         let _memory = reader.reserve().await;
@@ -110,6 +140,9 @@ impl<'a, W: Host> Claimant<'a, W> {
 
     /// Results come in the order of their ids, so most fetches find their message in what an earlier one has read.
     async fn fetch(&mut self, id: MessageId) -> Result<Option<StoredSlice>, StoreError> {
+        if self.fetched.as_ref().is_some_and(|slice| slice.first == id) {
+            return Ok(self.fetched.clone());
+        }
         let bytes = if self.scanner.is_some() { OWN_READ_BYTES } else { 1 };
         self.scanner.take_if(|(_, reached)| *reached >= id);
         let (scanner, reached) = self.scanner.get_or_insert_with(|| {
@@ -125,6 +158,7 @@ impl<'a, W: Host> Claimant<'a, W> {
             let Some(slice) = scanner.take(1, usize::MAX)?.pop() else { return Ok(None) };
             *reached = slice.first;
             if slice.first >= id {
+                self.fetched = Some(slice.clone());
                 return Ok((slice.first == id).then_some(slice));
             }
         }

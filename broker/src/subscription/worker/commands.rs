@@ -196,9 +196,7 @@ impl Commands<'_> {
 
     /// The id up to which a new filter would not apply, because those messages are finished, excluded or being delivered.
     pub fn passed(&self) -> MessageId {
-        let state = self.0.state.lock();
-        let calls = state.calls.iter().filter(|(_, call)| !call.is_redelivery);
-        calls.map(|(_, call)| call.last).fold(state.delivery.details().passed(), MessageId::max)
+        self.0.state.lock().delivery.filter_boundary()
     }
 
     /// Has these dead letters sent once more, and waits up to `wait` for all results. Those without one have to be offered again within a

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Chunk, Event, Position};
+use hqueue_delivery::{Chunk, Event, Missing, Position};
 use hqueue_metadata::Checkpoint;
 use tokio::time::Instant;
 
@@ -66,7 +66,8 @@ fn skip_unwanted(worker: &Arc<SubscriptionWorker>, Unwanted { after, last, next_
         state.reading.has_unread = false;
         state.urgency = urgency;
         let end = Position { id: last, number: Some(next_number) };
-        state.handle(Event::Read(Chunk { slices: Vec::new(), end, is_filtered: true, expired_to: None, at_end: true }));
+        let chunk = Chunk { slices: Vec::new(), end, is_filtered: true, missing: Missing::default(), at_end: true };
+        state.handle(Event::Read(chunk));
         true
     })
 }

@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::StoreError;
 use tokio::time::{sleep, timeout};
 
+use super::account::Circumstances;
 use super::context::WorkerContext;
 use super::host::Host;
 use super::letter_gate::{LetterPass, WRITE_BYTES};
@@ -18,7 +18,7 @@ use super::state::WorkerState;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::subscription::letter::DeadLetter;
-use crate::subscription::report::{Reporter, What};
+use crate::subscription::report::Reporter;
 use crate::webhook::without_excerpt;
 
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -100,7 +100,7 @@ async fn store(worker: &Arc<impl Host>) -> Result<(), String> {
     Ok(())
 }
 
-/// Finishes, counts and logs the letters of a batch. Each comes with its topic, unless it had expired.
+/// Finishes and logs the letters of a batch. Each comes with its topic, unless it had expired.
 fn finish<'a>(
     context: &WorkerContext,
     partition: i16,
@@ -116,22 +116,18 @@ fn finish<'a>(
             continue;
         }
         if let Some(topic) = topic {
-            context.reporter.tasks.count_dead(topic);
             if let Some(skip) = state.letters.skip.take_if(|skip| skip.0 == id) {
                 // The requester may have timed out.
                 let _ = skip.1.send(Ok(()));
             }
-            context.note(partition, What::Buried { id, attempts: letter.attempts, error: Box::from(&*letter.error) });
+            state.handle_with(Event::DeadLettered(id), Circumstances::Letter(letter, topic));
             stored.push(letter);
         } else {
-            state.count_missing(context, partition, id.predecessor(), 1, 0);
-            context.note(partition, What::Missed { from: id, to: id.successor() });
+            state.handle(Event::LetterMissed(id));
         }
         state.letters.are_delayed = false;
-        state.handle(Event::DeadLettered(id));
     }
-    let Reporter { queue, name: subscriber, counters, .. } = &*context.reporter;
-    counters.dead_lettered.fetch_add(stored.len() as u64, Ordering::Relaxed);
+    let Reporter { queue, name: subscriber, .. } = &*context.reporter;
     // A message that has failed gets a line of its own. Those that were never tried share one.
     for group in stored.chunk_by(|one, next| one.attempts == 0 && next.attempts == 0 && one.error == next.error) {
         let Some(Letter { id, attempts, error }) = group.first() else { continue };

@@ -1,79 +1,87 @@
-//! Finishes all pending messages that have expired at once, whether their bodies are still in memory or their retry is far off.
+//! Reports expired messages for the watchdog and for a seek, because a worker that is not reading would not notice them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::Event;
-use tokio::time::Instant;
+use hqueue_delivery::{Event, How, LogStart, Loss, Position, UnreadLoss};
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::store::StoreError;
+use tokio::time::{Instant, timeout};
 
-use super::context::WorkerContext;
-use super::host::Host;
-use super::state::WorkerState;
-use super::truncation;
-use crate::partition::MessageScanner;
-use crate::subscription::report::What;
+use super::host::{Host, until};
+use super::subscription_worker::SubscriptionWorker;
+use super::{log_start, selection};
+use crate::partition::{MessageScanner, TopicFilter};
 
-/// The shortest time between two checks.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// An expiry that is further off needs no timer yet, because the watchdog visits every worker more often than this.
-pub(super) const TIMER_HORIZON: Duration = Duration::from_secs(60);
+/// The least time between two checkpoint writes, and log lines, for a subscriber that only loses messages.
+const STORE_INTERVAL: Duration = Duration::from_secs(60);
+/// Enough to load tens of thousands of expired lanes, and a small part of the time that a seek has.
+const LOAD_WAIT: Duration = Duration::from_secs(1);
 
-/// When a worker that is making no calls has to check.
-pub(super) fn deadline(context: &WorkerContext, state: &WorkerState, now: Instant) -> Option<Instant> {
-    let oldest = state.delivery.report().oldest?;
-    if !state.calls.is_empty() || state.reading.filter.hides_messages() {
-        return None;
+/// Ends the pending messages that the store no longer has, given the oldest one that it has after the checkpoint.
+pub async fn drop_missing(worker: &Arc<SubscriptionWorker>, oldest_stored: Option<MessageId>) {
+    if lacks_oldest(worker, oldest_stored) {
+        log_start::follow(worker, true).await;
     }
-    let left = context.retention.time_left(oldest);
-    (left < TIMER_HORIZON).then(|| now + left.max(INTERVAL))
 }
 
-pub(super) fn is_check_due(state: &mut WorkerState) -> bool {
-    let is_due = state.delivery.report().oldest.is_some() && state.timers.expiry_checked.elapsed() >= INTERVAL;
-    if is_due {
-        state.timers.expiry_checked = Instant::now();
-    }
-    is_due
+pub(super) fn lacks_oldest(worker: &SubscriptionWorker, oldest_stored: Option<MessageId>) -> bool {
+    worker.report().oldest.is_some_and(|oldest| oldest_stored.is_none_or(|stored| stored > oldest))
 }
 
-/// `is_suspected`: the store seems to lack the oldest message, as it does after a size limit has dropped it.
-pub(super) async fn drop_expired(worker: &Arc<impl Host>, is_suspected: bool) {
-    let context = worker.context();
-    let partition = worker.partition();
-    let (report, filter) = worker.update(|state| (state.delivery.report(), state.reading.filter.clone()));
-    let Some(from) = report.oldest else { return };
-    // Removed dead letters also disappear, but have not expired.
-    if filter.hides_messages() || !report.phase.uses_record() {
-        return;
+/// The unread messages that have expired, given the running number of the first stored message after `read`.
+pub(super) fn unread(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) -> Option<UnreadLoss> {
+    selection::renew(worker, read, first_stored);
+    let first = read.number?.max(worker.context.store.truncated_below(worker.partition()));
+    (first < first_stored).then(|| loss(worker, read, first, first_stored)).filter(|loss| loss.messages > 0)
+}
+
+/// Reports those messages.
+pub async fn count_unread(worker: &Arc<SubscriptionWorker>, read: Position, first_stored: u64) {
+    if read.number.is_none() {
+        // A filter leaves such a position in the middle of a backlog. The store can tell what has expired only until it deletes it,
+        // so the position gets its number now.
+        let Ok(expired) = expired_after(worker, read.id).await else { return };
+        let loss = loss(worker, read, first_stored.saturating_sub(expired), first_stored);
+        worker.handle(Event::Removed(LogStart::expired_unread(loss)));
+    } else if let unread @ Some(_) = unread(worker, read, first_stored) {
+        worker.update(|state| {
+            state.note_uncounted(|uncounted| uncounted.unread = unread);
+            if state.calls.is_empty() && state.timers.expiry_stored.is_none_or(|at| at.elapsed() >= STORE_INTERVAL) {
+                state.timers.expiry_stored = Some(Instant::now());
+                state.report_uncounted();
+            }
+        });
     }
-    let end = report.read_position.id;
-    let is_changing = !report.phase.reads();
-    let is_deleted = truncation::has_deleted(worker, from);
-    let has_expired = !is_deleted && context.retention.time_left(from).is_zero();
-    if !has_expired && (!is_suspected || is_changing) {
-        return;
+}
+
+/// Reports the expired messages that have been read, which a seek would forget. `first_stored` is the running number of the first stored
+/// message after the checkpoint.
+pub async fn count_before_seek(worker: &Arc<SubscriptionWorker>, first_stored: u64) {
+    let context = &worker.context;
+    let checkpoint = worker.checkpoint().id;
+    if worker.lock().is_stopped() {
+        // Only the damaged record knew which of them were unfinished. The first one after the checkpoint was.
+        let has_removed = first_stored > context.store.truncated_below(worker.partition());
+        let at_least = u64::from(has_removed && context.retention.time_left(checkpoint).is_zero());
+        let expired = expired_after(worker, checkpoint).await.unwrap_or(0).max(at_least);
+        return worker.handle(Event::Bypassed(How::Gone(Loss::Expired), expired));
     }
-    let mut scanner =
-        MessageScanner::new(Arc::clone(&context.store), partition, filter, from, end.successor()).guided_by(worker.guide());
-    // Store errors are reported by the next read, and so are damaged messages.
-    let Ok(live) = scanner.fill_cold(1, 1).await.and_then(|_| scanner.take(1, usize::MAX)) else { return };
-    let to = live.first().map_or(end.successor(), |slice| slice.first);
-    let is_truncated = is_deleted || scanner.missing().truncated > 0;
-    // A change in progress finishes truncated messages. Until it ends, `from` may be older than every pending message.
-    if to <= from || (!has_expired && scanner.missing().damaged > 0) || (is_truncated && is_changing) {
-        return;
-    } else if !has_expired && is_truncated {
-        // The record is from before the truncation.
-        return worker.update(|state| state.rescan(context.filter(), true));
-    }
-    worker.update(|state| {
-        let unfinished = state.delivery.report().unfinished;
-        // If some of these messages were finished out of order, only the first is known to be lost.
-        let lost_to = if state.delivery.report().finished == 0 { to } else { from.successor() };
-        state.handle(Event::Expired(to));
-        if state.delivery.report().unfinished < unfinished {
-            state.handle(Event::Evict);
-            context.note(partition, What::Missed { from, to: lost_to });
-        }
-    });
+    log_start::follow(worker, true).await;
+    // The seek goes on without the rest.
+    let _ = timeout(LOAD_WAIT, until(worker, |state| !state.delivery.details().is_expiring())).await;
+}
+
+/// The loss of the messages from the running number `first` up to `first_stored`.
+fn loss(worker: &SubscriptionWorker, read: Position, first: u64, first_stored: u64) -> UnreadLoss {
+    let messages = worker.guide().count(&worker.filter(), read.id.successor(), first..first_stored);
+    UnreadLoss { after: read, messages, next_number: Some(first_stored) }
+}
+
+/// How many messages of any topic the store remembers to have expired after this id.
+async fn expired_after(worker: &SubscriptionWorker, id: MessageId) -> Result<u64, StoreError> {
+    let store = Arc::clone(&worker.context.store);
+    let mut scanner = MessageScanner::new(store, worker.partition(), TopicFilter::default(), id.successor(), MessageId::MAX);
+    scanner.next_message().await?;
+    Ok(scanner.missing().expired)
 }

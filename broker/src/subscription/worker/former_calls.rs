@@ -16,14 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Node, NodeKind, Purpose, claim};
-use hqueue_delivery::{Event, HoldEvent};
+use hqueue_delivery::{Event, HoldEvent, Unadopted};
 use hqueue_metadata::paths;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::call_results::{CallResults, Outlasting};
-use super::claims::claim_results;
-use super::host::Host;
+use super::claims::{await_regrouping, claim_results};
+use super::host::{Host, until};
 use super::removal;
 use super::subscription_worker::SubscriptionWorker;
 use crate::cluster::Lease;
@@ -34,7 +34,7 @@ use crate::time::Moment;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// After this many tries in all, repeating the messages is better than holding the subscriber any longer.
 const MAX_TRIES: u32 = 20;
-/// How soon a worker that waits notices that it was closed.
+/// A watch does not report a node that came and went between two snapshots, so the node is also read this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A shutdown that has cut the calls off still has time to store what they had finished.
 const LAST_WRITES: Duration = Duration::from_secs(1);
@@ -187,7 +187,11 @@ fn take_over(worker: Arc<SubscriptionWorker>) -> BoxFuture<'static, ()> {
             let node = worker.coordinator().get(&path).await;
             has_waited &= matches!(node, Ok(None));
             if matches!(node, Ok(Some(_))) {
-                let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
+                tokio::select! {
+                    biased;
+                    _ = timeout(CHECK_INTERVAL, changes.changed()) => {}
+                    () = until(&worker, |state| state.is_closed) => {}
+                }
             } else if node.is_ok() && !has_waited && !has_results(&worker).await {
                 has_waited = true;
                 sleep(RENEWAL_TIME).await;
@@ -212,10 +216,11 @@ async fn conclude(worker: &Arc<SubscriptionWorker>) -> Option<()> {
     let results = node.as_ref().map(|node| CallResults::from_payload(&node.payload)).unwrap_or_default();
     let finished = results.finished();
     for _ in 0..MAX_TRIES {
-        if claim_results(worker, &finished, &[]).await.1.is_none() {
-            break;
+        match claim_results(worker, &finished, &[]).await.1 {
+            None => break,
+            Some(Unadopted::NotYet) => await_regrouping(worker, RETRY_DELAY).await,
+            Some(_) => sleep(RETRY_DELAY).await,
         }
-        sleep(RETRY_DELAY).await;
     }
     if let Some(failure) = finished.iter().rfind(|result| !result.error.is_empty()) {
         context.reporter.note_error(&failure.error);

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::age_limit::AgeLimit;
 use super::context::WorkerContext;
-use super::expiry::TIMER_HORIZON;
 use super::host::Host;
+use super::log_start::TIMER_HORIZON;
 use super::reader::BatchReader;
 use super::state::{Turn, WorkerState};
 use super::timers::GiveUpCheck;
@@ -134,6 +134,5 @@ async fn first_after(worker: &impl Host, id: MessageId) -> Result<MessageId, Sto
     let now = MessageId::new(store.now().earliest_ms, 0);
     let mut scanner =
         MessageScanner::new(Arc::clone(store), worker.partition(), TopicFilter::default(), id.successor(), MessageId::MAX);
-    scanner.fill_cold(1, 1).await?;
-    Ok(scanner.take(1, usize::MAX)?.first().map_or(now, |slice| slice.first))
+    Ok(scanner.next_message().await?.map_or(now, |slice| slice.first))
 }

@@ -1,6 +1,8 @@
 //! A worker as the tasks that carry out its actions see it.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::sync::{Mutex, Notify};
 
@@ -20,6 +22,20 @@ pub(super) struct Waits {
     pub(super) has_upkeep: Notify,
     /// Wakes the commands that wait for redriven messages or for dead letters.
     pub(super) has_results: Notify,
+    /// Wakes those who wait in [`until`].
+    changed: Notify,
+    /// Set if there are any, so that other changes cost no notification. The lock of the state orders its accesses.
+    is_watched: AtomicBool,
+}
+
+impl Waits {
+    #[inline]
+    pub(super) fn note_change(&self) {
+        if self.is_watched.load(Relaxed) {
+            self.is_watched.store(false, Relaxed);
+            self.changed.notify_waiters();
+        }
+    }
 }
 
 pub(super) trait Host: Source + 'static {
@@ -35,4 +51,20 @@ pub(super) trait Host: Source + 'static {
 
     /// Applies a change, then starts whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
     fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T;
+}
+
+/// Waits until the state meets a condition, which is checked after each update. This is cancel safe.
+pub(super) async fn until(worker: &Arc<impl Host>, is_met: impl Fn(&WorkerState) -> bool) {
+    let waits = worker.waits();
+    loop {
+        let changed = waits.changed.notified();
+        {
+            let state = worker.lock();
+            if is_met(&state) {
+                return;
+            }
+            waits.is_watched.store(true, Relaxed);
+        }
+        changed.await;
+    }
 }

@@ -17,12 +17,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::ahead;
 use super::cancellation::Cancellation;
 use super::commands::{Commands, KeyUnskippable, READ_WAIT, SKIP_WAIT};
-use super::host::Host;
+use super::host::{Host, until};
 use super::keeper::Keeper;
 use super::state::WorkerState;
 
-/// The end of an ordinary call wakes no command, so that it costs nothing. This delay is too short for an operator to notice.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Spares a store that is failing.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -111,10 +109,12 @@ impl Commands<'_> {
                 Whereabouts::InLane => return Ok(Some(cancellation)),
                 Whereabouts::InRecord if is_dry_run => return Ok(Some(cancellation)),
                 Whereabouts::TooDeep => return Err(Uninterrupted::TooDeep),
-                _ => sleep(CHECK_INTERVAL).await,
+                _ => {}
             }
             let key = message.header(KEY_HEADER).unwrap_or_default();
             ahead::collect_key(worker, key, message.id, deadline).await.map_err(KeyUnskippable::from)?;
+            let is_sorted = |state: &WorkerState| state.delivery.details().whereabouts(message) != Whereabouts::Unsorted;
+            timeout_at(deadline, until(worker, is_sorted)).await.map_err(|_| KeyUnskippable::NotYet)?;
         }
         Err(KeyUnskippable::NotYet.into())
     }
@@ -140,15 +140,11 @@ impl Commands<'_> {
             }
         }
         cancellation.lock().is_durable = true;
-        let remaining = || {
-            let unstored = remaining(&worker.lock());
-            unstored.max(cancellation.lock().running.len() as u64)
-        };
-        while remaining() > 0 && Instant::now() < deadline {
-            sleep(CHECK_INTERVAL).await;
-        }
+        let running = || cancellation.lock().running.len() as u64;
+        // The command reports what remains at the deadline.
+        let _ = timeout_at(deadline, until(worker, |state| running() == 0 && remaining(state) == 0)).await;
         worker.context.checkpoints.write_now(worker).await;
-        let remaining = remaining();
+        let remaining = remaining(&worker.lock()).max(running());
         let Cancellation { consumed, unstarted, .. } = *cancellation.lock();
         let messages = messages.saturating_sub(consumed);
         Ok(Interrupted { messages, running: in_calls.saturating_sub(consumed + unstarted), remaining: remaining.min(messages) })

@@ -132,6 +132,9 @@ pub(super) async fn open(worker: &Arc<impl Host>) {
 
 /// Writes whatever a restart would lose.
 pub(super) async fn flush(worker: &Arc<impl Host>) {
+    if worker.lock().uncounted() != (0, 0) {
+        worker.update(WorkerState::report_uncounted);
+    }
     let has_changes = || {
         let state = worker.lock();
         !state.checkpoint.is_detached() && state.delivery.needs(Need::Write)
@@ -212,6 +215,13 @@ impl<'a, W: Host> Keeper<'a, W> {
                 return;
             }
         }
+    }
+
+    /// Runs a scan for the workload. A failure is dealt with when delivery meets it.
+    pub(super) async fn count(&mut self, query: Query) -> Option<()> {
+        let worker = self.worker;
+        let add = |query: &Query, rows: &[_]| worker.lock().delivery.cache_workload(query, rows);
+        self.handle.get_or_insert_default().scan(&worker.context().records, worker.partition(), &[query], add).await.ok()
     }
 
     /// Returns the number of changes.

@@ -9,7 +9,10 @@
 //! | `Scan`, `Write` | `keeper` |
 //! | `StoreLetters` | `dead_letter` |
 //! | `RemoveLetters` | `removal` |
+//!
+//! Whatever ends a message, `account` counts it and notes it in the history.
 
+mod account;
 mod adoption;
 mod age_limit;
 mod ahead;
@@ -23,7 +26,8 @@ mod commands;
 mod commits;
 mod context;
 mod dead_letter;
-mod expiry;
+pub mod expiry;
+pub mod forecast;
 mod former_calls;
 mod give_up;
 mod host;
@@ -34,6 +38,7 @@ mod keeping;
 pub mod lag;
 mod letter_gate;
 mod letters;
+mod log_start;
 mod pull_cursor;
 mod pulls;
 mod reader;
@@ -49,6 +54,7 @@ mod subscription_worker;
 mod suspension;
 mod timers;
 mod truncation;
+mod uncounted;
 mod unfinished;
 mod workload;
 
@@ -59,8 +65,8 @@ pub use jobs::list_jobs;
 pub use keeping::RecordDamage;
 pub use letter_gate::LetterGate;
 pub use pull_cursor::PullCursor;
-pub use skipped::count_excluded;
+pub use skipped::apply_filter;
 pub use state::Summary;
 pub use subscription_worker::{SubscriptionWorker, Unreplayable};
-pub use unfinished::Unfinished;
+pub use unfinished::{SeekPlan, Unfinished};
 pub use workload::{Workload, count_due};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_delivery::Event;
+use hqueue_delivery::{Event, LogStart, UnreadLoss};
 use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
@@ -27,7 +27,7 @@ impl PullCursor<'_> {
                 let delivered = state.pulls.get_or_insert_default().committed(id);
                 worker.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
                 worker.context.reporter.trouble.on_accepted();
-                worker.move_to(state, Checkpoint::at(id), Mover::Commit);
+                worker.move_to(state, Checkpoint::at(id), Mover::Commit, None);
             }
             (state.checkpoint.commit(id), is_moved)
         });
@@ -63,10 +63,10 @@ impl PullCursor<'_> {
         let worker = self.0;
         worker.update(|state| {
             let current = state.checkpoint.current();
-            let is_at_checkpoint = state.delivery.report().read_position.id == current.id;
-            if number.is_some() && is_at_checkpoint && (current.id, current.number) == (expected.id, expected.number) {
-                state.handle(Event::Renumbered(number));
-                state.count_missing(&worker.context, worker.partition(), expected.id, expired, 0);
+            let after = state.delivery.report().read_position;
+            if number.is_some() && after.id == current.id && (current.id, current.number) == (expected.id, expected.number) {
+                let unread = UnreadLoss { after, messages: expired, next_number: number };
+                state.handle(Event::Removed(LogStart::expired_unread(unread)));
             }
         });
     }

@@ -5,22 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Capacity, Demand, Event, Recipient, TaskList};
+use hqueue_delivery::{Action, Capacity, Chunk, Demand, Event, Recipient, TaskList};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
 use super::age_limit::is_doubted;
 use super::buffer::{Scan, ScanBuffer};
-use super::expiry;
 use super::host::Host;
-use super::state::{Discard, Turn, WorkerState};
+use super::log_start;
+use super::state::{Turn, WorkerState};
 use super::truncation;
-use crate::partition::{Hole, MessageScanner, MissingCounts};
+use crate::partition::MessageScanner;
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::report::{Mover, What};
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
@@ -53,8 +52,8 @@ impl<'a, W: Host> BatchReader<'a, W> {
     pub async fn next_batch(&self, endpoint: Arc<str>, tasks: Option<&TaskList>, memory: TransitPermit) -> Option<Batch> {
         let context = self.worker.context();
         let partition = self.worker.partition();
-        if expiry::is_check_due(&mut self.worker.lock()) {
-            Box::pin(expiry::drop_expired(self.worker, false)).await;
+        if log_start::is_check_due(&mut self.worker.lock()) {
+            Box::pin(log_start::follow(self.worker, false)).await;
         }
         let mut has_read = false;
         let mut has_reloaded = false;
@@ -73,16 +72,8 @@ impl<'a, W: Host> BatchReader<'a, W> {
                 state.tick(now);
                 let can_read = !has_read && state.can_read(now);
                 recipient.replayed = state.checkpoint.past().replayed;
-                match state.delivery.poll(Demand::Call { capacity: self.capacity, can_read, recipient }, now)? {
+                match state.poll_at(Demand::Call { capacity: self.capacity, can_read, recipient }, now)? {
                     Action::Again => continue,
-                    Action::Skipped { ids, count, why } => {
-                        state.discard(Discard::Skipped, count);
-                        context.note(
-                            partition,
-                            What::Moved { by: Mover::Task(why), from: ids.start().predecessor(), to: *ids.end() },
-                        );
-                        continue;
-                    }
                     Action::Send(request) => return state.start_call(request, endpoint, memory),
                     Action::Reload(..) if has_reloaded => return None,
                     action => (action, state.reading.epoch),
@@ -146,7 +137,7 @@ impl<'a, W: Host> BatchReader<'a, W> {
         // With `keep_unread`, a late checkpoint would make a full queue reject puts.
         let is_lazy = scan.chunk.is_filtered
             && scan.chunk.slices.is_empty()
-            && scan.holes.is_empty()
+            && scan.chunk.missing.holes.is_empty()
             && !self.worker.context().unread.is_tracked();
         self.if_current(epoch, |state| {
             if is_lazy {
@@ -157,12 +148,6 @@ impl<'a, W: Host> BatchReader<'a, W> {
             if state.reading.is_behind {
                 state.reading.has_unread = true;
                 state.timers.linger_until = None;
-            }
-            // A dropped buffer makes the next scanner find the same holes again.
-            let end = scan.holes.last().map(|(_, to)| *to);
-            if end.is_none_or(|end| end > state.reading.reported_to) {
-                state.reading.reported_to = end.unwrap_or(state.reading.reported_to);
-                self.report(state, scan.holes, scan.missing.expired, scan.missing.damaged);
             }
             state.handle(Event::Read(scan.chunk));
         });
@@ -188,38 +173,28 @@ impl<'a, W: Host> BatchReader<'a, W> {
 
     async fn reload(&self, ids: RangeInclusive<MessageId>, bytes: usize, epoch: u64) -> Result<(), StoreError> {
         let from = *ids.start();
-        let Scan { chunk, missing, holes, .. } = self.read_again(ids, bytes).await?;
-        self.if_current(epoch, |state| {
-            let lost = state.handle(Event::Reloaded { from, chunk }).missing;
-            self.report_lost(state, lost, missing, holes);
-        });
+        let chunk = self.read_again(ids, bytes).await?;
+        self.if_current(epoch, |state| state.handle(Event::Reloaded { from, chunk }));
         Ok(())
     }
 
     async fn search(&self, from: MessageId, epoch: u64) -> Result<(), StoreError> {
-        let scan = self.read_again(from..=MessageId::MAX.predecessor(), self.capacity.bytes).await?;
-        self.if_current(epoch, |state| state.handle(Event::Searched(scan.chunk)));
+        let chunk = self.read_again(from..=MessageId::MAX.predecessor(), self.capacity.bytes).await?;
+        self.if_current(epoch, |state| state.handle(Event::Searched(chunk)));
         Ok(())
     }
 
     /// Reads the messages of one step of regrouping.
     pub(super) async fn regroup(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
         // Whatever the read lacks is taken to be unwanted, so expired messages have to be counted first.
-        expiry::drop_expired(self.worker, false).await;
+        log_start::follow(self.worker, false).await;
         let from = *ids.start();
-        let Scan { chunk, missing, holes, .. } = self.read_again(ids, self.capacity.bytes).await?;
-        self.if_current(epoch, |state| {
-            let losses = state.handle(Event::Regrouped { from, chunk });
-            // A truncation has counted its messages already.
-            if missing.truncated == 0 && !state.reading.filter.hides_messages() {
-                state.discard(Discard::Skipped, losses.excluded.saturating_sub(missing.damaged));
-            }
-            self.report_lost(state, losses.missing.max(missing.damaged), missing, holes);
-        });
+        let chunk = self.read_again(ids, self.capacity.bytes).await?;
+        self.if_current(epoch, |state| state.handle(Event::Regrouped { from, chunk }));
         Ok(())
     }
 
-    async fn read_again(&self, ids: RangeInclusive<MessageId>, bytes: usize) -> Result<Scan, StoreError> {
+    async fn read_again(&self, ids: RangeInclusive<MessageId>, bytes: usize) -> Result<Chunk, StoreError> {
         let (from, to) = ids.into_inner();
         let bytes = bytes.min(self.capacity.bytes);
         let mut scanner = self.scanner(&self.worker.lock(), from, to.successor());
@@ -227,9 +202,10 @@ impl<'a, W: Host> BatchReader<'a, W> {
         scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
         let mut scan = Scan::run(&mut scanner, u32::MAX, bytes).await?;
         self.worker.context().reporter.counters.reread.fetch_add(scan.chunk.messages().into(), Relaxed);
-        scan.missing.truncated = scan.missing.truncated.max(truncation::has_deleted(self.worker, from).into());
+        truncation::report_missed(self.worker);
+        scan.chunk.missing.may_be_hidden = self.worker.lock().reading.filter.hides_messages();
         scan.chunk.end.id = if scan.chunk.at_end { to } else { scan.chunk.end.id.min(to) };
-        Ok(scan)
+        Ok(scan.chunk)
     }
 
     /// Skips the change if the worker was repositioned since `epoch`.
@@ -246,22 +222,5 @@ impl<'a, W: Host> BatchReader<'a, W> {
             stop,
         )
         .guided_by(self.worker.guide())
-    }
-
-    /// Reports unfinished messages that were not found when they were read again.
-    fn report_lost(&self, state: &mut WorkerState, lost: u64, missing: MissingCounts, holes: Vec<Hole>) {
-        if lost > 0 {
-            // Truncated messages and removed dead letters also disappear, but have not expired.
-            let damaged = lost.min(missing.damaged);
-            let has_expired = missing.expired > 0 || (missing.truncated == 0 && !state.reading.filter.hides_messages());
-            self.report(state, holes, if has_expired { lost - damaged } else { 0 }, damaged);
-        }
-    }
-
-    fn report(&self, state: &mut WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
-        for (from, to) in holes {
-            self.worker.context().note(self.worker.partition(), What::Missed { from, to });
-        }
-        state.count_missing(self.worker.context(), self.worker.partition(), state.checkpoint.current().id, expired, damaged);
     }
 }

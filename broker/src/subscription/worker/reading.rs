@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use hqueue_delivery::{ClaimEvent, Event};
-use hqueue_protocol::id::MessageId;
 
 use super::buffer::ScanBuffer;
 use crate::partition::TopicFilter;
@@ -22,11 +21,8 @@ pub(super) struct Reading {
     pub(super) is_reading: bool,
     /// The task that reads without a sender is running.
     pub(super) is_ahead_running: bool,
-    /// Missing messages below this id have been reported.
-    pub(super) reported_to: MessageId,
-    /// Expired messages that are counted, but that the worker has not reached.
-    pub(super) expired_ahead: u64,
-    pub(super) truncation: Option<Counted>,
+    /// The running number at which the partition was last reported to be truncated, or 0.
+    pub(super) truncated_at: u64,
 }
 
 impl Reading {
@@ -39,17 +35,16 @@ impl Reading {
             is_behind: false,
             is_reading: false,
             is_ahead_running: false,
-            reported_to: MessageId::MIN,
-            expired_ahead: 0,
-            truncation: None,
+            truncated_at: 0,
         }
     }
 
     /// Drops whatever the event makes obsolete.
     pub(super) fn observe(&mut self, event: &Event<'_>) {
         let drops_buffer = match event {
-            Event::Seek(_) | Event::Replay(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
+            Event::Seek(..) | Event::Replay(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
             Event::Claim(ClaimEvent::Opened(_) | ClaimEvent::Closed) => true,
+            Event::Removed(start) => start.unread.is_some(),
             Event::Evict => self.buffered_bytes() > 0,
             _ => false,
         };
@@ -66,20 +61,12 @@ impl Reading {
         self.epoch += 1;
     }
 
-    /// Whether everything has been read and reported.
+    /// Whether everything has been read.
     pub(super) fn is_idle(&self) -> bool {
-        !(self.has_unread || self.is_reading || self.is_ahead_running) && self.expired_ahead == 0 && self.buffered_bytes() == 0
+        !(self.has_unread || self.is_reading || self.is_ahead_running) && self.buffered_bytes() == 0
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {
         self.buffer.as_ref().map_or(0, |buffer| buffer.bytes())
     }
-}
-
-/// A truncation that the worker has counted.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Counted {
-    /// The running number at which the partition was truncated, or 0 if the store does not say.
-    pub(super) end: u64,
-    pub(super) read_to: MessageId,
 }

@@ -2,13 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::claims::claim_results;
+use super::claims::{await_regrouping, claim_results};
 use super::host::Host;
 use super::keeper;
 use super::state::WorkerState;
@@ -75,7 +74,6 @@ async fn apply_results(worker: &Arc<impl Host>, reports: &WorkerReports<'_>) -> 
     let mut waits = REGROUPING_WAITS.into_iter();
     loop {
         let (finished, refusal) = claim_results(worker, &reports.results(), &reports.running()).await;
-        reporter.counters.delivered.fetch_add(finished, Relaxed);
         if finished > 0 {
             let partition = worker.partition();
             tracing::info!(
@@ -87,7 +85,7 @@ async fn apply_results(worker: &Arc<impl Host>, reports: &WorkerReports<'_>) -> 
             );
         }
         match waits.next() {
-            Some(wait) if refusal == Some(Unadopted::NotYet) => sleep(wait).await,
+            Some(wait) if refusal == Some(Unadopted::NotYet) => await_regrouping(worker, wait).await,
             _ => return refusal,
         }
     }

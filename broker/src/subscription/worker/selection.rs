@@ -30,7 +30,13 @@ pub(super) fn renew(worker: &Arc<SubscriptionWorker>, read: Position, first_stor
     }
     *stored = Some(Arc::new(next));
     drop(stored);
-    worker.update(|state| if end < first_stored { state.checkpoint.touch() } else { state.checkpoint.touch_lazily() });
+    let mut state = worker.lock();
+    if end < first_stored {
+        state.checkpoint.touch();
+    } else {
+        state.checkpoint.touch_lazily();
+    }
+    worker.queue_checkpoint(&mut state);
 }
 
 /// What to store with this checkpoint. A selection that it has passed is dropped.

@@ -1,7 +1,6 @@
 //! A worker as its endpoint's senders see it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
@@ -9,6 +8,7 @@ use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Need, R
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
+use super::account::{CallReport, Circumstances, is_attempt};
 use super::adoption::adopt;
 use super::host::Host;
 use super::reader::BatchReader;
@@ -17,7 +17,7 @@ use super::subscription_worker::SubscriptionWorker;
 use crate::subscription::endpoint::{Batch, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
-use crate::subscription::report::{Call, InFlightCall, What};
+use crate::subscription::report::{Call, InFlightCall};
 use crate::time::Moment;
 
 impl Source for SubscriptionWorker {
@@ -64,15 +64,16 @@ impl Source for SubscriptionWorker {
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
-        count_delivered(&self, batch, count);
         let call = batch.call;
         let exchange = batch.exchange.clone();
-        let ids = batch.free_bodies();
+        let outcome = &Outcome::Consumed(count);
+        let (ids, tally) = batch.ids_and_tally();
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
+            let mut report = None;
             if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
-                let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids, exchange);
-                self.context.note(self.partition(), What::Call(ended));
+                let ended = Call::ended(InFlightCall { last, ..rest.clone() }, outcome, true, ids, exchange);
+                report = Some(CallReport { call: ended, outcome, tally, is_partial: true, is_one_by_one: false });
                 rest.first = next;
                 rest.attempts = 0;
                 rest.messages -= count;
@@ -81,7 +82,7 @@ impl Source for SubscriptionWorker {
             if let Some(results) = state.results_for(call) {
                 results.add(ids, 0, Reply::First(count), "");
             }
-            state.handle(Event::Acknowledged { call, count });
+            state.handle_with(Event::Acknowledged { call, count }, Circumstances::Call(&mut report));
         });
         if batch.is_redelivery {
             self.waits().has_results.notify_waiters();
@@ -132,9 +133,8 @@ impl Source for SubscriptionWorker {
             && matches!(outcome, Outcome::Failed(_))
             && (is_redelivery || batch.own_attempts().is_some() || batch.is_last_attempt(&self.context.options()));
         let mut exchange = std::mem::take(&mut batch.exchange);
-        match outcome {
-            Outcome::Consumed(count) => count_delivered(&self, &batch, *count),
-            _ => exchange.topic = batch.first_topic(),
+        if !matches!(outcome, Outcome::Consumed(_)) {
+            exchange.topic = batch.first_topic();
         }
         let reply = if is_redelivery { tried_once(outcome, &exchange, reply) } else { reply };
         let listed = if reply == Reply::All { 0 } else { batch.free_bodies().len() };
@@ -143,11 +143,7 @@ impl Source for SubscriptionWorker {
             reporter.note_error(error);
         }
         let error = outcome.error().unwrap_or_default();
-        let is_attempt = match reply {
-            Reply::All | Reply::First(_) | Reply::Rejected => true,
-            Reply::Failed(failure) => failure.is_attempt || is_redelivery,
-            Reply::Busy { .. } | Reply::Deferred(_) | Reply::Inconclusive | Reply::Lost | Reply::KeptApart => false,
-        };
+        let is_attempt = is_attempt(reply) || (is_redelivery && matches!(reply, Reply::Failed(_)));
         let is_one_by_one = exchange.single_began.is_some() || is_exact;
         // If the messages were handled one by one, those after the one that is to blame have not been tried.
         let is_blamed = matches!(reply, Reply::Failed(_)) && (is_attempt || matches!(outcome, Outcome::Failed(_)));
@@ -168,11 +164,13 @@ impl Source for SubscriptionWorker {
             } else if is_in_doubt {
                 state.handle(Event::Hold(HoldEvent::InDoubt(call)));
             }
-            if let Some(ended) = state.end_call(call) {
-                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids, exchange)));
-            }
+            let ended = state.end_call(call).map(|ended| Call::ended(ended, outcome, is_attempt, ids, exchange));
+            let is_one_by_one = is_one_by_one || task.is_some();
+            let tally = &mut batch.tally;
+            let mut report = ended.map(|call| CallReport { call, outcome, tally, is_partial: false, is_one_by_one });
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
-            state.handle(Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() });
+            let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
+            state.handle_with(event, Circumstances::Call(&mut report));
             let has_failed = is_attempt && !is_redelivery && matches!(reply, Reply::Failed(_) | Reply::Rejected);
             let after = if has_failed { state.delivery.details().state_of(first) } else { None };
             let is_dead = after == Some(MessageState::DeadLettering) && reply != Reply::Rejected && !state.is_closed;
@@ -213,13 +211,6 @@ impl Source for SubscriptionWorker {
 
 fn unsent(batch: &Batch, reply: Reply) -> Event<'static> {
     Event::Completed { call: batch.call, reply, error: "", time_left: Duration::MAX, task: TaskPolicy::default() }
-}
-
-/// A message that is sent once more has been counted before.
-fn count_delivered(worker: &SubscriptionWorker, batch: &Batch, count: u32) {
-    if !batch.is_redelivery {
-        worker.context.reporter.counters.delivered.fetch_add(count.into(), Relaxed);
-    }
 }
 
 /// A redriven message is not sent again after a failure that the handler may have seen, whoever was to blame for it.

@@ -1,7 +1,6 @@
 //! The mutable part of a worker, and the rule that schedules it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Obstacle, Phase, Request, Wanted};
@@ -10,13 +9,14 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use tokio::time::Instant;
 
+use super::account::{Account, Circumstances};
 use super::call_results::{CallResults, Outlasting};
-use super::context::WorkerContext;
 use super::keeping::{Keeping, RecordDamage};
 use super::letters::Letters;
 use super::pulls::Pulls;
 use super::reading::Reading;
 use super::timers::{GiveUpCheck, Timers};
+use super::uncounted::Uncounted;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::endpoint::Batch;
@@ -57,15 +57,6 @@ pub struct Summary {
     pub keys: Vec<KeyStanding>,
 }
 
-/// Why messages have left without being finished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Discard {
-    /// By the TTL or the size limit.
-    Expired,
-    /// By a seek, a new filter, a truncation or a task's policy.
-    Skipped,
-}
-
 /// A worker is in at most one endpoint's queue, and at most one sender reads from it at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -104,12 +95,17 @@ pub(super) struct WorkerState {
     pub(super) was_stalled: bool,
     pub(super) lookahead: Lookahead,
     cached_bytes: usize,
-    /// Messages that have expired in their lanes, and are not counted yet.
-    expired: u64,
+    account: Account,
 }
 
 impl WorkerState {
-    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, lookahead: Lookahead) -> Self {
+    pub(super) fn new(
+        delivery: Delivery,
+        account: Account,
+        checkpoint: Checkpoint,
+        filter: TopicFilter,
+        lookahead: Lookahead,
+    ) -> Self {
         Self {
             checkpoint: CheckpointState::new(checkpoint, delivery.report().stored_token),
             delivery,
@@ -129,71 +125,77 @@ impl WorkerState {
             was_stalled: false,
             lookahead,
             cached_bytes: 0,
-            expired: 0,
+            account,
         }
     }
 
     pub(super) fn handle(&mut self, event: Event<'_>) -> Losses {
-        if matches!(event, Event::Seek(_) | Event::Renumbered(None)) {
-            // No read is going to find these now.
-            let expired = std::mem::take(&mut self.reading.expired_ahead);
-            self.discard(Discard::Expired, expired);
-        }
+        self.handle_with(event, Circumstances::None)
+    }
+
+    pub(super) fn handle_with(&mut self, event: Event<'_>, circumstances: Circumstances<'_, '_>) -> Losses {
         self.reading.observe(&event);
         self.letters.cancellations.observe(&event);
         let losses = self.delivery.handle(event, Instant::now());
-        self.expired += losses.expired;
+        self.enter_endings(circumstances);
         losses
     }
 
     pub(super) fn poll(&mut self, demand: Demand<'_>) -> Option<Action> {
-        self.delivery.poll(demand, Instant::now())
+        self.poll_at(demand, Instant::now())
     }
 
-    /// Adds to the durable count of unfinished messages that are gone. Every such message passes through here.
-    pub(super) fn discard(&mut self, why: Discard, messages: u64) {
-        if messages > 0 {
-            let mut past = self.checkpoint.past();
-            add(&mut past.discards, why, messages);
-            self.checkpoint.set_past(past);
-            self.checkpoint.touch();
+    #[inline]
+    pub(super) fn poll_at(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
+        let action = self.delivery.poll(demand, now);
+        match &action {
+            Some(Action::Applied(applied)) => self.enter_endings(Circumstances::Claim(applied)),
+            _ => self.enter_endings(Circumstances::None),
+        }
+        action
+    }
+
+    #[inline]
+    fn enter_endings(&mut self, mut circumstances: Circumstances<'_, '_>) {
+        while let Some(ending) = self.delivery.next_ending() {
+            self.account.enter(ending, &mut circumstances, &mut self.checkpoint);
         }
     }
 
-    /// That count, with the expired messages that the worker has not reached yet.
+    /// How many waiting and how many unread messages are known to have expired, and are not counted yet.
+    pub(super) fn uncounted(&self) -> (u64, u64) {
+        let Some(uncounted) = &self.account.uncounted else { return (0, 0) };
+        uncounted.messages(&self.delivery.report(), self.checkpoint.past().discards.expired)
+    }
+
+    pub(super) fn note_uncounted(&mut self, change: impl FnOnce(&mut Uncounted)) {
+        let before = self.discards();
+        change(self.account.uncounted.get_or_insert_with(Uncounted::new));
+        let total = self.discards().expired;
+        if let Some(uncounted) = &mut self.account.uncounted {
+            uncounted.total = total;
+            uncounted.seen_at = if total > before.expired { Moment::now() } else { Moment(before.expired_at) };
+        }
+    }
+
+    /// Has those messages counted. This must come before any change after which a read would not find them missing.
+    pub(super) fn report_uncounted(&mut self) {
+        if let Some(start) = self.account.uncounted.as_deref().map(Uncounted::log_start) {
+            self.handle(Event::Removed(start));
+            self.account.uncounted = None;
+            self.account.log_losses(self.checkpoint.current().id);
+        }
+    }
+
+    /// The stored counts of the messages that have left unfinished, together with the uncounted ones.
     pub(super) fn discards(&self) -> Discards {
         let mut discards = self.checkpoint.past().discards;
-        if self.reading.expired_ahead > 0 {
-            add(&mut discards, Discard::Expired, self.reading.expired_ahead);
+        let (waiting, unread) = self.uncounted();
+        if let Some(uncounted) = self.account.uncounted.as_ref().filter(|_| waiting + unread > 0) {
+            discards.expired = discards.expired.saturating_add(waiting + unread);
+            discards.expired_at = discards.expired_at.max(uncounted.seen_at.0);
         }
         discards
-    }
-
-    /// Counts and logs messages that the worker has found missing when it read them.
-    pub(super) fn count_missing(
-        &mut self,
-        context: &WorkerContext,
-        partition: i16,
-        after: MessageId,
-        expired: u64,
-        damaged: u64,
-    ) {
-        let counted = expired.min(self.reading.expired_ahead);
-        self.reading.expired_ahead -= counted;
-        self.discard(Discard::Expired, expired);
-        context.reporter.counters.expired.fetch_add(expired - counted, Relaxed);
-        context.reporter.counters.damaged.fetch_add(damaged, Relaxed);
-        context.reporter.log_missing(partition, after, expired, damaged);
-    }
-
-    /// Counts and logs the messages that have expired while they were waiting.
-    pub(super) fn count_expired_waiting(&mut self, context: &WorkerContext, partition: i16) {
-        if self.expired > 0 {
-            context.reporter.counters.expired.fetch_add(self.expired, Relaxed);
-            context.reporter.log_missing(partition, self.checkpoint.current().id, self.expired, 0);
-            self.discard(Discard::Expired, self.expired);
-            self.expired = 0;
-        }
     }
 
     /// Whether a new state at the same checkpoint would behave like this one.
@@ -216,7 +218,8 @@ impl WorkerState {
             && !self.letters.is_storing
             && !self.letters.is_removing
             && self.letters.skip.is_none()
-            && self.expired == 0
+            && self.account.is_logged()
+            && self.uncounted() == (0, 0)
             && self.delivery.report().phase.reads()
             && self.delivery.details().is_only_checkpoint(Instant::now())
             && Checkpoint { began: stored.began, version: stored.version, ..self.delivery.report().checkpoint } == stored
@@ -229,6 +232,7 @@ impl WorkerState {
 
     /// Applies a filter to the messages that are not finished. `may_be_gone`: some of them may no longer be stored.
     pub(super) fn rescan(&mut self, filter: TopicFilter, may_be_gone: bool) {
+        self.report_uncounted();
         let event =
             Event::Rescan { filter: filter.fingerprint(), may_exclude: may_be_gone || !filter.includes(&self.reading.filter) };
         self.reading.filter = filter;
@@ -239,6 +243,10 @@ impl WorkerState {
     /// Returns an urgency if the caller has to queue the worker for a checkpoint write.
     pub(super) fn record_progress(&mut self) -> Option<Urgency> {
         let report = self.delivery.report();
+        self.account.log_losses(self.checkpoint.current().id);
+        if self.uncounted() == (0, 0) {
+            self.account.uncounted = None;
+        }
         self.letters.skip.take_if(|skip| self.delivery.details().state_of(skip.0).is_none());
         let revision = self.delivery.hold().revision();
         if std::mem::replace(&mut self.hold_revision, revision) != revision {
@@ -360,7 +368,8 @@ impl WorkerState {
     /// Ends the waits that are over, counts the memory of the lanes, and limits it to what the budget allows now.
     pub(super) fn tick(&mut self, now: Instant) {
         self.lookahead.set_bytes(self.delivery.report().memory);
-        self.expired += self.delivery.handle(Event::Tick { memory: self.lookahead.max_bytes() }, now).expired;
+        self.delivery.handle(Event::Tick { memory: self.lookahead.max_bytes() }, now);
+        self.enter_endings(Circumstances::None);
     }
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.
@@ -411,15 +420,5 @@ impl WorkerState {
             own.call_ended.notify_one();
         }
         Some(self.calls.swap_remove(index).1)
-    }
-}
-
-fn add(discards: &mut Discards, why: Discard, messages: u64) {
-    match why {
-        Discard::Skipped => discards.skipped = discards.skipped.saturating_add(messages),
-        Discard::Expired => {
-            discards.expired = discards.expired.saturating_add(messages);
-            discards.expired_at = Moment::now().0;
-        }
     }
 }

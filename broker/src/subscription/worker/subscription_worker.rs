@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use hqueue_delivery::{Event, HoldEvent, Need, Parallelism, Report, Token};
+use hqueue_delivery::{Census, Event, HoldEvent, Need, Parallelism, Report, Token};
 use hqueue_metadata::{Checkpoint, Discards, Ordering, Progress, Selection};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
+use super::account::Circumstances;
 use super::cell::{StateCell, StateGuard};
 use super::context::WorkerContext;
 use super::host::{Host, Waits};
-use super::state::{Discard, Summary, Turn, WorkerState};
-use super::{ahead, dead_letter, expiry, give_up, keeper, record_loss, recovery, removal, truncation};
+use super::state::{Summary, Turn, WorkerState};
+use super::{ahead, dead_letter, give_up, keeper, log_start, record_loss, recovery, removal, truncation};
 use crate::partition::{Guide, Tally, TopicFilter};
 use crate::subscription::report::{Mover, What};
 
@@ -60,10 +61,7 @@ impl Host for SubscriptionWorker {
     fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
-        state.count_expired_waiting(&self.context, self.partition);
-        if let Some(urgency) = state.record_progress() {
-            self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
-        }
+        self.queue_checkpoint(&mut state);
         dead_letter::schedule(self, &mut state);
         removal::schedule(self, &mut state);
         self.schedule(state);
@@ -87,7 +85,7 @@ impl SubscriptionWorker {
             record_loss::log_restart(&context, partition, "the checkpoint was edited or restored");
         }
         let selection = Mutex::new(progress.selected.take().map(Arc::new));
-        let state = StateCell::new(Arc::clone(&context), checkpoint, progress, last, last_resume);
+        let state = StateCell::new(Arc::clone(&context), partition, checkpoint, progress, last, last_resume);
         Self {
             partition,
             context,
@@ -102,13 +100,13 @@ impl SubscriptionWorker {
     /// Loads the record of waiting messages, if there is one. That otherwise happens in the background.
     pub async fn open(self: &Arc<Self>) {
         if self.token().is_none() {
-            return truncation::count_missed(self);
+            return truncation::report_missed(self);
         }
         keeper::open(self).await;
-        truncation::count_missed(self);
+        truncation::report_missed(self);
         // A crash may have come before the record could follow a truncation.
         if self.token().is_some() && self.context.store.truncated_below(self.partition) > 0 {
-            Box::pin(expiry::drop_expired(self, true)).await;
+            Box::pin(log_start::follow(self, true)).await;
         }
         if let Some(blockage) = self.summary(false).blockage {
             self.context.report_blocked(self.partition, blockage.id, &blockage.cause);
@@ -148,7 +146,7 @@ impl SubscriptionWorker {
         }
         self.lock().handle(Event::Review { wall_ms: self.context.store.now().latest_ms });
         self.lock().timers.review_give_up();
-        expiry::drop_expired(self, false).await;
+        log_start::follow(self, false).await;
     }
 
     #[must_use]
@@ -162,6 +160,13 @@ impl SubscriptionWorker {
     }
 
     // Scheduling.
+
+    /// Asks for a write of the checkpoint if it has changed.
+    pub(super) fn queue_checkpoint(self: &Arc<Self>, state: &mut WorkerState) {
+        if let Some(urgency) = state.record_progress() {
+            self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
+        }
+    }
 
     pub(super) fn schedule(self: &Arc<Self>, mut state: StateGuard<'_>) {
         let mut endpoint = None;
@@ -184,7 +189,7 @@ impl SubscriptionWorker {
             }
         }
         if (state.turn == Turn::Idle || state.awaits_some_workers()) && !state.is_closed {
-            let expiry = expiry::deadline(&self.context, &state, now);
+            let expiry = log_start::deadline(&self.context, &state, now);
             deadline = state.arm_timer(expiry, now);
         }
         if let check @ Some(_) = give_up::schedule(self, &mut state, now) {
@@ -193,6 +198,7 @@ impl SubscriptionWorker {
         state.account_memory(&self.context.cache, now);
         keeper::schedule(self, &mut state, now);
         ahead::schedule(self, &mut state, endpoint.is_some(), now);
+        self.waits.note_change();
         drop(state);
         if let Some(endpoint) = endpoint {
             self.context.dispatcher.dispatch(&endpoint);
@@ -202,8 +208,8 @@ impl SubscriptionWorker {
             let stop = self.context.scope.stop.clone();
             self.context.scope.spawn(async move {
                 if let Some(worker) = stop.run_until_cancelled(sleep_until(deadline)).await.and_then(|()| worker.upgrade()) {
-                    if expiry::is_check_due(&mut worker.state.lock()) {
-                        Box::pin(expiry::drop_expired(&worker, false)).await;
+                    if log_start::is_check_due(&mut worker.state.lock()) {
+                        Box::pin(log_start::follow(&worker, false)).await;
                     }
                     worker.update(|state| state.timers.armed.take_if(|armed| *armed == deadline));
                 }
@@ -229,16 +235,12 @@ impl SubscriptionWorker {
         self.update(|state| state.handle(event));
     }
 
-    /// Applies the subscription's current filter. `is_truncated`: the queue's messages have been deleted.
-    pub fn rescan(self: &Arc<Self>, is_truncated: bool) {
-        if is_truncated {
-            truncation::count(self);
-        }
+    /// Drops what was read before the queue was truncated.
+    pub fn truncated(self: &Arc<Self>) {
+        truncation::report(self);
         self.update(|state| {
-            if is_truncated {
-                state.handle(Event::Renumbered(None));
-            }
-            state.rescan(self.context.filter(), is_truncated);
+            state.handle(Event::Renumbered(None));
+            state.rescan(self.context.filter(), true);
         });
     }
 
@@ -291,11 +293,10 @@ impl SubscriptionWorker {
         self.state.checkpoint().current()
     }
 
-    /// Moves the checkpoint forward or back, by command.
+    /// Moves the checkpoint forward or back, by command. Skipping messages takes a `SeekPlan`, which counts all of them.
     pub fn seek(self: &Arc<Self>, to: Checkpoint) {
         self.update(|state| {
-            self.context.lowers(self.partition, to.id);
-            self.move_to(state, to, Mover::Seek);
+            self.move_to(state, to, Mover::Seek, None);
         });
         self.context.group().on_moved();
     }
@@ -304,14 +305,14 @@ impl SubscriptionWorker {
     pub fn replay(self: &Arc<Self>, to: Checkpoint) -> Result<(), Unreplayable> {
         self.update(|state| {
             if to.id <= state.checkpoint.current().id {
-                self.context.lowers(self.partition, to.id);
-                self.move_to(state, to, Mover::Seek);
+                self.move_to(state, to, Mover::Seek, None);
             } else if state.is_stopped() {
                 return Err(Unreplayable::Damaged);
             } else if !state.delivery.report().phase.uses_record() {
                 return Err(Unreplayable::NotYet);
             } else {
                 give_up::note_replay(&self.context, state, to.id);
+                state.report_uncounted();
                 state.handle(Event::Replay(to));
             }
             Ok(())
@@ -325,12 +326,11 @@ impl SubscriptionWorker {
         self.lock().delivery.details().is_replay_stored()
     }
 
-    /// Counts unfinished messages that a seek or a filter has passed.
-    pub fn count_skipped(self: &Arc<Self>, messages: u64) {
-        self.update(|state| state.discard(Discard::Skipped, messages));
-    }
-
-    pub(super) fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
+    pub(super) fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover, census: Option<&Census>) {
+        if by == Mover::Seek {
+            self.context.lowers(self.partition, to.id);
+        }
+        state.report_uncounted();
         let from = state.checkpoint.current().id;
         if from != to.id {
             self.context.note(self.partition, What::Moved { by, from, to: to.id });
@@ -349,8 +349,7 @@ impl SubscriptionWorker {
                 give_up::note_replay(&self.context, state, to.id);
             }
         }
-        state.reading.reported_to = MessageId::MIN;
-        state.handle(Event::Seek(to));
+        state.handle_with(Event::Seek(to, census), Circumstances::Move(by));
     }
 
     // Status.

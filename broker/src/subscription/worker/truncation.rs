@@ -1,51 +1,48 @@
-//! Counts the unfinished messages that `truncate_queue` deletes.
+//! Tells the state machine which messages `truncate_queue` has deleted.
 
 use std::sync::Arc;
 
-use hqueue_delivery::Event;
+use hqueue_delivery::{Event, LogStart, UnreadLoss};
 use hqueue_protocol::id::MessageId;
 
 use super::host::Host;
-use super::reading::Counted;
-use super::state::Discard;
+use super::state::WorkerState;
 
-/// Whether a truncation has deleted this message after it was read. A shared store cannot tell that from expiry when it reads by id.
-pub(super) fn has_deleted(worker: &Arc<impl Host>, id: MessageId) -> bool {
-    count_missed(worker);
-    worker.lock().reading.truncation.is_some_and(|counted| id <= counted.read_to)
-}
-
-/// Call this after the store has been truncated, and before the state machine learns of it.
-pub(super) fn count(worker: &Arc<impl Host>) {
+/// Call this after the store has been truncated.
+pub(super) fn report(worker: &Arc<impl Host>) {
     let context = worker.context();
-    let report = worker.lock().delivery.report();
-    let read = report.read_position;
+    worker.update(WorkerState::report_uncounted);
+    let read = worker.lock().delivery.report().read_position;
     let end = context.store.truncated_below(worker.partition());
     let numbers = read.number.map(|number| number..end).filter(|numbers| !numbers.is_empty());
-    let unread = numbers.map_or(0, |numbers| worker.guide().count(&context.filter(), read.id.successor(), numbers));
+    let messages = numbers.map_or(0, |numbers| worker.guide().count(&context.filter(), read.id.successor(), numbers));
+    let next_number = read.number.map(|number| number.max(end));
+    // If the worker may have read a newer message already, the others end when a read finds them missing.
+    let is_empty = context.store.committed(worker.partition()).is_ok_and(|log| log.next_number == end);
+    let below = if is_empty || next_number == Some(end) { read.id.successor() } else { MessageId::MIN };
+    let unread = Some(UnreadLoss { after: read, messages, next_number });
     worker.update(|state| {
-        if end == 0 || state.reading.truncation.is_none_or(|counted| counted.end != end) {
-            state.reading.truncation = Some(Counted { end, read_to: read.id });
-            state.discard(Discard::Skipped, report.unfinished + unread.saturating_sub(state.reading.expired_ahead));
+        if std::mem::replace(&mut state.reading.truncated_at, end) != end || end == 0 {
+            state.handle(Event::Removed(LogStart { is_truncated: true, below, unread }));
         }
     });
 }
 
 /// The same for a worker that starts after the truncation, as all do on a shared store.
-pub(super) fn count_missed(worker: &Arc<impl Host>) {
+pub(super) fn report_missed(worker: &Arc<impl Host>) {
+    if is_missed(&**worker) {
+        report(worker);
+    }
+}
+
+/// Whether a truncation has deleted unfinished messages, and has not been reported.
+pub(super) fn is_missed(worker: &impl Host) -> bool {
     let end = worker.context().store.truncated_below(worker.partition());
-    if end == 0 || worker.lock().reading.truncation.is_some_and(|counted| counted.end == end) {
-        return;
+    if end == 0 {
+        return false;
     }
-    let report = worker.lock().delivery.report();
+    let state = worker.lock();
+    let report = state.delivery.report();
     let is_affected = |number| number < end || (number == end && report.unfinished > 0);
-    if report.phase.uses_record() && report.read_position.number.is_some_and(is_affected) {
-        count(worker);
-        // The stored number keeps the next start from counting them again.
-        worker.update(|state| {
-            if state.delivery.report().read_position == report.read_position {
-                state.handle(Event::Renumbered(Some(end)));
-            }
-        });
-    }
+    state.reading.truncated_at != end && report.phase.uses_record() && report.read_position.number.is_some_and(is_affected)
 }

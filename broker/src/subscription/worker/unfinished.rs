@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::Census;
+use hqueue_delivery::{Census, Event, How};
+use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use hqueue_storage::store::StoreError;
@@ -13,6 +14,7 @@ use super::host::Host;
 use super::keeper::Keeper;
 use super::subscription_worker::SubscriptionWorker;
 use crate::partition::MessageScanner;
+use crate::subscription::report::Mover;
 
 /// Delivery cannot use its record meanwhile. A record of the largest size that a census lists usually takes less.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,33 +41,74 @@ pub struct Unfinished {
     end: MessageId,
     /// The unfinished messages that have been read.
     messages: u64,
+    read_count: u64,
     /// The worker knows which messages are finished.
     is_known: bool,
 }
 
+/// A snapshot for a seek. It holds the record, so that the lanes which are only stored there are still the same when the seek happens.
+#[derive(Debug)]
+pub struct SeekPlan<'a> {
+    pub unfinished: Unfinished,
+    /// How many messages the seek skips that were unread at the snapshot.
+    pub unread: u64,
+    keeper: Option<Keeper<'a, SubscriptionWorker>>,
+}
+
+impl<'a> SeekPlan<'a> {
+    pub async fn new(worker: &'a Arc<SubscriptionWorker>) -> Self {
+        let (unfinished, keeper) = Unfinished::below(worker, MessageId::MAX).await;
+        Self { unfinished, unread: 0, keeper }
+    }
+
+    pub fn carry_out(self, to: Checkpoint) {
+        let Unfinished { worker, census, read_count, .. } = &self.unfinished;
+        worker.update(|state| {
+            let read_since = state.delivery.details().read_count().saturating_sub(*read_count);
+            worker.move_to(state, to, Mover::Seek, self.keeper.is_some().then_some(census));
+            state.handle(Event::Bypassed(How::Passed, self.unread.saturating_sub(read_since)));
+        });
+        worker.context.group().on_moved();
+    }
+}
+
 impl Unfinished {
     pub async fn of(worker: &Arc<SubscriptionWorker>) -> Self {
-        let keeper = timeout(SCAN_TIMEOUT, Keeper::new(worker)).await;
-        let mut unfinished = Self::in_memory(worker);
-        if let Ok(mut keeper) = keeper {
+        Self::below(worker, MessageId::MAX).await.0
+    }
+
+    /// How many of those that have been read are known to be below this id.
+    pub(super) async fn count_below(worker: &Arc<SubscriptionWorker>, stop: MessageId) -> u64 {
+        let report = worker.report();
+        if stop > report.read_position.id {
+            return report.unfinished;
+        }
+        let (unfinished, _) = Self::below(worker, stop).await;
+        unfinished.census.split_at(stop).0
+    }
+
+    async fn below(worker: &Arc<SubscriptionWorker>, stop: MessageId) -> (Self, Option<Keeper<'_, SubscriptionWorker>>) {
+        let mut keeper = timeout(SCAN_TIMEOUT, Keeper::new(worker)).await.ok();
+        let mut unfinished = Self::in_memory(worker, stop);
+        if let Some(keeper) = &mut keeper {
             // The rest stays unknown.
             let _ = timeout(SCAN_TIMEOUT, Box::pin(keeper.complete(&mut unfinished.census))).await;
         }
         unfinished.census.sort();
-        unfinished
+        (unfinished, keeper)
     }
 
-    /// Only good for [`split_at`](Self::split_at).
-    pub(super) fn in_memory(worker: &Arc<SubscriptionWorker>) -> Self {
+    fn in_memory(worker: &Arc<SubscriptionWorker>, stop: MessageId) -> Self {
         let state = worker.lock();
         let report = state.delivery.report();
         let details = state.delivery.details();
         Self {
             worker: Arc::clone(worker),
-            census: details.census(),
+            census: details.census(stop),
             checkpoint: report.checkpoint.id,
             end: details.replays_after().unwrap_or(report.read_position.id),
             messages: report.unfinished,
+            read_count: details.read_count(),
             is_known: report.phase.uses_record() && report.finished_unread == 0,
         }
     }

@@ -92,7 +92,7 @@ pub async fn count_due(worker: &Arc<SubscriptionWorker>, deadline: Instant) {
 /// Delivery can use the record between two pages.
 async fn count_page(worker: &Arc<SubscriptionWorker>, now: Instant) -> Option<()> {
     let mut keeper = Keeper::new(worker).await;
-    keeper.scan(&[next_scan(worker, now)?]).await
+    keeper.count(next_scan(worker, now)?).await
 }
 
 fn next_scan(worker: &SubscriptionWorker, now: Instant) -> Option<Query> {

@@ -65,8 +65,7 @@ fn furthest_behind(queue: &Queue) -> Vec<(String, Arc<SubscriptionWorker>)> {
 async fn first_unread(queue: &Queue, worker: &SubscriptionWorker) -> Option<(MessageId, Vec<u8>)> {
     let from = worker.checkpoint().id.successor();
     let mut scanner = MessageScanner::new(Arc::clone(&queue.store), worker.partition(), worker.filter(), from, MessageId::MAX);
-    scanner.fill_cold(1, 1).await.ok()?;
-    let slice = scanner.take(1, usize::MAX).ok()?.pop()?;
+    let slice = scanner.next_message().await.ok()??;
     let message = slice.messages().next()?.ok()?;
     Some((message.id, message.header(KEY_HEADER).unwrap_or_default().to_vec()))
 }
