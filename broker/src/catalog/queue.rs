@@ -99,15 +99,16 @@ impl Queue {
         lease: Lease,
         inbox: Arc<Inbox>,
         releases: Arc<ReleaseBudget>,
-        history: &Budget,
+        history_memory: &Budget,
         scope: TaskScope,
     ) -> Self {
         let ownership = Arc::new(Ownership::new(lease, record.partitions));
         let records = Arc::new(RecordTable::new(store.waiting_table(), Arc::clone(&ownership)));
+        let history = store.history_table();
         let disabled = Arc::new(AtomicBool::new(record.state != QueueState::Enabled));
-        let memory = history.count(Tenant::of(name.as_str()), 0);
+        let memory = history_memory.count(Tenant::of(name.as_str()), 0);
         Self {
-            history: store.history_table().map(|table| Arc::new(Journal::new(table, memory, scope.clone()))),
+            history: history.clone().map(|table| Arc::new(Journal::new(table, memory, scope.clone()))),
             started_partitions: RwLock::default(),
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store))),
@@ -116,7 +117,7 @@ impl Queue {
             delayed: Arc::new(Scheduler::new(
                 name.clone(),
                 Arc::clone(&store),
-                store.history_table(),
+                history,
                 Arc::clone(&ownership),
                 Arc::clone(&disabled),
                 releases,

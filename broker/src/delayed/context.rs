@@ -8,6 +8,7 @@ use hqueue_storage::store::QueueStore;
 use tokio::sync::{RwLock, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use super::history::PutHistory;
 use crate::cluster::Ownership;
 use crate::memory::ReleaseBudget;
 
@@ -15,6 +16,7 @@ use crate::memory::ReleaseBudget;
 pub(super) struct Context {
     pub(super) queue: QueueName,
     pub(super) store: Arc<dyn QueueStore>,
+    pub(super) history: Arc<PutHistory>,
     pub(super) ownership: Arc<Ownership>,
     pub(super) disabled: Arc<AtomicBool>,
     /// Cancelled when the queue closes or the broker stops.

@@ -8,9 +8,11 @@
 //! releaser refuses a lower one. So once a request has found nothing in a partition, no slower request can store the name there.
 
 mod context;
+mod history;
 mod listing;
 mod mailbox;
 mod releaser;
+mod removals;
 mod scheduler;
 #[cfg(test)]
 mod tests;

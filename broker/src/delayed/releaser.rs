@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::QueueName;
-use hqueue_storage::delayed::{Cancellation, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled};
+use hqueue_storage::delayed::{
+    Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Rejection, Schedule, Scheduled,
+};
 use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Report, Request};
+use super::removals::Removals;
 use crate::refusal::Refusal;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -27,6 +31,7 @@ pub(super) struct Releaser {
     mailbox: Arc<Mailbox>,
     partition: i16,
     schedule: Schedule,
+    removals: Arc<Removals>,
     /// This partition's part of `Context::pending_bytes`.
     counted_bytes: u64,
     failure: Option<Failure>,
@@ -40,8 +45,10 @@ struct Failure {
 }
 
 impl Releaser {
-    pub(super) const fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, schedule: Schedule) -> Self {
-        Self { context, mailbox, partition, schedule, counted_bytes: 0, failure: None }
+    pub(super) fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, table: Arc<dyn DelayTable>) -> Self {
+        let removals = Arc::new(Removals::new(table));
+        let schedule = Schedule::new(Arc::clone(&removals) as _, Arc::clone(&context.store), partition);
+        Self { context, mailbox, partition, schedule, removals, counted_bytes: 0, failure: None }
     }
 
     /// Returns when there is nothing to wait for.
@@ -232,7 +239,7 @@ impl Releaser {
             }
             _ => Refusal::from(error),
         })?;
-        self.context.cancelled.fetch_add(results.iter().flatten().map(|put| u64::from(put.replaced)).sum(), Relaxed);
+        self.note_cancelled(results.iter().flatten().map(|put| u64::from(put.replaced)).sum());
         let refusal = |rejection| match rejection {
             Rejection::Full(_) => {
                 let usage =
@@ -250,15 +257,28 @@ impl Releaser {
         self.prepare().await.map_err(Refusal::not_stored)?;
         let before = self.schedule.totals().messages;
         let results = self.schedule.cancel(&handles).await?;
-        self.context.cancelled.fetch_add(before - self.schedule.totals().messages, Relaxed);
+        self.note_cancelled(before - self.schedule.totals().messages);
         Ok(results.into_iter().map(Ok).collect())
     }
 
     async fn cancel_named(&mut self, names: Vec<PutName>) -> Result<Vec<Result<Found, Refusal>>, Refusal> {
         self.prepare().await.map_err(Refusal::not_stored)?;
         let puts = self.schedule.cancel_named(&names).await?;
-        self.context.cancelled.fetch_add(puts.iter().flatten().map(|put| u64::from(put.messages)).sum(), Relaxed);
+        self.note_cancelled(puts.iter().flatten().map(|put| u64::from(put.messages)).sum());
         Ok(puts.into_iter().map(|put| Ok(put.map(|put| (put, None)))).collect())
+    }
+
+    /// Accounts for an operation that has just cancelled or replaced this many messages.
+    fn note_cancelled(&self, messages: u64) {
+        if messages > 0 {
+            self.context.cancelled.fetch_add(messages, Relaxed);
+            self.context.history.note_cancellations(&self.removals.take(), self.context.store.now().latest_ms);
+        }
+    }
+
+    /// No message that is appended from now on has a lower id.
+    fn end_of_partition(&self) -> Result<MessageId, StoreError> {
+        Ok(self.context.store.committed(self.partition)?.last.map_or(MessageId::MIN, MessageId::successor))
     }
 
     async fn release(&mut self) -> Result<(), Refusal> {
@@ -272,6 +292,7 @@ impl Releaser {
         let max_bytes = if self.failure.is_some() { 0 } else { context.max_bytes.load(Relaxed) / LIMIT_FRACTION };
         let max_bytes = max_bytes.try_into().unwrap_or(usize::MAX);
         let reserve = |bytes| context.memory.reserve(context.queue.as_str(), bytes);
+        let start = self.end_of_partition()?;
         let released = self.schedule.release_with(self.now_ms(), max_bytes, reserve).await;
         if released.is_err() {
             // Only this process knows that the append failed, so record that now if possible.
@@ -282,7 +303,11 @@ impl Releaser {
         {
             return Err(Refusal::new(TErrorCode::NO_SPACE, format!("put {} and later ones wait: {error}", next.handle)));
         }
-        context.released.fetch_add(released? as u64, Relaxed);
+        let messages = released?;
+        if messages > 0 {
+            context.released.fetch_add(messages as u64, Relaxed);
+            context.history.note_release(&self.removals.take(), start..self.end_of_partition()?);
+        }
         Ok(())
     }
 

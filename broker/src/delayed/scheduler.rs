@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use hqueue_protocol::names::QueueName;
-use hqueue_storage::delayed::{
-    Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Recurrence, Schedule, Scheduled,
-};
+use hqueue_storage::HistoryTable;
+use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, PutName, Recurrence, Scheduled};
 use hqueue_storage::store::{QueueSpec, QueueStore, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::DropGuard;
 
 use super::context::Context;
+use super::history::{PutHistory, number_of};
 use super::listing;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Request};
 use super::releaser::Releaser;
@@ -29,6 +29,8 @@ const CONCURRENT_PARTITIONS: usize = 16;
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 /// How long a status waits for the totals of newly claimed partitions.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// A store that does not take the history must not hold up a shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The figures of this broker's partitions.
 #[derive(Debug, Default)]
@@ -67,6 +69,7 @@ impl Scheduler {
     pub fn new(
         queue: QueueName,
         store: Arc<dyn QueueStore>,
+        history: Option<Arc<dyn HistoryTable>>,
         ownership: Arc<Ownership>,
         disabled: Arc<AtomicBool>,
         memory: Arc<ReleaseBudget>,
@@ -76,6 +79,7 @@ impl Scheduler {
         let context = Context {
             queue,
             store,
+            history: Arc::new(PutHistory::new(history, scope.clone())),
             ownership,
             disabled,
             stop: scope.stop.child_token(),
@@ -130,6 +134,27 @@ impl Scheduler {
     /// Acts on the put that has this name in a partition, which was chosen `among` so many.
     pub async fn visit(&self, partition: i16, name: PutName, action: NameAction, among: i16) -> Result<Found, Refusal> {
         answer(self.request(partition, |reply| Request::Name { name, action, among, reply })).await
+    }
+
+    /// The pending put with this handle, without its messages.
+    pub async fn pending(&self, handle: Handle) -> Result<Option<DelayedPut>, Refusal> {
+        let previous = format!("{:032x}", number_of(handle).saturating_sub(1)).parse().ok();
+        let mut next = answer(self.request(handle.partition(), |reply| Request::List(Listed::All, previous, 1, reply))).await?;
+        Ok(next.pop().filter(|put| put.handle == handle))
+    }
+
+    pub fn history(&self) -> &PutHistory {
+        &self.context.history
+    }
+
+    /// Neither the TTL nor a size limit has removed a message that was released at or after this time.
+    pub fn retained_from_ms(&self) -> i64 {
+        let Context { store, ttl_ms, former_cutoff_ms, max_bytes, .. } = &*self.context;
+        if max_bytes.load(Relaxed) < u64::MAX {
+            return i64::MAX;
+        }
+        let cutoff_ms = store.now().latest_ms.saturating_sub(ttl_ms.load(Relaxed));
+        cutoff_ms.max(former_cutoff_ms.load(Relaxed)).saturating_add(1)
     }
 
     /// The stored messages of a pending put.
@@ -236,6 +261,7 @@ impl Scheduler {
     pub async fn close(&self) {
         self.context.stop.cancel();
         drop(self.context.steps.write().await);
+        tokio::time::timeout(FLUSH_TIMEOUT, self.context.history.flush()).await.unwrap_or_default();
     }
 
     async fn load_claimed(&self) -> Result<(), Refusal> {
@@ -269,8 +295,7 @@ impl Scheduler {
         let table = self.table.as_ref()?;
         let create = || {
             let mailbox = Arc::default();
-            let schedule = Schedule::new(Arc::clone(table), Arc::clone(&self.context.store), partition);
-            let releaser = Releaser::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, schedule);
+            let releaser = Releaser::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, Arc::clone(table));
             Slot { mailbox, releaser: Arc::new(releaser.into()) }
         };
         Some(self.slots.lock().entry(partition).or_insert_with(create).clone())

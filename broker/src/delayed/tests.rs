@@ -59,7 +59,15 @@ fn start_scheduler(dir: &Path, queue: &Queue) -> (Scheduler, EmbeddedCoordinator
     ownership.claimed(0, lease.session().unwrap());
     let store = Arc::clone(&queue.store);
     (
-        Scheduler::new("q".parse().unwrap(), store, ownership, Arc::default(), ReleaseBudget::new(1 << 20), TaskScope::current()),
+        Scheduler::new(
+            "q".parse().unwrap(),
+            store,
+            None,
+            ownership,
+            Arc::default(),
+            ReleaseBudget::new(1 << 20),
+            TaskScope::current(),
+        ),
         coordinator,
     )
 }

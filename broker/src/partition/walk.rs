@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 /// Large enough that a remote store's round trips do not dominate.
 const READ_BYTES: usize = 1 << 20;
+/// Many walks end within their first messages, so reads start with this size and double.
+const FIRST_READ_BYTES: usize = 16 << 10;
 
 /// How a [`walk`] has ended.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,11 +37,13 @@ pub async fn walk<T>(
     let end = store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor).min(ids.end);
     let mut cursor = Cursor::at(ids.start);
     let mut has_gaps = false;
+    let mut read_bytes = FIRST_READ_BYTES;
     while cursor.from < end {
         if Instant::now() >= deadline {
             return Ok(Walked::TimedOut);
         }
-        let batch = store.read(partition, cursor, READ_BYTES).await?;
+        let batch = store.read(partition, cursor, read_bytes).await?;
+        read_bytes = READ_BYTES.min(2 * read_bytes);
         has_gaps |= !batch.missing.is_empty();
         let messages = batch.blocks.iter().flat_map(|block| &block.parts).flat_map(|part| part.messages().flatten());
         if let ControlFlow::Break(found) =

@@ -2,20 +2,18 @@
 
 use std::sync::Arc;
 
-use hqueue_protocol::generated::{TErrorCode, TExplanation};
 use hqueue_protocol::JobId;
+use hqueue_protocol::generated::{TErrorCode, TExplanation};
 use hqueue_protocol::rpc;
 use hqueue_protocol::text::trim;
 use hqueue_storage::delayed::Handle;
-use tokio::sync::Mutex;
 
-use super::delayed::slice;
 use super::messages::MessageAdmin;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::explain::{Release, find_release};
+use crate::explain::{DelayedMessage, Release, ReleaseFinder};
 use crate::peer::Access;
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -26,13 +24,12 @@ pub struct DelayedExplainer {
     broker: Arc<Context>,
     records: Arc<SubscriberRecords>,
     messages: Arc<MessageAdmin>,
-    /// Held while a whole put is in memory, or the partition is searched.
-    searching: Mutex<()>,
+    finder: ReleaseFinder,
 }
 
 impl DelayedExplainer {
     pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, messages: Arc<MessageAdmin>) -> Self {
-        Self { broker, records, messages, searching: Mutex::const_new(()) }
+        Self { broker, records, messages, finder: ReleaseFinder::new() }
     }
 
     pub async fn explain(&self, context: RequestContext, args: rpc::ExplainDelayedArgs) -> Result<TExplanation, Refusal> {
@@ -90,14 +87,7 @@ impl DelayedExplainer {
 
     /// Finds out what has become of message `index` of a put. This broker must own the handle's partition.
     pub async fn locate(&self, queue: &Queue, handle: Handle, index: u32) -> Result<Release, Refusal> {
-        let _turn = self.searching.lock().await;
-        // A release stores the messages before it removes the put, so in this order neither is missed.
-        if let Some(put) = queue.delayed.read(handle).await? {
-            let put = slice(put)?;
-            let message = put.messages().flatten().nth(index as usize);
-            return Ok(message.map_or(Release::NoSuchMessage, |message| Release::Pending { topic: message.topic.to_vec() }));
-        }
-        Ok(find_release(&*queue.store, handle, index).await?)
+        self.finder.find(&*queue.store, &queue.delayed, DelayedMessage { queue: queue.uid, handle, index }).await
     }
 }
 
