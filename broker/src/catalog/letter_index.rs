@@ -1,8 +1,9 @@
-//! The in-memory index of a dead-letter queue: which letters exist, and which messages readers must not see.
+//! The in-memory index of a dead-letter queue: which letters exist or were removed, and which messages readers must not see.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_delivery::TopicId;
 use hqueue_protocol::id::MessageId;
@@ -11,8 +12,10 @@ use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
+use tokio::time::{Instant, timeout};
 
 use super::letter_format::{self, Key};
+use super::letter_removals::{DrainedScan, RemovedLetter, Tombstones};
 use super::letter_topics::LetterTopics;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 use crate::subscription::LetterCounts;
@@ -20,14 +23,18 @@ use crate::subscription::LetterCounts;
 const READ_BYTES: usize = 4 << 20;
 /// The offered letters of a few redrives that are between two calls.
 const MAX_ACCEPTED: usize = 4 * hqueue_delivery::MAX_OFFERS;
+/// A drained queue can be used without an index, so its opening waits no longer for one. The first lookup indexes the rest.
+const DRAINED_INDEXING_TIME: Duration = Duration::from_millis(500);
 
 /// The partition and id that a message had before it was dead-lettered.
-type Origin = (i16, MessageId);
+pub(super) type Origin = (i16, MessageId);
 
 /// Rebuilt from the queue's messages when it is opened.
 #[derive(Debug, Default)]
 pub struct LetterIndex {
     state: Mutex<State>,
+    /// Set while the removed letters of a drained queue are not all indexed.
+    drained_scan: tokio::sync::Mutex<Option<DrainedScan>>,
     /// Shared while letters are added. Exclusive for whatever depends on the index being complete.
     pub writing: RwLock<()>,
     /// The letters that are being added.
@@ -56,6 +63,7 @@ struct State {
     subscribers: BTreeMap<Vec<u8>, Letters>,
     /// Letters that have a tombstone.
     removed: BTreeSet<MessageId>,
+    tombstones: Tombstones,
     /// Every letter up to this id has a tombstone, without being listed in `removed`.
     drained_at: Option<MessageId>,
     /// No earlier message is indexed.
@@ -83,11 +91,14 @@ pub struct LetterSummary {
 }
 
 impl LetterIndex {
-    /// Rebuilds the index in one pass over the queue, reading only headers. A drained queue is not scanned.
+    /// Rebuilds the index in one pass over the queue, reading only headers.
     pub async fn reload(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
+        let mut drained_scan = self.drained_scan.lock().await;
         if let Some(id) = drained_at(store).await? {
             *self.state.lock() = State { drained_at: Some(id), ..State::default() };
-            return Ok(());
+            *drained_scan = Some(DrainedScan::up_to(id));
+            drop(drained_scan);
+            return self.index_drained(&**store, DRAINED_INDEXING_TIME).await.map(drop);
         }
         let (start, may_be_partial) = visible_start(store).await?;
         let mut found: BTreeMap<Vec<u8>, (Vec<_>, LetterTopics)> = BTreeMap::new();
@@ -101,7 +112,7 @@ impl LetterIndex {
             }
             for message in slices.iter().flat_map(|slice| slice.messages()).flatten() {
                 if let Some(letter) = letter_format::removed_by(&message) {
-                    removed.push(letter);
+                    removed.push((letter, message.id));
                 } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
                     let (letters, topics) = found.entry(message.topic.to_vec()).or_default();
                     let topic = topics.add(message.header(letter_format::TOPIC).unwrap_or_default());
@@ -109,17 +120,41 @@ impl LetterIndex {
                 }
             }
         }
-        let removed = BTreeSet::from_iter(removed);
+        let removed = BTreeMap::from_iter(removed);
+        let mut tombstones = Tombstones::default();
         let subscribers = found.into_iter().map(|(subscriber, (mut letters, mut topics))| {
-            for (_, (_, topic)) in letters.extract_if(.., |(id, _)| removed.contains(id)) {
+            letters.retain(|&(letter, (origin, topic))| {
+                let Some(&tombstone) = removed.get(&letter) else { return true };
+                tombstones.add(origin, RemovedLetter { letter, tombstone });
                 topics.remove(topic);
-            }
+                false
+            });
             let by_origin = letters.iter().map(|&(id, (origin, _))| (origin, id)).collect();
             (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), topics, expired: 0 })
         });
-        *self.state.lock() =
-            State { subscribers: subscribers.collect(), removed, drained_at: None, start: Some(start), may_be_partial };
+        let subscribers = subscribers.collect();
+        let removed = removed.into_keys().collect();
+        *self.state.lock() = State { subscribers, removed, tombstones, drained_at: None, start: Some(start), may_be_partial };
+        *drained_scan = None;
         Ok(())
+    }
+
+    /// Continues to index a drained queue for at most `limit`, and returns whether all removed letters are indexed. It is cancel-safe.
+    pub async fn index_drained(&self, store: &dyn QueueStore, limit: Duration) -> Result<bool, StoreError> {
+        let began = Instant::now();
+        let Ok(mut unfinished) = timeout(limit, self.drained_scan.lock()).await else { return Ok(false) };
+        let add = |origin, removed| self.state.lock().tombstones.add(origin, removed);
+        if let Some(scan) = &mut *unfinished
+            && scan.finish(store, limit.saturating_sub(began.elapsed()), add).await?
+        {
+            *unfinished = None;
+        }
+        Ok(unfinished.is_none())
+    }
+
+    /// The removed letters of one message, oldest first. Call [`index_drained`](Self::index_drained) before.
+    pub fn removed_of_message(&self, partition: i16, id: MessageId) -> Vec<RemovedLetter> {
+        self.state.lock().tombstones.of((partition, id))
     }
 
     /// Waits until nobody else is adding one of these letters, and keeps others from doing so until the result is dropped.
@@ -211,10 +246,10 @@ impl LetterIndex {
         letters.by_id.entry(id).or_insert_with(|| ((key.partition, key.id), letters.topics.add(topic)));
     }
 
-    /// Records that the tombstones of these letters have been written.
-    pub fn remove(&self, keys: &[Key]) {
+    /// Records that the tombstones of these letters have been written, with these ids.
+    pub fn remove<'a>(&self, tombstones: impl IntoIterator<Item = (&'a Key, MessageId)>) {
         let state = &mut *self.state.lock();
-        for key in keys {
+        for (key, tombstone) in tombstones {
             if let Some(letters) = state.subscribers.get_mut(&key.subscriber)
                 && let Some(id) = letters.by_origin.remove(&(key.partition, key.id))
             {
@@ -222,6 +257,7 @@ impl LetterIndex {
                     letters.topics.remove(topic);
                 }
                 state.removed.insert(id);
+                state.tombstones.add((key.partition, key.id), RemovedLetter { letter: id, tombstone });
             }
         }
     }
@@ -236,7 +272,11 @@ impl LetterIndex {
             return self.reload(store).await;
         }
         let state = &mut *self.state.lock();
-        (state.start, state.may_be_partial) = (Some(first), may_be_partial);
+        if state.start != Some(first) {
+            state.tombstones.forget_before(first);
+        }
+        state.start = Some(first);
+        state.may_be_partial = may_be_partial;
         state.removed = state.removed.split_off(&first);
         for letters in state.subscribers.values_mut() {
             while let Some(oldest) = letters.by_id.first_entry().filter(|oldest| *oldest.key() < first) {
@@ -288,7 +328,7 @@ impl HiddenMessages for LetterIndex {
 
 #[cfg(test)]
 mod tests {
-
+    use futures_util::FutureExt;
     use hqueue_protocol::stored::PutBatch;
     use hqueue_storage::conformance::{ManualClock, START_MS};
     use hqueue_storage::memory::MemoryStore;
@@ -310,9 +350,50 @@ mod tests {
     async fn put(store: &Arc<dyn QueueStore>) -> MessageId {
         let mut batch = PutBatch::default();
         batch.push(b"s", b"v", &[]);
+        append(store, batch).await
+    }
+
+    async fn put_removed(store: &Arc<dyn QueueStore>, origin: MessageId, is_last: bool) -> RemovedLetter {
+        let mut batch = PutBatch::default();
+        batch.push(b"s", b"v", &[("hq-partition", b"0"), ("hq-id", origin.to_string().as_bytes())]);
+        let letter = append(store, batch).await;
+        let mut tombstone = letter_format::removal(b"s", letter, letter_format::Removal::Dropped);
+        if is_last {
+            letter_format::mark_drained(&mut tombstone);
+        }
+        let mut batch = PutBatch::default();
+        letter_format::encode(&tombstone, &mut batch).unwrap();
+        RemovedLetter { letter, tombstone: append(store, batch).await }
+    }
+
+    async fn append(store: &Arc<dyn QueueStore>, batch: PutBatch) -> MessageId {
         let append = store.append(0, batch).unwrap();
         append.done.await.unwrap().unwrap();
         append.ids.iter().next().unwrap()
+    }
+
+    #[tokio::test]
+    async fn removed_letters_are_indexed_after_a_restart_also_if_that_is_interrupted() {
+        for is_drained in [false, true] {
+            let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::nil(), partitions: 1, ttl_ms: 1000, limit: None };
+            let memory = MemoryStore::new(Arc::new(ManualClock::at(START_MS)));
+            let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
+            let first = put_removed(&store, key(1).id, false).await;
+            for other in 2..1000 {
+                put_removed(&store, key(other).id, false).await;
+            }
+            let second = put_removed(&store, key(1).id, is_drained).await;
+            let index = LetterIndex::default();
+            if is_drained {
+                assert!(index.reload(&store).now_or_never().is_none(), "it yields between two reads");
+            } else {
+                index.reload(&store).await.unwrap();
+            }
+            assert!(index.index_drained(&*store, Duration::from_secs(60)).await.unwrap());
+            assert_eq!(index.removed_of_message(0, key(1).id), [first, second]);
+            assert!((2..1000).all(|other| index.removed_of_message(0, key(other).id).len() == 1));
+            assert_eq!(index.removed_of_message(1, key(1).id), []);
+        }
     }
 
     #[tokio::test]
@@ -343,12 +424,14 @@ mod tests {
         index.forget_expired(&store).await.unwrap();
         index.add(key(1), put(&store).await, b"t");
         index.add(key(2), put(&store).await, b"t");
-        index.remove(&[key(2)]);
+        index.remove([(&key(2), put(&store).await)]);
         index.forget_expired(&store).await.unwrap();
         assert_eq!((index.id_of(&key(1)).is_some(), index.state.lock().removed.len()), (true, 1), "all of it is there still");
+        assert_eq!(index.removed_of_message(0, key(2).id).len(), 1);
         clock.advance(1000);
         index.forget_expired(&store).await.unwrap();
         assert!(index.state.lock().removed.is_empty());
+        assert_eq!(index.removed_of_message(0, key(2).id), []);
         assert!(index.count_by_topic("s").is_empty());
         let only_the_unhandled_one = LetterSummary { subscriber: "s".to_owned(), stored: 0, oldest: None, expired: 1 };
         assert_eq!(index.summaries(), [only_the_unhandled_one]);

@@ -5,6 +5,7 @@ pub mod expired;
 mod inbox;
 pub mod letter_format;
 mod letter_index;
+mod letter_removals;
 mod letter_topics;
 mod losses;
 mod put_counters;

@@ -59,13 +59,11 @@ pub struct DeadLetters {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     metadata: MetadataStore,
-    /// Held during a search for removed letters, which takes a core and a read buffer.
-    searching: tokio::sync::Mutex<()>,
 }
 
 impl DeadLetters {
     pub const fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, metadata: MetadataStore) -> Self {
-        Self { registry, router, metadata, searching: tokio::sync::Mutex::const_new(()) }
+        Self { registry, router, metadata }
     }
 
     pub async fn locate(&self, origin: Origin, queue: &Queue) -> Result<Location, Refusal> {
@@ -99,10 +97,7 @@ impl DeadLetters {
     ) -> Result<Vec<FormerLetter>, Refusal> {
         match self.locate(origin, queue).await? {
             Location::Absent => Ok(Vec::new()),
-            Location::Local(letters) => {
-                let _turn = self.searching.lock().await;
-                former::find_former_local(&letters, partition, id).await
-            }
+            Location::Local(letters) => former::find_former_local(&letters, partition, id).await,
             Location::Remote(owner) => {
                 let found = ask(&owner, FindFormerLetters { queue: queue.name.to_string(), partition, id }).await?;
                 found.ok_or_else(|| {

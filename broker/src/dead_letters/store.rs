@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use hqueue_protocol::generated::{TDeadLetterID, TKeptLetter, TMessage, TMessageID};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::PutBatch;
+use hqueue_protocol::stored::{PutBatch, StoredMessage};
 use hqueue_storage::store::StoreError;
 
 use crate::catalog::letter_format::{self, Key, Removal};
 use crate::catalog::{LetterIndex, Queue};
-use crate::partition::{MessageScanner, TopicFilter};
+use crate::partition::{Found, look_up};
 use crate::peer::calls::RemoveAccepted;
 use crate::refusal::Refusal;
 use crate::wire::{read_id, to_i32, wire_id};
@@ -56,14 +56,14 @@ pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) ->
 pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     let _writing = index.writing.write().await;
-    let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?, why));
-    let mut tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
+    let stored: Vec<_> = keys.iter().filter_map(|key| Some((key, index.id_of(key)?))).collect();
+    let mut tombstones: Vec<_> = stored.iter().map(|(key, id)| letter_format::removal(&key.subscriber, *id, why)).collect();
     if let Some(last) = tombstones.last_mut() {
         if index.has_only(keys) {
             letter_format::mark_drained(last);
         }
-        append(queue, tombstones).await?;
-        index.remove(keys);
+        let ids = append(queue, tombstones).await?;
+        index.remove(stored.iter().map(|(key, _)| *key).zip(ids));
     }
     Ok(())
 }
@@ -72,13 +72,8 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key], why: Removal) -> Result<
 pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
     let mut found = Vec::new();
     for (subscriber, at) in index_of(queue)?.of_message(partition, id) {
-        let mut scanner = MessageScanner::new(Arc::clone(&queue.store), 0, TopicFilter::default(), at, at.successor());
-        scanner.fill_cold(1, 1).await?;
-        let slices = scanner.take(1, usize::MAX)?;
-        // The index still lists an expired letter for a while.
-        let Some(Ok(message)) = slices.first().and_then(|slice| slice.messages().next()) else { continue };
-        let (attempts, error) =
-            letter_format::decode(&message).map(|m| letter_format::attempts_and_error(&m)).unwrap_or_default();
+        let Some(letter) = read_at(queue, at, letter_format::decode).await? else { continue };
+        let (attempts, error) = letter.map(|letter| letter_format::attempts_and_error(&letter)).unwrap_or_default();
         let id = Some(wire_id(at));
         let attempts = Some(to_i32(attempts));
         found.push(TKeptLetter { subscriber: Some(subscriber), id, attempts, error: Some(error) });
@@ -95,7 +90,17 @@ pub async fn locate_local(queue: &Queue, subscriber: &[u8], ids: &[TMessageID]) 
     Ok(found.into_iter().map(|(partition, id)| TDeadLetterID { partition: Some(partition), id: Some(wire_id(id)) }).collect())
 }
 
-fn index_of(queue: &Queue) -> Result<&Arc<LetterIndex>, Refusal> {
+/// Applies `read` to a letter or a tombstone, unless it has expired. The index still lists those for a while.
+pub(super) async fn read_at<T>(
+    queue: &Queue,
+    id: MessageId,
+    read: impl FnOnce(&StoredMessage<'_>) -> T,
+) -> Result<Option<T>, StoreError> {
+    let Found::Stored(slice) = look_up(&*queue.store, 0, id).await? else { return Ok(None) };
+    Ok(slice.messages().flatten().next().map(|message| read(&message)))
+}
+
+pub(super) fn index_of(queue: &Queue) -> Result<&Arc<LetterIndex>, Refusal> {
     queue.letters.as_ref().ok_or_else(|| Refusal::invalid(format!("queue {} is not a dead-letter queue", queue.name)))
 }
 
