@@ -1,7 +1,7 @@
 //! Dead letters are redriven in batches, stay removed across restarts, and never expire unnoticed.
 
 use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient};
-use hqueue_tests::letters::letters;
+use hqueue_tests::letters::{failing_at, letters, values};
 use hqueue_tests::order::by_partition;
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, wait};
 
@@ -36,6 +36,30 @@ fn interleaved_partitions_are_redriven_in_batches() {
     assert_eq!(consumer.count(), 100);
     assert!(consumer.call_count() <= 25, "{} calls", consumer.call_count());
     assert!(by_partition(&consumer.accepted()).values().all(|messages| messages.is_sorted_by_key(|message| message.id)));
+}
+
+#[test]
+fn a_replay_removes_the_letters_of_the_messages_that_now_succeed() {
+    let mut broker = Broker::start();
+    let consumer = reject(&broker, "q", 1, 4, 3600);
+    let second = letters(&broker, "q", "s")[1]["id"].as_str().unwrap().to_owned();
+    consumer.answer_with(failing_at(|message| message.text() == "2", Answer::Value(-3)));
+    broker.run(&["pause", "q", "s"]).text();
+    broker.run(&["seek", "q", "s", &second]).text();
+    broker.stop();
+    broker.restart();
+    broker.run(&["unpause", "q", "s"]).text();
+    wait("two letters are removed", PATIENCE, || values(&letters(&broker, "q", "s")) == ["0", "2"]);
+
+    // A later failure gets a new letter, whether or not the old one has been removed by then.
+    for answer in [0, -3] {
+        consumer.answer_with(move |_| Answer::Value(answer));
+        broker.run(&["seek", "q", "s", "earliest", "--keep-waiting"]).text();
+        broker.wait_for_no_lag("q", "s");
+    }
+    broker.stop();
+    broker.restart();
+    assert_eq!(letters(&broker, "q", "s").len(), 4);
 }
 
 #[test]

@@ -312,9 +312,8 @@ async fn visible_start(store: &Arc<dyn QueueStore>) -> Result<(MessageId, bool),
 async fn drained_at(store: &Arc<dyn QueueStore>) -> Result<Option<MessageId>, StoreError> {
     let Some(last) = store.committed(0)?.last else { return Ok(None) };
     let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), last, last.successor());
-    scanner.fill_cold(1, 1).await?;
-    let slices = scanner.take(1, usize::MAX)?;
-    Ok(slices.iter().flat_map(|slice| slice.messages()).flatten().find(letter_format::is_drained).map(|message| message.id))
+    let newest = scanner.next_message().await?;
+    Ok(newest.iter().flat_map(|slice| slice.messages()).flatten().find(letter_format::is_drained).map(|message| message.id))
 }
 
 impl HiddenMessages for LetterIndex {

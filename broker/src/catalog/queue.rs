@@ -385,10 +385,8 @@ impl Queue {
         }
         let count = self.store.count_from(partition, from, filter.store_topics(), max_inspected).await?;
         let mut scanner = MessageScanner::new(Arc::clone(&self.store), partition, filter, from, MessageId::MAX);
-        if count.messages > 0 {
-            scanner.fill_cold(1, 1).await?;
-        }
-        Ok(Backlog::new(count, scanner.take(1, usize::MAX)?.first().map(|slice| slice.first)))
+        let oldest = if count.messages > 0 { scanner.next_message().await? } else { None };
+        Ok(Backlog::new(count, oldest.map(|slice| slice.first)))
     }
 }
 

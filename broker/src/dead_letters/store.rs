@@ -40,16 +40,20 @@ pub async fn add_local(queue: &Queue, letters: Vec<TMessage>) -> Result<(), Refu
 /// Removes the accepted letters that their command has not removed, and lets it count them if it is only between two calls.
 pub(super) async fn remove_accepted(queue: &Queue, accepted: &RemoveAccepted) -> Result<(), Refusal> {
     let index = index_of(queue)?;
+    // A replay names every message that it has consumed, and most of those have no letter.
+    if index.oldest(&accepted.subscriber).is_none() {
+        return Ok(());
+    }
     let mut keys = Vec::new();
     for &(timestamp, sequence) in &accepted.ids {
         let id = MessageId::new(timestamp, sequence);
         let key = Key { subscriber: accepted.subscriber.as_str().into(), partition: accepted.partition, id };
         if let Some(stored_id) = index.id_of(&key) {
             index.note_accepted(stored_id);
+            keys.push(key);
         }
-        keys.push(key);
     }
-    remove(queue, &keys, Removal::Accepted).await
+    if keys.is_empty() { Ok(()) } else { remove(queue, &keys, Removal::Accepted).await }
 }
 
 /// Removes dead letters durably, by appending a tombstone for each.

@@ -362,8 +362,12 @@ impl DeadLetterBox for Incarnation {
         Box::pin(async { Ok(false) })
     }
 
-    fn remove<'a>(&'a self, _: &'a str, _: &'a str, _: i16, _: &'a [MessageId]) -> BoxFuture<'a, Result<(), String>> {
-        unreachable!("nothing is redriven")
+    fn remove<'a>(&'a self, _: &'a str, _: &'a str, partition: i16, ids: &'a [MessageId]) -> BoxFuture<'a, Result<(), String>> {
+        let mut state = self.world.lock();
+        if let Some(id) = ids.iter().find(|id| !state.fates.contains_key(&(partition, **id))) {
+            state.note(format!("the letter of {id} is removed, but partition {partition} has no such message"));
+        }
+        Box::pin(async { Ok(()) })
     }
 }
 

@@ -14,6 +14,7 @@ use super::account::Circumstances;
 use super::context::WorkerContext;
 use super::host::Host;
 use super::letter_gate::{LetterPass, WRITE_BYTES};
+use super::removal;
 use super::state::WorkerState;
 use crate::memory::Tenant;
 use crate::partition::{MessageScanner, TopicFilter};
@@ -94,6 +95,7 @@ async fn store(worker: &Arc<impl Host>) -> Result<(), String> {
     let limit = if context.letter_gate.is_open() { BATCH_BYTES / LETTER_BYTES } else { 1 };
     let action = worker.update(|state| if has_letters(context, state) { state.poll(Demand::Letters(limit)) } else { None });
     let Some(Action::StoreLetters(letters)) = action else { return Ok(()) };
+    removal::spare(worker, &letters).await;
     let topics = write(worker, &letters, turn).await?;
     worker.update(|state| finish(context, worker.partition(), state, letters.iter().zip(topics)));
     worker.waits().has_results.notify_waiters();

@@ -18,6 +18,8 @@ use crate::subscription::records::RecordHandle;
 pub(super) struct Waits {
     /// Locked while the record is read or written.
     pub(super) record: Mutex<Option<Box<RecordHandle>>>,
+    /// Locked while dead letters are removed. The letter of a later failure waits for that, or it could be removed too.
+    pub(super) removing: Mutex<()>,
     /// Wakes the task that keeps the record.
     pub(super) has_upkeep: Notify,
     /// Wakes the commands that wait for redriven messages or for dead letters.

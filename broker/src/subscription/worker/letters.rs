@@ -6,6 +6,7 @@ use hqueue_protocol::id::MessageId;
 use tokio::sync::oneshot;
 
 use super::cancellation::Cancellations;
+use super::replayed::ReplayedIds;
 use crate::subscription::report::HeldTrace;
 
 /// A message that an operator wants dead-lettered, and where to report whether that was stored.
@@ -17,8 +18,9 @@ pub(super) struct Letters {
     pub(super) cancellations: Cancellations,
     /// A task is writing them.
     pub(super) is_storing: bool,
-    /// A task is removing those that were redriven and accepted.
+    /// A task is removing those that were redriven or replayed, and accepted.
     pub(super) is_removing: bool,
+    pub(super) replayed: ReplayedIds,
     /// The last write failed or is overdue.
     pub(super) are_delayed: bool,
     /// The stack traces of the letters that are not stored yet.

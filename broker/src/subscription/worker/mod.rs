@@ -46,6 +46,7 @@ mod reading;
 mod record_loss;
 mod recovery;
 mod removal;
+mod replayed;
 mod selection;
 mod skipped;
 mod source;

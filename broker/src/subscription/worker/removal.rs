@@ -1,16 +1,19 @@
-//! The task that removes redriven letters once they are accepted, whether or not their command is still running.
+//! The task that removes dead letters once a redrive or a replay has delivered their messages, even if the command has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Demand, Event, Need};
+use hqueue_delivery::{Action, Demand, Event, Letter, Need};
+use hqueue_protocol::id::MessageId;
 use tokio::time::{sleep, timeout};
 
 use super::host::Host;
+use super::replayed::{PAGE_IDS, ReplayedIds};
 use super::state::WorkerState;
 use crate::subscription::report::Reporter;
 
-/// A running command removes the letters of all partitions with one sync, so it gets this long to do that first.
+/// A running command removes the letters of all partitions with one sync, so it gets this long to do that first. The results of
+/// a replay collect meanwhile.
 const COMMAND_LEAD: Duration = Duration::from_millis(100);
 /// The dead-letter queue is usually back within seconds, after a handover.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -19,21 +22,32 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts the task if the state calls for it.
 pub(super) fn schedule(worker: &Arc<impl Host>, state: &mut WorkerState) {
-    if state.delivery.needs(Need::Removals) && !state.letters.is_removing {
+    if has_removals(state) && !state.letters.is_removing {
         state.letters.is_removing = true;
         worker.context().scope.spawn_until_stop(run(Arc::clone(worker)));
     }
 }
 
+fn has_removals(state: &WorkerState) -> bool {
+    state.delivery.needs(Need::Removals) || !state.letters.replayed.is_empty()
+}
+
+/// Keeps an earlier success from removing these letters, which are about to be stored.
+pub(super) async fn spare(worker: &Arc<impl Host>, letters: &[Letter]) {
+    let _no_removal = worker.waits().removing.lock().await;
+    let ids: Vec<_> = letters.iter().map(|letter| letter.id).collect();
+    worker.lock().letters.replayed.forget(&ids);
+}
+
 /// Removes the letters at once, because the partition is about to stop or move.
 pub(super) async fn flush(worker: &Arc<impl Host>) {
-    if worker.lock().delivery.needs(Need::Removals) {
+    if has_removals(&worker.lock()) {
         // A letter that stays runs again in the next redrive, as it would after a crash.
         let _ = timeout(FLUSH_TIMEOUT, Box::pin(remove(worker, Duration::ZERO))).await;
     }
 }
 
-/// It goes on after the partition has moved, since the next owner does not know these letters.
+/// It goes on after the partition has moved, since the next owner does not know the redriven letters.
 async fn run(worker: Arc<impl Host>) {
     let mut is_reported = false;
     while let Err(reason) = remove(&worker, COMMAND_LEAD).await {
@@ -49,10 +63,32 @@ async fn run(worker: Arc<impl Host>) {
 
 async fn remove(worker: &Arc<impl Host>, delay: Duration) -> Result<(), String> {
     let action = worker.lock().poll(Demand::Removals);
-    let Some(Action::RemoveLetters(ids)) = action else { return Ok(()) };
     sleep(delay).await;
-    let context = worker.context();
-    context.letters.remove(&context.reporter.queue, &context.reporter.name, worker.partition(), &ids).await?;
-    worker.update(|state| state.handle(Event::LettersRemoved(&ids)));
+    if let Some(Action::RemoveLetters(ids)) = action {
+        request(&**worker, &ids).await?;
+        worker.update(|state| state.handle(Event::LettersRemoved(&ids)));
+    }
+    while remove_replayed(worker).await? {}
     Ok(())
+}
+
+/// Removes one page, and returns whether it was full.
+async fn remove_replayed(worker: &Arc<impl Host>) -> Result<bool, String> {
+    let _removing = worker.waits().removing.lock().await;
+    // The next owner could replay these messages again, and store new letters.
+    if worker.context().gate.ownership.owned(worker.partition()).is_none() || !worker.context().can_dead_letter() {
+        worker.lock().letters.replayed = ReplayedIds::default();
+    }
+    let (ids, runs) = worker.lock().letters.replayed.page();
+    if runs > 0 {
+        request(&**worker, &ids).await?;
+        worker.lock().letters.replayed.remove_first(runs);
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(ids.len() >= PAGE_IDS)
+}
+
+async fn request(worker: &impl Host, ids: &[MessageId]) -> Result<(), String> {
+    let context = worker.context();
+    context.letters.remove(&context.reporter.queue, &context.reporter.name, worker.partition(), ids).await
 }

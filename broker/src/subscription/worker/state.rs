@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Blockage, CallId, Delivery, Demand, Event, KeyStanding, Losses, Obstacle, Phase, Request, Wanted};
+use hqueue_delivery::{
+    Action, Blockage, CallId, Delivery, Demand, Event, How, KeyStanding, Losses, Obstacle, Phase, Request, Wanted,
+};
 use hqueue_metadata::{Checkpoint, Discards, Progress};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
@@ -158,6 +160,11 @@ impl WorkerState {
     #[inline]
     fn enter_endings(&mut self, mut circumstances: Circumstances<'_, '_>) {
         while let Some(ending) = self.delivery.next_ending() {
+            if ending.how == How::Consumed
+                && let Some(replay) = self.checkpoint.past().replayed
+            {
+                self.letters.replayed.add(&ending.ids, replay);
+            }
             self.account.enter(ending, &mut circumstances, &mut self.checkpoint);
         }
     }
@@ -367,7 +374,7 @@ impl WorkerState {
 
     /// Ends the waits that are over, counts the memory of the lanes, and limits it to what the budget allows now.
     pub(super) fn tick(&mut self, now: Instant) {
-        self.lookahead.set_bytes(self.delivery.report().memory);
+        self.lookahead.set_bytes(self.delivery.report().memory + self.letters.replayed.bytes());
         self.delivery.handle(Event::Tick { memory: self.lookahead.max_bytes() }, now);
         self.enter_endings(Circumstances::None);
     }
