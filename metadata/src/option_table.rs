@@ -10,7 +10,9 @@ use hqueue_protocol::{duration, size};
 use serde_json::Value;
 
 use crate::address::MAX_CONNECTIONS;
-use crate::config::{Concurrency, Connections, Destinations, GiveUpAfter, Keyless, NotifyOn, SubscriptionConfig, WebhookFormat};
+use crate::config::{
+    Concurrency, Connections, Destinations, GiveUpAfter, History, Keyless, NotifyOn, SubscriptionConfig, WebhookFormat,
+};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
 use crate::rate::{self, Rate};
 
@@ -197,6 +199,10 @@ table! {
     "notify-on" WHAT: keywords!(notify_on, "any" => Some(NotifyOn::Any); "errors" => Some(NotifyOn::Errors)),
         "With --notify, choose which unsuccessful calls count towards an outage. With errors, an endpoint that is only busy or \
          rejects messages is not reported, even if it answers 503 for days.";
+    "history" WHAT: HISTORY,
+        "Choose how long the attempts and the result of each message are kept. With ttl, they are stored for as long as the \
+         message. With none, the state of a finished message soon becomes unknown. With auto, tasks, Celery and webhooks have \
+         ttl, and other subscribers none.";
 }
 
 /// The empty name removes the option, because every keyword could be the name of a queue.
@@ -291,6 +297,23 @@ const KEYLESS: Values = Values {
         Some(())
     },
     get: |config| Some(if config.is_keyless_parallel() { "parallel" } else { "ordered" }.to_owned()),
+};
+
+const HISTORY: Values = Values {
+    wanted: "auto, ttl or none",
+    keywords: &["auto", "ttl", "none"],
+    set: |config, text| {
+        config.history = keyword(text, &[("auto", None), ("ttl", Some(History::Ttl)), ("none", Some(History::None))])?;
+        Some(())
+    },
+    get: |config| {
+        let word = match config.history {
+            None => "auto",
+            Some(History::Ttl) => "ttl",
+            Some(History::None) => "none",
+        };
+        Some(word.to_owned())
+    },
 };
 
 const CALLS: Values = Values {
@@ -426,6 +449,7 @@ impl SubscriptionOptions {
             "give-up-after",
             "concurrency-per-key",
             "keyless",
+            "history",
         ];
         let is_newer = newer.iter().any(|newer| is_keyword(name, newer));
         if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
@@ -528,6 +552,7 @@ mod tests {
             rate_per_key: Rate::parse("1"),
             concurrency_per_key: Some(Concurrency(2)),
             keyless: Some(Keyless::Ordered),
+            history: Some(History::Ttl),
             base: SubscriptionOptions { ordering: Ordering::Key, ..SubscriptionOptions::default() },
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
@@ -567,6 +592,17 @@ mod tests {
         let by_hand = SubscriptionRecord::from_payload(br#"{"options":{"give-up-after":259200000}}"#).unwrap();
         assert_eq!(by_hand.options.give_up_after(), three_days);
         assert!(["0s", "5", "-1h", "3651d", "soon", ""].iter().all(|text| record.options.set("give-up-after", text).is_err()));
+    }
+
+    #[test]
+    fn the_history_is_stored_unless_it_is_auto() {
+        let mut record = SubscriptionRecord::default();
+        for (text, expected) in [(" TTL", Some(true)), ("none", Some(false)), ("auto", None)] {
+            record.options.set("history", text).unwrap();
+            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options.keeps_history(), expected);
+        }
+        assert!(!String::from_utf8(record.to_payload()).unwrap().contains("history"));
+        assert!(record.options.set("history", "7d").is_err());
     }
 
     /// The limit per key and whether keyless messages are parallel, after the `stored` options have been changed and stored again.
