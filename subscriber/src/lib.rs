@@ -194,10 +194,10 @@ pub use hqueue_protocol::tls;
 
 pub use self::admin::{
     Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedExplanation,
-    DelayedPut, EndedWaits, Explanation, InterruptTarget, Interrupted, KeyReport, MessageStanding, PartitionReport,
-    PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, RedriveReport, Redriven,
-    SkippedKey, SkippedMessages, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, TaskReport, WhenFull,
-    WorkerReport, Workload,
+    DelayedPut, EndedWaits, Explanation, InterruptTarget, Interrupted, JobState, JobStatus, KeyReport, MessageStanding,
+    PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
+    RedriveReport, Redriven, SkippedKey, SkippedMessages, SubscriberChanges, SubscriberSpec, SubscriptionReport,
+    SubscriptionStatus, TaskReport, WhenFull, WorkerReport, Workload,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

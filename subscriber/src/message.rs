@@ -1,6 +1,7 @@
 //! Messages as a program gets them.
 
 use bytes::Bytes;
+use hqueue_protocol::JobId;
 use hqueue_protocol::filter::Filterable;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
@@ -24,6 +25,8 @@ pub struct Message {
 
 /// The containers in which a field of a message stands: arguments or result, list, message.
 const FIELD_DEPTH: usize = 3;
+/// The broker gives a delayed message this header, with the handle of its put.
+const DELAYED_HEADER: &str = "hq-delayed";
 
 impl Filterable for Message {
     fn topic(&self) -> &[u8] {
@@ -48,6 +51,12 @@ impl Message {
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         self.headers.iter().rfind(|(name, _)| name == KEY_HEADER).map(|(_, key)| key)
+    }
+
+    /// The [job id](crate::Published::job_id) that its producer got.
+    #[must_use]
+    pub fn job_id(&self) -> String {
+        JobId::of_message(self.partition, self.id, self.header(DELAYED_HEADER)).to_string()
     }
 
     fn blank() -> Self {

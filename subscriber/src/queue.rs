@@ -13,7 +13,7 @@ use hqueue_protocol::rpc::{Method, Publish, PublishNamed};
 use hqueue_protocol::{key, stored};
 use parking_lot::Mutex;
 
-use crate::admin::{DelayedExplanation, DelayedPut, Explanation};
+use crate::admin::{DelayedExplanation, DelayedPut, Explanation, JobStatus};
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::put::{NewMessage, Placed, PlacedBatch, PublishOptions, Published, PutArgs, Target, read_published, read_put_result};
@@ -189,6 +189,14 @@ impl Queue {
     /// The pending put or schedule that has this name and key.
     pub async fn find_named(&self, name: &str, key: Option<&[u8]>) -> Result<Option<DelayedPut>, Error> {
         self.hqueue.admin().find_named(self.name(), name, key).await
+    }
+
+    /// Reports what has become of a message, by its [job id](Published::job_id). The `produce` grant is enough.
+    ///
+    /// Without a subscriber, it reports on the one with which the message has got least far, among those that want it. While the
+    /// partition is offline, the error is retryable.
+    pub async fn status(&self, job_id: &str, subscriber: Option<&str>) -> Result<JobStatus, Error> {
+        self.hqueue.admin().call_job_status(self.name(), job_id, subscriber).await.map(JobStatus::from)
     }
 
     /// Reports what has happened to a message, for each subscriber.

@@ -12,7 +12,7 @@ use hqueue::{
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, Notify, mpsc};
 
-use super::{Script, code, input, invalid, print_outcome, text};
+use super::{Script, code, input, invalid, print_outcome, status_words, text};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -76,6 +76,10 @@ impl Application {
                 hqueue.admin().ensure_queue(&QueueSpec { name, partitions, ttl_seconds: 86_400, ..QueueSpec::default() }).await?;
             }
             ["lag", queue, name] => return Ok(Some(hqueue.queue(queue)?.lag(name).await?.to_string())),
+            ["put", queue, value] => return Ok(Some(hqueue.queue(queue)?.put("t", value.to_owned()).await?.job_id())),
+            ["status", queue, job_id, ref subscriber @ ..] => {
+                return Ok(Some(status_words(hqueue.queue(queue)?.status(job_id, subscriber.first().copied()).await?)));
+            }
             ["producer", queue, ref bytes @ ..] => {
                 let mut options = ProducerOptions::default();
                 options.pending_bytes =

@@ -5,21 +5,21 @@ use std::fs::read_to_string;
 
 use futures_util::future::join_all;
 use hqueue::tasks::{JobOptions, Task, Tasks};
-use hqueue::{Error, IfPending};
+use hqueue::{Error, IfPending, Published};
 
 use super::tasks::{Argument, millis, option, task_named};
 use super::{code, invalid};
 
 const IN_TRANSACTION: &str = " transaction=fake";
 
-/// Returns whether the job is a duplicate.
-pub async fn one(tasks: &Tasks, line: &str) -> Result<bool, Error> {
+/// A job in a transaction has no receipt.
+pub async fn one(tasks: &Tasks, line: &str) -> Result<Option<Published>, Error> {
     let (task, argument, options) = parse(line)?;
     if line.contains(IN_TRANSACTION) {
         tasks.enqueue_in(task.job_with(&argument, &options), print_statement).await.map_err(invalid)?;
-        return Ok(false);
+        return Ok(None);
     }
-    Ok(tasks.enqueue_with(&task, &argument, &options).await?.duplicate)
+    tasks.enqueue_with(&task, &argument, &options).await.map(Some)
 }
 
 pub async fn together(tasks: &Tasks, file: &str) -> Result<(), Error> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use hqueue::tls::{Identity, Roots, TlsConnector};
 use hqueue::{
-    BatchError, BatchListener, ConnectOptions, ConsumeError, Credentials, Delivery, Error, HQueue, Listeners, Message,
+    BatchError, BatchListener, ConnectOptions, ConsumeError, Credentials, Delivery, Error, HQueue, JobStatus, Listeners, Message,
     MessageListener, NewMessage, PendingPut, Position, ProducerOptions, PublishOptions, Queue, Scan, Subscription, Target,
 };
 use parking_lot::Mutex;
@@ -152,6 +152,7 @@ impl MessageListener for Script {
             Some("fail") => return Err(ConsumeError::failed(format!("failed {name}"))),
             Some("busy") => return Err(ConsumeError::Busy),
             Some("show") => println!("may-have-run {value} {}", Delivery::current().is_none_or(|job| job.may_have_run())),
+            Some("id") => println!("job-id {value} {}", message.job_id()),
             Some("reject") => return Err(ConsumeError::rejected(format!("rejected {name}"))),
             Some(step) if step.starts_with("busy") => {
                 let millis = step.trim_start_matches("busy").parse().map_err(ConsumeError::rejected)?;
@@ -237,6 +238,21 @@ fn code(error: &Error) -> String {
     let name = error.code().map_or_else(|| "Client".to_owned(), |code| format!("{code:?}"));
     let words = name.chars().flat_map(|c| c.is_uppercase().then_some('_').into_iter().chain([c.to_ascii_uppercase()]));
     words.skip(1).collect()
+}
+
+fn status_words(status: JobStatus) -> String {
+    let time = |ms: Option<i64>| ms.map(|ms| ms.to_string());
+    let words = [
+        Some(status.state.to_string()),
+        status.reason,
+        Some(status.attempts.to_string()),
+        time(status.started_at_ms),
+        time(status.finished_at_ms),
+        time(status.due_at_ms),
+        status.worker.map(|worker| worker.replace(' ', "_")),
+        status.error,
+    ];
+    words.map(|word| word.unwrap_or_else(|| "-".to_owned())).join(" ")
 }
 
 fn key(message: &Message) -> String {

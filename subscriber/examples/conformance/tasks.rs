@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Script, code, enqueue, input, invalid, variable};
+use super::{Script, code, enqueue, input, invalid, status_words, variable};
 
 const END_IF_HUNG: &str = "hung=end";
 
@@ -130,7 +130,15 @@ async fn interpret(tasks: &Tasks, start: oneshot::Sender<String>) {
 
 async fn call(tasks: &Tasks, words: &[&str], start: &mut Option<oneshot::Sender<String>>) -> Result<Option<String>, Error> {
     match words {
-        ["enqueue", job @ ..] => Ok(enqueue::one(tasks, &job.join(" ")).await?.then(|| "duplicate".to_owned())),
+        ["enqueue", job @ ..] => {
+            let receipt = enqueue::one(tasks, &job.join(" ")).await?;
+            Ok(receipt.filter(|receipt| receipt.duplicate).map(|_| "duplicate".to_owned()))
+        }
+        ["enqueue-id", job @ ..] => {
+            let receipt = enqueue::one(tasks, &job.join(" ")).await?;
+            Ok(Some(receipt.map_or_else(|| "-".to_owned(), |receipt| receipt.job_id())))
+        }
+        ["status", job_id] => Ok(Some(status_words(tasks.status(job_id).await.inspect_err(|error| eprintln!("{error}"))?))),
         ["together", file] => enqueue::together(tasks, file).await.map(|()| None),
         ["many", file] => enqueue::many(tasks, file).await.map(|count| Some(count.to_string())),
         ["cancel", name, key @ ..] => {

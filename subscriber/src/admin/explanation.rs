@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hqueue_protocol::generated::{TCallDetails, TExplanation, TMessageID, TMessageStanding};
 use hqueue_protocol::id::MessageId;
 
-use super::text;
+use super::{JobState, text};
 use crate::error::Error;
 
 /// The storage and delivery status of a message.
@@ -36,6 +36,10 @@ pub struct DelayedExplanation {
     pub deliver_at_ms: Option<i64>,
     /// The status of the message, once the put has been released.
     pub message: Option<Explanation>,
+    /// The state that [`Queue::status`](crate::Queue::status) reports. It is `None` from a broker before 0.1.5.
+    pub outcome: Option<JobState>,
+    /// One word that says more about the outcome.
+    pub outcome_reason: Option<String>,
 }
 
 /// The delivery status of a message for one subscription.
@@ -103,6 +107,8 @@ impl DelayedExplanation {
             state: read.state.clone().unwrap_or_default(),
             text: read.text.clone().unwrap_or_default(),
             deliver_at_ms: read.deliver_at_ms,
+            outcome: read.outcome.as_deref().map(JobState::read),
+            outcome_reason: read.outcome_reason.clone(),
             message: read.id.is_some().then(|| Explanation::read(read)).transpose()?,
         })
     }

@@ -1,6 +1,7 @@
 //! A message to put, where it should go, and where it was stored.
 
 use bytes::Bytes;
+use hqueue_protocol::JobId;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
 
@@ -60,10 +61,26 @@ pub struct Placed {
     pub id: MessageId,
 }
 
+impl Placed {
+    /// The text to store for [`Queue::status`](crate::Queue::status).
+    #[must_use]
+    pub fn job_id(&self) -> String {
+        JobId::Stored { partition: self.partition, id: self.id }.to_string()
+    }
+}
+
 /// The partition and ids of a stored batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedBatch {
     pub partition: i16,
     /// In the order of the messages.
     pub ids: Vec<MessageId>,
+}
+
+impl PlacedBatch {
+    /// The [job id](Placed::job_id) of each message, in order.
+    #[must_use]
+    pub fn job_ids(&self) -> Vec<String> {
+        self.ids.iter().map(|&id| Placed { partition: self.partition, id }.job_id()).collect()
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored;
+use hqueue_protocol::{JobId, stored};
 
 /// What a named put does if a put with its key and name is pending.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,4 +107,15 @@ pub struct Published {
     /// The queue's partition count, or 0 if the broker did not report it.
     pub(crate) partitions: u16,
     pub(crate) forwarded: bool,
+}
+
+impl Published {
+    /// The text to store for [`Tasks::status`](crate::tasks::Tasks::status) or [`Queue::status`](crate::Queue::status). It is safe in a URL.
+    ///
+    /// It identifies the put's first message, and is empty if the put had none.
+    #[must_use]
+    pub fn job_id(&self) -> String {
+        let stored = self.ids.first().map(|&id| JobId::Stored { partition: self.partition, id }.to_string());
+        self.handle.clone().or(stored).unwrap_or_default()
+    }
 }

@@ -136,6 +136,7 @@ impl Consumer {
     fn log_failure(&self, message: &Message, error: &ConsumeError, delivery: Option<&Delivery>) {
         let partition = message.partition;
         let id = message.id.to_string();
+        let job_id = message.job_id();
         let reason = error.to_string();
         if self.listeners.tasks.is_some()
             && let Some(delivery) = delivery.filter(|delivery| !delivery.is_abandoned())
@@ -143,9 +144,9 @@ impl Consumer {
         {
             let task = &*String::from_utf8_lossy(&message.topic);
             let trace = delivery.progress.trace.get();
-            tracing::error!(target: LOG_TARGET, queue = delivery.queue(), task, partition, id, reason, trace, "a job has failed for good");
+            tracing::error!(target: LOG_TARGET, queue = delivery.queue(), task, partition, id, job_id, reason, trace, "a job has failed for good");
         } else {
-            tracing::warn!(target: LOG_TARGET, subscriber = self.name, partition, id, reason, "a message was not consumed");
+            tracing::warn!(target: LOG_TARGET, subscriber = self.name, partition, id, job_id, reason, "a message was not consumed");
         }
     }
 

@@ -143,15 +143,15 @@ impl Monitor {
     }
 
     /// `failed_task` is the job's task, if it has no attempt left.
-    pub(super) fn gave_up(&self, job: &JobName, failed_task: Option<&str>) {
+    pub(super) fn gave_up(&self, job: &JobName, job_id: Option<&str>, failed_task: Option<&str>) {
         let Self { queue, subscriber, .. } = self;
         let id = job.ids.first().map(ToString::to_string);
         let partition = job.partition;
         let running_ms = job.running_ms();
         if let Some(task) = failed_task {
-            tracing::error!(queue, subscriber, task, partition, id, running_ms, "a job was given up on its last attempt");
+            tracing::error!(queue, subscriber, task, partition, id, job_id, running_ms, "a job was given up on its last attempt");
         } else {
-            tracing::warn!(queue, subscriber, partition, id, running_ms, "a job was given up");
+            tracing::warn!(queue, subscriber, partition, id, job_id, running_ms, "a job was given up");
         }
     }
 

@@ -85,6 +85,7 @@ impl Job {
             bytes: self.bytes.clone(),
             result: None,
             last_attempt_of,
+            job_id: running.map(Message::job_id),
         }
     }
 }

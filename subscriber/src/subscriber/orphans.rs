@@ -44,6 +44,8 @@ pub(super) struct Orphan {
     pub(super) result: Option<Answer>,
     /// The task of its running message, if this is the last attempt.
     pub(super) last_attempt_of: Option<String>,
+    /// The job id of the message that is running, for the log.
+    pub(super) job_id: Option<String>,
 }
 
 impl Orphan {

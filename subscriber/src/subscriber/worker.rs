@@ -55,13 +55,13 @@ impl Worker {
 
     /// The broker has cancelled a running job, which is how it ends one that has timed out.
     pub(super) fn note_cancelled(&self, job: &Orphan, consumer: &Arc<Consumer>) {
-        self.monitor.gave_up(&job.name, job.last_attempt_of.as_deref());
+        self.monitor.gave_up(&job.name, job.job_id.as_deref(), job.last_attempt_of.as_deref());
         self.watch(job, consumer);
     }
 
     /// A broker has pushed a running job again.
     pub(super) fn note_repeated(&self, job: &Orphan, consumer: &Arc<Consumer>) {
-        self.monitor.gave_up(&job.name, None);
+        self.monitor.gave_up(&job.name, job.job_id.as_deref(), None);
         self.watch(job, consumer);
     }
 

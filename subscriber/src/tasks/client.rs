@@ -1,4 +1,4 @@
-//! Enqueues and cancels jobs.
+//! Enqueues and cancels jobs, and asks for their status.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::connection::Connection;
 use super::options::key_of_name;
 use super::put::JobPut;
 use super::{JobOptions, Recording, Task, Worker};
-use crate::{Error, HQueue, Published, Queue};
+use crate::{Error, HQueue, JobStatus, Published, Queue};
 
 /// The jobs of one queue. Clones share the connection.
 ///
@@ -56,7 +56,7 @@ impl Tasks {
         self
     }
 
-    /// Sets how long an enqueue or a cancel is retried while the broker is unreachable or restarting. The default is 30 s. The last try
+    /// Sets how long an enqueue, a cancel or a status call is retried while the broker is unreachable or restarting. The default is 30 s. The last try
     /// can take 5 s longer.
     #[must_use]
     pub fn retry_for(mut self, limit: Duration) -> Self {
@@ -105,6 +105,16 @@ impl Tasks {
         match &self.recording {
             Some(recording) => Ok(recording.cancel(name, key)),
             None => Box::pin(self.connection.cancel(name, stored_key)).await,
+        }
+    }
+
+    /// Reports what has become of the job with this [id](Published::job_id). Any process can ask, and the `produce` grant is enough.
+    ///
+    /// Unlike an enqueue, it does not create a missing queue.
+    pub async fn status(&self, job_id: &str) -> Result<JobStatus, Error> {
+        match &self.recording {
+            Some(recording) => Ok(recording.status(job_id)),
+            None => Box::pin(self.connection.status(job_id)).await,
         }
     }
 

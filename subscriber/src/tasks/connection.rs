@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 use hqueue_protocol::client::RpcClient;
 use tokio::sync::OnceCell;
 
-use super::environment;
 use super::put::{JobPut, Way};
 use super::retry::{Attempt, Retry};
 use super::send::{Shared, numbered, tagged};
-use crate::{Admin, CreateOptions, DelayedPut, Error, ErrorCode, HQueue, Published, Queue, QueueSpec};
+use super::{SUBSCRIBER, environment};
+use crate::{Admin, CreateOptions, DelayedPut, Error, ErrorCode, HQueue, JobStatus, Published, Queue, QueueSpec};
 
 const DEFAULT_PARTITIONS: i32 = 4;
 /// Jobs survive an outage of the workers over a long weekend.
@@ -95,6 +95,14 @@ impl Connection {
 
     async fn connect(&self, attempt: Attempt) -> Result<RpcClient, Error> {
         attempt.connect(attempt.prepare(self.queue()).await?).await
+    }
+
+    pub(super) async fn status(&self, job_id: &str) -> Result<JobStatus, Error> {
+        let ask = |attempt: Attempt| async move {
+            let admin = Admin::new(self.connect(attempt).await?);
+            attempt.prepare(admin.call_job_status(&self.spec.name, job_id, Some(SUBSCRIBER))).await
+        };
+        Retry::new(self.retry_for).run(ask).await.map(JobStatus::from)
     }
 
     /// Looks the job up first, because a repeated cancel finds nothing if the try whose reply was lost has succeeded.

@@ -31,6 +31,12 @@ impl Job {
         CURRENT.try_with(Clone::clone).ok()
     }
 
+    /// The [id](crate::Published::job_id) that enqueueing this job has returned.
+    #[must_use]
+    pub fn job_id(&self) -> String {
+        self.message.job_id()
+    }
+
     /// The task's name.
     #[must_use]
     pub const fn task(&self) -> &str {

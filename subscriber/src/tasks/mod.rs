@@ -56,3 +56,6 @@ pub use self::recording::{RecordedCancel, RecordedJob, Recording};
 pub use self::task::Task;
 pub use self::transaction::TransactionError;
 pub use self::worker::{RunError, Worker};
+
+/// The workers of every SDK share this subscriber.
+const SUBSCRIBER: &str = "tasks";

@@ -1,6 +1,6 @@
 //! Stands in for the broker in an application's unit tests.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use super::JobOptions;
 use super::options::key_of_name;
 use super::put::JobPut;
-use crate::{Error, IfPending, MessageId, Published};
+use crate::{Error, IfPending, JobState, JobStatus, MessageId, Published};
 
 /// The calls to the [`Tasks`](super::Tasks) that [`Tasks::recording`](super::Tasks::recording) has returned. No job runs, and a named
-/// one stays pending until it is cancelled.
+/// one stays pending until it is cancelled. So a job's status is queued or scheduled, and skipped once it is cancelled or replaced.
 #[derive(Clone, Debug)]
 pub struct Recording(Arc<Mutex<Calls>>);
 
@@ -19,10 +19,43 @@ pub struct Recording(Arc<Mutex<Calls>>);
 struct Calls {
     jobs: Vec<RecordedJob>,
     cancels: Vec<RecordedCancel>,
-    /// The keys and names of the pending jobs.
-    pending: BTreeSet<(String, String)>,
-    /// The key and the idempotency key of each job that had one.
-    idempotent: BTreeSet<(String, String)>,
+    /// The receipts of the pending jobs, by key and name.
+    pending: BTreeMap<(String, String), Published>,
+    /// The first receipt for each key and idempotency key.
+    idempotent: BTreeMap<(String, String), Published>,
+    /// The state of each job id.
+    states: BTreeMap<String, JobState>,
+}
+
+impl Calls {
+    fn receipt_for(&mut self, put: &JobPut) -> Published {
+        let options = &put.options;
+        let name = options.identity().map(|(key, name)| (key.to_owned(), name.to_owned()));
+        let once = options.idempotency_key.clone().map(|key| (put.key.clone(), key));
+        let kept = name.as_ref().filter(|_| options.if_pending == IfPending::Keep).and_then(|name| self.pending.get(name));
+        let repeated = once.as_ref().and_then(|once| self.idempotent.get(once));
+        if let Some(original) = kept.or(repeated) {
+            return Published { duplicate: true, replaced: false, ..original.clone() };
+        }
+        let number = i64::try_from(self.jobs.len()).unwrap_or(i64::MAX);
+        let is_delayed = options.has_time() || options.name.is_some();
+        let receipt = Published {
+            ids: if is_delayed { Vec::new() } else { vec![MessageId::new(number, 0)] },
+            handle: is_delayed.then(|| format!("recorded-{number}")),
+            replaced: name.as_ref().is_some_and(|name| self.cancel(name)),
+            ..Published::default()
+        };
+        self.states.insert(receipt.job_id(), if is_delayed { JobState::Scheduled } else { JobState::Queued });
+        self.pending.extend(name.map(|name| (name, receipt.clone())));
+        self.idempotent.extend(once.map(|once| (once, receipt.clone())));
+        receipt
+    }
+
+    fn cancel(&mut self, name: &(String, String)) -> bool {
+        let Some(receipt) = self.pending.remove(name) else { return false };
+        self.states.insert(receipt.job_id(), JobState::Skipped);
+        true
+    }
 }
 
 /// An enqueued job.
@@ -66,23 +99,24 @@ impl Recording {
         let JobPut { options, message, .. } = put;
         let arguments = serde_json::from_slice(&message.value).map_err(|error| Error::Invalid(error.to_string()))?;
         let mut calls = self.0.lock();
-        let was_pending = options.identity().is_some_and(|(key, name)| !calls.pending.insert((key.to_owned(), name.to_owned())));
-        let is_repeat = options.idempotency_key.clone().is_some_and(|key| !calls.idempotent.insert((put.key.clone(), key)));
-        let is_delayed = options.has_time() || options.name.is_some();
-        let published = Published {
-            ids: if is_delayed { Vec::new() } else { vec![MessageId::MIN] },
-            handle: is_delayed.then(|| format!("recorded-{}", calls.jobs.len())),
-            duplicate: is_repeat || (was_pending && options.if_pending == IfPending::Keep),
-            replaced: was_pending && options.if_pending == IfPending::Replace,
-            ..Published::default()
-        };
+        let published = calls.receipt_for(put);
         calls.jobs.push(RecordedJob { task: put.task.to_owned(), arguments, options: options.clone(), in_transaction });
         Ok(published)
+    }
+
+    pub(super) fn status(&self, job_id: &str) -> JobStatus {
+        let state = self.0.lock().states.get(job_id).copied().unwrap_or(JobState::Unknown);
+        let reason = match state {
+            JobState::Skipped => Some("cancelled".to_owned()),
+            JobState::Unknown => Some("not_found".to_owned()),
+            _ => None,
+        };
+        JobStatus { job_id: job_id.to_owned(), state, reason, ..JobStatus::default() }
     }
 
     pub(super) fn cancel(&self, name: &str, key: Option<&str>) -> bool {
         let mut calls = self.0.lock();
         calls.cancels.push(RecordedCancel { name: name.to_owned(), key: key.map(str::to_owned) });
-        calls.pending.remove(&(key_of_name(name, key).to_owned(), name.to_owned()))
+        calls.cancel(&(key_of_name(name, key).to_owned(), name.to_owned()))
     }
 }

@@ -14,12 +14,9 @@ use super::connection::Connection;
 use super::dispatch::Dispatcher;
 use super::put::JobPut;
 use super::retry::Wait;
-use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
+use super::{Job, JobOptions, SUBSCRIBER, Task, TaskFuture, TaskResult, Tasks, schedules};
 use crate::subscriber::Group;
 use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscription};
-
-/// The workers of every SDK share this subscriber.
-const SUBSCRIBER: &str = "tasks";
 
 /// Why [`Worker::run_supervised`] has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

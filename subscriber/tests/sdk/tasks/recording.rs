@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hqueue::Error;
 use hqueue::tasks::{JobOptions, Task, Tasks};
+use hqueue::{Error, IfPending, JobState};
 use serde_json::json;
 
 use super::{GREET, HOUR, REPORT, greeting};
@@ -52,4 +52,24 @@ async fn bulk_idempotent_and_transactional_jobs_are_recorded() {
     assert!(tasks.enqueue_with(&REPORT, &(), &once).await.unwrap().duplicate);
     tasks.enqueue_in(REPORT.job(&()), |_, _| async { Err::<(), _>("the database was used") }).await.unwrap();
     assert_eq!(recording.jobs().iter().map(|job| job.in_transaction).collect::<Vec<_>>(), [false, false, false, true]);
+}
+
+#[tokio::test]
+async fn a_recorded_job_has_its_own_id_and_a_state() {
+    let (tasks, _) = Tasks::recording();
+    let enqueue = async |options: &JobOptions| tasks.enqueue_with(&REPORT, &(), options).await.unwrap().job_id();
+    let state = async |job_id: &str| tasks.status(job_id).await.unwrap().state;
+    let once = JobOptions::new().idempotency_key("once");
+    let first = enqueue(&once).await;
+    assert_eq!(enqueue(&once).await, first);
+    assert_ne!(enqueue(&JobOptions::new()).await, first);
+    assert_eq!([state(&first).await, state("0-17-0").await], [JobState::Queued, JobState::Unknown]);
+
+    let trial = JobOptions::new().name("trial").delay(HOUR);
+    let replaced = enqueue(&trial).await;
+    let pending = enqueue(&trial).await;
+    assert_eq!(enqueue(&trial.if_pending(IfPending::Keep)).await, pending);
+    assert_eq!([state(&replaced).await, state(&pending).await], [JobState::Skipped, JobState::Scheduled]);
+    tasks.cancel("trial", None).await.unwrap();
+    assert_eq!(state(&pending).await, JobState::Skipped);
 }
