@@ -15,11 +15,19 @@ pub struct Attempts {
     /// Brokers whose attempts are missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The `cursor` of the next page. A page can be short, or empty, and still have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_cursor: Option<String>,
 }
 
 impl From<TAttempts> for Attempts {
     fn from(found: TAttempts) -> Self {
-        Self { attempts: list(found.attempts), more: found.more.unwrap_or_default(), warnings: list(found.warnings) }
+        Self {
+            attempts: list(found.attempts),
+            more: found.more.unwrap_or_default(),
+            warnings: list(found.warnings),
+            next_cursor: found.next_cursor,
+        }
     }
 }
 

@@ -22,6 +22,15 @@ pub struct Explanation {
     /// When a pending delayed put is due.
     #[serde(skip_serializing_if = "Option::is_none")]
     deliver_at: Option<String>,
+    /// This and the outcome are absent if the partition is on a broker before 0.1.5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job_id: Option<String>,
+    /// The `state` of its `JobStatus`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<String>,
+    /// One word that says more about the outcome.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome_reason: Option<String>,
 }
 
 impl From<TExplanation> for Explanation {
@@ -36,6 +45,9 @@ impl From<TExplanation> for Explanation {
             topic_base64: message.topic.as_deref().and_then(|topic| text_or_base64(topic).1),
             subscriptions: list(message.subscriptions),
             deliver_at: message.deliver_at_ms.map(rfc3339),
+            job_id: message.job_i_d,
+            outcome: message.outcome,
+            outcome_reason: message.outcome_reason,
         }
     }
 }
@@ -69,6 +81,12 @@ pub struct DeliveryStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     letter: Option<String>,
     calls: Vec<Call>,
+    /// The `state` of its `JobStatus` for this subscriber.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<String>,
+    /// One word that says more about the outcome.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome_reason: Option<String>,
 }
 
 impl From<TMessageStanding> for DeliveryStatus {
@@ -87,6 +105,8 @@ impl From<TMessageStanding> for DeliveryStatus {
             wait_ms: status.wait_ms,
             letter: id_text(status.letter_i_d),
             calls: list(status.calls),
+            outcome: status.outcome,
+            outcome_reason: status.outcome_reason,
         }
     }
 }
@@ -101,6 +121,15 @@ pub struct Call {
     /// The stack trace that the consumer sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<String>,
+    /// How long the whole call took.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duration_ms: Option<i64>,
+    /// `delivered`, `failed`, `rejected` or `busy`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<String>,
+    /// The HTTP status, if a webhook responded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<i32>,
 }
 
 impl From<TCallDetails> for Call {
@@ -111,6 +140,9 @@ impl From<TCallDetails> for Call {
             attempt: call.attempt.unwrap_or_default(),
             result: call.result.unwrap_or_default(),
             trace: call.trace,
+            duration_ms: call.duration_ms,
+            outcome: call.outcome,
+            status: call.status,
         }
     }
 }

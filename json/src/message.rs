@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hqueue_protocol::duration;
 use hqueue_protocol::generated::{TDelayedPut, TMessage, TPublishResult};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::{JobId, duration};
 use serde::Serialize;
 
 use crate::text::{escaped, id, rfc3339, text_or_base64};
@@ -104,12 +104,17 @@ pub struct Published {
     /// For a named put: whether it has replaced a pending one, which is then never released.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced: Option<bool>,
+    /// In the order of the messages. A delayed put lists only the first, which is its handle. Its message N has `HANDLE.N`.
+    job_ids: Vec<String>,
 }
 
 impl From<TPublishResult> for Published {
     fn from(result: TPublishResult) -> Self {
+        let partition = result.partition_i_d.unwrap_or_default();
+        let stored_jobs = result.ids.iter().flatten().map(|stored| JobId::Stored { partition, id: id(stored) }.to_string());
         Self {
-            partition: result.partition_i_d.unwrap_or_default(),
+            partition,
+            job_ids: stored_jobs.chain(result.handle.clone()).collect(),
             ids: result.ids.iter().flatten().map(|stored| id(stored).to_string()).collect(),
             duplicate: result.duplicate.unwrap_or_default(),
             handle: result.handle,

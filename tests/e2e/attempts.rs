@@ -34,7 +34,7 @@ fn attempts_are_found_by_outcome_and_id_and_failures_survive_a_crash() {
     let webhook_id = &receiver.requests()[1].headers["webhook-id"];
     assert_eq!((&attempts(&broker, &["--id", webhook_id]), text(&flaky[1]["webhook_id"])), (&flaky, &**webhook_id));
     let page = Http::new(&broker).get("queues/q/subscribers/s/attempts?outcome=failed&outcome=busy&limit=1");
-    assert_eq!(page, json!({"attempts": [flaky[1]], "more": true}));
+    assert_eq!(page, json!({"attempts": [flaky[1]], "more": true, "next_cursor": text(&page["next_cursor"])}));
     assert!(broker.run(&["attempts", "q", "s"]).text().contains("answered 500"));
 
     let file = broker.data().join("attempts.jsonl");

@@ -266,6 +266,40 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queues/{queue}/jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Show what has become of several jobs */
+        get: operations["list_job_statuses"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/queues/{queue}/jobs/{job_id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Show what has become of a job, or of any other message */
+        get: operations["get_job_status"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/queues/{queue}/lag": {
         parameters: {
             query?: never;
@@ -447,7 +481,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** List a subscriber's recent attempts */
+        /** List a subscriber's attempts, newest first */
         get: operations["list_attempts"];
         put?: never;
         post?: never;
@@ -942,6 +976,8 @@ export interface components {
             attempts: components["schemas"]["Attempt"][];
             /** @description Older attempts match too. */
             more: boolean;
+            /** @description The `cursor` of the next page. A page can be short, or empty, and still have one. */
+            next_cursor?: string | null;
             /** @description Brokers whose attempts are missing. */
             warnings?: string[];
         };
@@ -997,8 +1033,20 @@ export interface components {
         Call: {
             /** Format: int32 */
             attempt: number;
+            /**
+             * Format: int64
+             * @description How long the whole call took.
+             */
+            duration_ms?: number | null;
             endpoint: string;
+            /** @description `delivered`, `failed`, `rejected` or `busy` */
+            outcome?: string | null;
             result: string;
+            /**
+             * Format: int32
+             * @description The HTTP status, if a webhook responded.
+             */
+            status?: number | null;
             time: string;
             /** @description The stack trace that the consumer sent. */
             trace?: string | null;
@@ -1083,6 +1131,8 @@ export interface components {
         DeadLetterPage: {
             cursor: string;
             dead_letters: components["schemas"]["DeadLetter"][];
+            /** @description The job id of each message, in the same order. It is absent if there are no messages. */
+            job_ids?: string[];
             more: boolean;
             /** @description Set if damaged dead letters were skipped. */
             warnings?: string[];
@@ -1161,6 +1211,10 @@ export interface components {
             /** @description Its id in the dead-letter queue. */
             letter?: string | null;
             name: string;
+            /** @description The `state` of its `JobStatus` for this subscriber. */
+            outcome?: string | null;
+            /** @description One word that says more about the outcome. */
+            outcome_reason?: string | null;
             /** @description Why the message is waiting. */
             reason?: string | null;
             state: string;
@@ -1182,6 +1236,12 @@ export interface components {
             deliver_at?: string | null;
             /** @description Empty for a delayed put that has not been released. */
             id: string;
+            /** @description This and the outcome are absent if the partition is on a broker before 0.1.5. */
+            job_id?: string | null;
+            /** @description The `state` of its `JobStatus`. */
+            outcome?: string | null;
+            /** @description One word that says more about the outcome. */
+            outcome_reason?: string | null;
             /** Format: int32 */
             partition: number;
             queue: string;
@@ -1199,6 +1259,8 @@ export interface components {
              * @description How many damaged messages were skipped, if any.
              */
             damaged?: number | null;
+            /** @description The job id of each message, in the same order. It is absent if there are no messages. */
+            job_ids?: string[];
             messages: components["schemas"]["Message"][];
             /** @description Commit this after processing the messages. */
             next_id: string;
@@ -1279,6 +1341,38 @@ export interface components {
             /** @description The topic and the key are for display: each has at most 256 bytes, and bytes that are not UTF-8 are replaced. */
             topic?: string | null;
             worker?: string | null;
+        };
+        JobStatus: {
+            /**
+             * Format: int32
+             * @description The attempts so far, including one that is running.
+             */
+            attempts: number;
+            /** @description When a scheduled job, or the next attempt, is due. */
+            due_at?: string | null;
+            /** @description The error of the last failed attempt, unless the job has succeeded since. It needs the `monitor` grant. */
+            error?: string | null;
+            /** @description When the job succeeded, became a dead letter or was skipped. */
+            finished_at?: string | null;
+            job_id: string;
+            /** @description One word that says more about the state, such as `paused` or `expires`. */
+            reason?: string | null;
+            /** @description When the latest attempt began. */
+            started_at?: string | null;
+            /** @description `scheduled`, `queued`, `running`, `retrying`, `succeeded`, `dead`, `skipped` or `unknown` */
+            state: string;
+            /** @description The subscriber that this is about. */
+            subscriber?: string | null;
+            /** @description The worker or the URL of the latest attempt. It needs the `monitor` grant. */
+            worker?: string | null;
+        };
+        JobStatuses: {
+            /** @description The keys are the ids as they were given. */
+            jobs: {
+                [key: string]: components["schemas"]["JobStatus"];
+            };
+            /** @description Why some jobs are missing, for example because their partition is offline. */
+            warnings?: string[];
         };
         Jobs: {
             /** @description The limit has cut that list short. */
@@ -1373,6 +1467,8 @@ export interface components {
         };
         MessagePage: {
             cursor: string;
+            /** @description The job id of each message, in the same order. It is absent if there are no messages. */
+            job_ids?: string[];
             messages: components["schemas"]["Message"][];
             /** @description The search has not reached the end. This can be true for an empty page. */
             more: boolean;
@@ -1621,6 +1717,8 @@ export interface components {
             handle?: string | null;
             /** @description In the order of the messages. Empty for a delayed put. */
             ids: string[];
+            /** @description In the order of the messages. A delayed put lists only the first, which is its handle. Its message N has `HANDLE.N`. */
+            job_ids: string[];
             /** Format: int32 */
             partition: number;
             /** @description For a named put: whether it has replaced a pending one, which is then never released. */
@@ -2219,6 +2317,8 @@ export type Interrupt = components['schemas']['Interrupt'];
 export type Interrupted = components['schemas']['Interrupted'];
 export type InvalidSetting = components['schemas']['InvalidSetting'];
 export type Job = components['schemas']['Job'];
+export type JobStatus = components['schemas']['JobStatus'];
+export type JobStatuses = components['schemas']['JobStatuses'];
 export type Jobs = components['schemas']['Jobs'];
 export type Kept = components['schemas']['Kept'];
 export type KeyStatus = components['schemas']['KeyStatus'];
@@ -2988,6 +3088,76 @@ export interface operations {
             };
         };
     };
+    list_job_statuses: {
+        parameters: {
+            query: {
+                /** @description A job id. Repeat it for up to 100 jobs. */
+                id: string[];
+                /** @description The default is the subscriber with which each job has got least far. */
+                subscriber?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobStatuses"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_job_status: {
+        parameters: {
+            query?: {
+                /** @description The default is the subscriber with which the job has got least far. */
+                subscriber?: string;
+            };
+            header?: never;
+            path: {
+                queue: string;
+                /** @example 0-1700000000000-12 */
+                job_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobStatus"];
+                };
+            };
+            /** @description An error */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     lag: {
         parameters: {
             query?: {
@@ -3511,11 +3681,13 @@ export interface operations {
                 /** @description `delivered`, `failed`, `rejected` or `busy` */
                 outcome?: string[];
                 partition?: number;
-                /** @description A message id, or the `webhook-id` of a request. */
+                /** @description A job id, a message id, or the `webhook-id` of a request. */
                 id?: string;
                 /** @description Only attempts that did not succeed have a topic. */
                 topic?: string;
                 limit?: number;
+                /** @description The `next_cursor` of the previous page. Keep the other parameters the same. */
+                cursor?: string;
             };
             header?: never;
             path: {

@@ -95,7 +95,7 @@ fn the_raw_route_takes_its_options_from_the_query() {
     let (_broker, http) = start(4);
     let json = http.header("Content-Type: application/json").header("Idempotency-Key: k");
     let [first, repeat] = [(); 2].map(|()| json.post("queues/q/raw?topic=t&key=customer-42", "{\n}\n"));
-    assert_eq!(repeat, json!({"partition": 2, "ids": first["ids"], "duplicate": true}));
+    assert_eq!(repeat, json!({"partition": 2, "ids": first["ids"], "duplicate": true, "job_ids": first["job_ids"]}));
     let stored = &http.get(MESSAGES)["messages"][0];
     assert_eq!(stored["value"], "{\n}\n");
     assert_eq!(stored["headers"], json!({"content-type": "application/json", "hq-key": "customer-42"}));

@@ -53,7 +53,7 @@ fn a_key_selects_the_partition_and_an_idempotency_key_stores_once() {
     let body = |value| json!({"key": "customer-42", "messages": [{"topic": "t", "value": value}]});
     let first = http.header("Idempotency-Key: k").post(MESSAGES, body("a"));
     let repeat = http.header("Idempotency-Key: \"k\"").post(MESSAGES, body("a"));
-    assert_eq!(repeat, json!({"partition": 2, "ids": first["ids"], "duplicate": true}));
+    assert_eq!(repeat, json!({"partition": 2, "ids": first["ids"], "duplicate": true, "job_ids": first["job_ids"]}));
     http.header("Idempotency-Key: k").send("POST", MESSAGES, body("b")).problem(400, "idempotency key");
     assert_eq!((broker.scan("q", 2).len(), http.browse("q", "key=customer-42").len()), (1, 1));
 }

@@ -25,15 +25,17 @@ struct AttemptQuery {
     #[serde(default)]
     outcome: Vec<String>,
     partition: Option<i16>,
-    /// A message id, or the `webhook-id` of a request.
+    /// A job id, a message id, or the `webhook-id` of a request.
     id: Option<String>,
     /// Only attempts that did not succeed have a topic.
     topic: Option<String>,
     #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
+    /// The `next_cursor` of the previous page. Keep the other parameters the same.
+    cursor: Option<String>,
 }
 
-/// List a subscriber's recent attempts
+/// List a subscriber's attempts, newest first
 #[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/subscribers/{subscriber}/attempts",
@@ -52,7 +54,7 @@ async fn list_attempts(
         query.id,
         i32::from(page_size(query.limit)?),
         query.topic.map(String::into_bytes),
-        None,
+        query.cursor,
     );
     let args = rpc::ListAttemptsArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), query };
     Ok(Json(call!(client.attempts.list(args))?.into()))

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::extract::{Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
 use super::invalid_body::Example;
 use super::letter_search::DeadLetterFilter;
-use super::messages::Order;
+use super::messages::{Order, job_id};
 use crate::api::{BrowseQuery, Browsed};
 use crate::catalog::letter_format;
 use crate::http::problem::Problem;
@@ -53,6 +53,9 @@ struct PageQuery {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetterPage<'a> {
     dead_letters: Vec<DeadLetter<'a>>,
+    /// The job id of each message, in the same order. It is absent if there are no messages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    job_ids: Vec<String>,
     cursor: String,
     more: bool,
     /// Set if damaged dead letters were skipped.
@@ -86,7 +89,8 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
     let dead_letters = letters.iter().map(|((attempts, error), trace, since, message)| {
         DeadLetter::new(message.into(), *attempts, error, *since).with_trace(trace.as_deref())
     });
-    Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more, warnings }).into_response())
+    let job_ids = letters.iter().map(|(.., message)| job_id(message)).collect();
+    Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), job_ids, cursor, more, warnings }).into_response())
 }
 
 #[derive(Serialize)]

@@ -5,18 +5,20 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use hqueue_json::{Explanation, Message};
 use hqueue_protocol::filter::Filter;
+use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
-use hqueue_protocol::rpc;
 use hqueue_protocol::text::keyword;
 use hqueue_protocol::values::{is_odd_topic, is_reversed};
+use hqueue_protocol::{JobId, rpc};
+use hqueue_storage::delayed::HEADER;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, NoQuery, Query, QueuePath, Result, call, invalid_field, page_size, parse, restore_offset};
 use crate::api::{BrowseQuery, Browsed};
 use crate::refusal::Refusal;
 use crate::time::Moment;
-use crate::wire::wire_id;
+use crate::wire::{read_id, wire_id};
 
 routes! {
     "/queues/{queue}/messages" => get(browse_messages),
@@ -77,6 +79,9 @@ struct MessageQuery {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 struct MessagePage<'a> {
     messages: Vec<Message<'a>>,
+    /// The job id of each message, in the same order. It is absent if there are no messages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    job_ids: Vec<String>,
     cursor: String,
     /// The search has not reached the end. This can be true for an empty page.
     more: bool,
@@ -117,8 +122,16 @@ async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(quer
     let mistake = likely_mistake(&query);
     let Browsed { messages, cursor, more, tail_cursor, mut warnings } = browse(&client, query).await?;
     warnings.extend(mistake.filter(|_| messages.is_empty()).map(str::to_owned));
-    Ok(Json(MessagePage { messages: messages.iter().map(Message::from).collect(), cursor, more, tail_cursor, warnings })
-        .into_response())
+    let job_ids = messages.iter().map(job_id).collect();
+    let messages = messages.iter().map(Message::from).collect();
+    Ok(Json(MessagePage { messages, job_ids, cursor, more, tail_cursor, warnings }).into_response())
+}
+
+/// A page lists these beside its messages. Programs store listed messages again, and 0.1.4 refuses one with an unknown field.
+pub(super) fn job_id(message: &TMessage) -> String {
+    let id = message.id.as_ref().and_then(|id| read_id(id).ok()).unwrap_or(MessageId::MIN);
+    let stamp = message.headers.as_ref().and_then(|headers| headers.get(HEADER));
+    JobId::of_message(message.partition_i_d.unwrap_or_default(), id, stamp.map(Vec::as_slice)).to_string()
 }
 
 /// Why a query may find nothing.

@@ -25,6 +25,7 @@ mod erased;
 mod extract;
 mod figures;
 mod invalid_body;
+mod job_status;
 mod jobs;
 mod letter_search;
 mod listing;
@@ -75,6 +76,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         dead_letters::routes(),
         attempts::routes(),
         jobs::routes(),
+        job_status::routes(),
         figures::routes(),
     ];
     let backend = Arc::new(backend);

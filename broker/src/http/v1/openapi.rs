@@ -50,6 +50,7 @@ fn the_committed_document_describes_the_routes() {
         super::dead_letters::Document::openapi(),
         super::attempts::Document::openapi(),
         super::jobs::Document::openapi(),
+        super::job_status::Document::openapi(),
         super::figures::Document::openapi(),
     ];
     // Unlike nesting, merging keeps the operations of two groups that share a path.

@@ -13,6 +13,7 @@ use super::extract::{
     Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, invalid_field, page_size, parse, restore_offset,
 };
 use super::invalid_body::Example;
+use super::messages::job_id;
 use crate::api::Polled;
 use crate::refusal::Refusal;
 use crate::wire::{read_id, to_i64, wire_id};
@@ -41,6 +42,9 @@ struct FetchQuery {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Fetched<'a> {
     messages: Vec<Message<'a>>,
+    /// The job id of each message, in the same order. It is absent if there are no messages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    job_ids: Vec<String>,
     /// Commit this after processing the messages.
     next_id: String,
     /// Pass this to the commit, so that it cannot undo a seek. Absent with `from`.
@@ -89,7 +93,8 @@ async fn fetch(client: Client, Path(path): Path<SubscriberPath>, Query(query): Q
     let next_id = read_id(&fetched.next_i_d.unwrap_or_default())?.to_string();
     let committed_id = fetched.committed_i_d.as_ref().map(read_id).transpose()?.map(|id| id.to_string());
     let messages = fetched.messages.iter().flatten().map(Message::from).collect();
-    Ok(Json(Fetched { messages, next_id, committed_id, damaged: fetched.damaged, partition, warnings }).into_response())
+    let job_ids = fetched.messages.iter().flatten().map(job_id).collect();
+    Ok(Json(Fetched { messages, job_ids, next_id, committed_id, damaged: fetched.damaged, partition, warnings }).into_response())
 }
 
 #[derive(Deserialize)]
