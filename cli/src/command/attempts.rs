@@ -15,10 +15,10 @@ use crate::output::{Table, print_json, write_stack_trace};
 use crate::stderr::{say, warn};
 use crate::values;
 
-/// List a subscriber's recent attempts, newest first.
+/// List a subscriber's attempts, newest first.
 ///
-/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. Brokers keep a limited number of
-/// attempts. Those that did not succeed are kept across restarts.
+/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. The subscriber's --history option
+/// decides how long they are kept.
 #[derive(Args, Debug)]
 pub(crate) struct Attempts {
     #[arg(value_parser = values::queue)]
@@ -31,7 +31,7 @@ pub(crate) struct Attempts {
     #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy"]))]
     outcomes: Vec<String>,
-    /// List only attempts with this message id, or with the webhook-id that a receiver got.
+    /// List only attempts with this job id or message id, or with the webhook-id that a receiver got.
     #[arg(long, alias = "webhook-id", value_name = "ID")]
     id: Option<String>,
     /// List only attempts that did not succeed and whose first message has this topic.
@@ -46,6 +46,11 @@ pub(crate) struct Attempts {
     /// List at most this many of the newest attempts, up to 1000.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = values::number::<i32>(1, 1000, ""))]
     limit: i32,
+    /// Continue after the previous page, which printed this cursor to standard error.
+    ///
+    /// Keep the other flags the same. By default, the list starts with the newest attempt.
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
+    cursor: Option<String>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -58,7 +63,7 @@ impl Attempts {
             self.id,
             self.limit,
             self.topic.map(OsString::into_encoded_bytes),
-            None,
+            self.cursor,
         );
         let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber: self.subscriber.into(), query };
         let found = self.connection.open().await?.admin().call::<ListAttempts>(&args).await?;
@@ -67,7 +72,7 @@ impl Attempts {
         if self.connection.is_json() {
             attempts.into_iter().try_for_each(|attempt| print_json(&hqueue_json::Attempt::from(attempt)))?;
         } else if attempts.is_empty() {
-            say("no recent attempt was found");
+            say(if found.next_cursor.is_some() { "no attempt was found so far" } else { "no recent attempt was found" });
         } else {
             let titles =
                 ["TIME", ">PARTITION", "ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
@@ -78,7 +83,9 @@ impl Attempts {
                 attempts.iter().try_for_each(|attempt| write_trace(&mut io::stdout().lock(), attempt))?;
             }
         }
-        if found.more == Some(true) {
+        if let Some(cursor) = found.next_cursor {
+            say(format_args!("for older attempts, continue with --cursor {}", escaped(cursor.as_bytes())));
+        } else if found.more == Some(true) {
             say(format_args!("only the newest {} are shown: use --limit or a filter to see others", self.limit));
         }
         Ok(())

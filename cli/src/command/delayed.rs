@@ -8,9 +8,9 @@ use clap::{Args, ValueEnum};
 use hqueue::{DelayedPut, ErrorCode, HQueue};
 use hqueue_json::definition::is_schedule;
 use hqueue_json::{escaped, rfc3339};
-use hqueue_protocol::duration;
 use hqueue_protocol::generated::TDelayedPut;
 use hqueue_protocol::rpc::{FindNamed, FindNamedArgs, ListDelayed, ListDelayedArgs, ListSchedules, ListSchedulesArgs};
+use hqueue_protocol::{JobId, duration};
 use hqueue_storage::delayed::Handle;
 
 use crate::connection::{Connection, Format};
@@ -31,7 +31,7 @@ pub(crate) struct Delayed {
     action: Action,
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// For cancel: the handles that put or list printed.
+    /// For cancel: the handles that put or list printed, which are the ids of delayed jobs.
     #[arg(value_parser = handle)]
     handles: Vec<String>,
     /// With list, print at most this many puts instead of all.
@@ -178,7 +178,14 @@ impl Delayed {
 }
 
 fn handle(text: &str) -> Result<String, String> {
-    text.parse::<Handle>().map(|handle| handle.to_string()).map_err(|error| error.to_string())
+    match text.parse() {
+        Ok(JobId::Delayed { handle, index: 0, .. }) => Ok(handle),
+        Ok(JobId::Delayed { handle, .. }) => {
+            Err(format!("the messages of a put are cancelled together: give its handle, {handle}"))
+        }
+        Ok(_) => Err("this job is not delayed: to stop it, use `skip --id JOB_ID --interrupt`".to_owned()),
+        Err(_) => text.parse::<Handle>().map(|handle| handle.to_string()).map_err(|error| error.to_string()),
+    }
 }
 
 fn print_page(format: Format, page: Vec<TDelayedPut>) -> Result<(), Failure> {

@@ -26,11 +26,13 @@ mod explain;
 mod filter;
 mod forward;
 mod import;
+mod job;
 mod jobs;
 mod list;
 mod list_subscribers;
 mod locations;
 mod man;
+mod message_argument;
 mod migrate;
 mod move_partition;
 mod outbox;
@@ -130,6 +132,7 @@ pub(crate) enum Command {
     Skip(skip::Skip),
     Dlq(Box<dlq::Dlq>),
     Explain(explain::Explain),
+    Job(job::Job),
     Jobs(jobs::Jobs),
     Attempts(Box<attempts::Attempts>),
     Resend(resend::Resend),
@@ -198,6 +201,7 @@ impl Command {
             Self::Unpause(command) => command.run().await,
             Self::Resume(command) => command.run().await,
             Self::Seek(command) => command.run().await,
+            Self::Job(command) => command.run().await,
             Self::Jobs(command) => command.run().await,
             Self::Attempts(command) => command.run().await,
             Self::Resend(command) => command.run().await,

@@ -1,10 +1,11 @@
 //! `hqueue resend`
 
 use clap::Args;
-use hqueue::MessageId;
+use hqueue::{MessageId, Placed};
 use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::rpc::{ResendMessage, ResendMessageArgs};
 
+use super::message_argument::{PartitionOrJob, locate};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
@@ -21,11 +22,10 @@ pub(crate) struct Resend {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// The partition number.
-    #[arg(value_parser = values::partition)]
-    partition: i16,
+    /// The partition number. A job id takes its place, and needs no id.
+    partition: PartitionOrJob,
     /// The message id, as printed by put, scan and attempts.
-    id: MessageId,
+    id: Option<MessageId>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -33,7 +33,10 @@ pub(crate) struct Resend {
 impl Resend {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let Self { queue, subscriber, partition, id, connection } = self;
-        let (admin, wire_id) = (connection.open().await?.admin(), TMessageID::new(id.timestamp, id.sequence));
+        let job = partition.followed_by(id)?;
+        let admin = connection.open().await?.admin();
+        let Placed { partition, id } = locate(&admin, &queue, &job).await?;
+        let wire_id = TMessageID::new(id.timestamp, id.sequence);
         let args = ResendMessageArgs { queue_name: queue.into(), subscriber: subscriber.into(), partition, id: wire_id };
         let result = loop {
             let result = admin.call::<ResendMessage>(&args).await?;

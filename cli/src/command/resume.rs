@@ -3,8 +3,9 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use hqueue::MessageId;
+use hqueue::Placed;
 
+use super::message_argument::{IdOrJob, locate};
 use super::unpause::note_paused_topics;
 use crate::confirm::done;
 use crate::connection::Connection;
@@ -31,9 +32,10 @@ pub(crate) struct Resume {
     partition: Option<i16>,
     /// End only the wait of this message, and leave a pause in place.
     ///
-    /// `jobs` lists the waiting messages. It does not overtake a message that it is ordered after.
-    #[arg(long, value_name = "ID", requires = "partition", conflicts_with = "key")]
-    id: Option<MessageId>,
+    /// It takes a job id, or a message id with --partition. `jobs` lists the waiting messages.
+    /// It does not overtake a message that it is ordered after.
+    #[arg(long, value_name = "ID", conflicts_with = "key")]
+    id: Option<IdOrJob>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -41,10 +43,12 @@ pub(crate) struct Resume {
 impl Resume {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let Self { queue, subscriber, .. } = &self;
+        let job = self.id.as_ref().map(|id| id.in_partition(self.partition)).transpose()?;
         let admin = self.connection.open().await?.admin();
         let ended = if let Some(key) = &self.key {
             admin.resume_key(queue, subscriber, key.as_encoded_bytes()).await?
-        } else if let Some((partition, id)) = self.partition.zip(self.id) {
+        } else if let Some(job) = &job {
+            let Placed { partition, id } = locate(&admin, queue, job).await?;
             admin.resume_message(queue, subscriber, partition, id).await?
         } else {
             let ended = admin.end_waits(queue, subscriber).await?;

@@ -12,6 +12,7 @@ use hqueue::{HQueue, KEY_HEADER, MessageId, Position};
 use indicatif::ProgressBar;
 
 use super::filter::FilterFlags;
+use super::message_argument::PositionOrJob;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{damage, write_message};
@@ -47,14 +48,14 @@ pub(crate) struct Scan {
     contains: Option<String>,
     /// Start at this position, such as -10m or an id.
     ///
-    /// A message at exactly this position is included. --from means the same.
+    /// A message at exactly this position is included. A job id also selects its partition. --from means the same.
     #[arg(long, alias = "from", value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
-    start: Position,
+    start: PositionOrJob,
     /// Stop before this position.
     ///
     /// By default, the scan ends after the newest message.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
-    stop: Option<Position>,
+    stop: Option<PositionOrJob>,
     /// Print at most this many messages, instead of all.
     ///
     /// Partitions are read one after the other, so these need not be the queue's oldest messages.
@@ -105,27 +106,31 @@ impl Scan {
 
     /// What to read of each partition.
     async fn scans(&self, hqueue: &HQueue, topics: &[Bytes]) -> Result<BTreeMap<i16, hqueue::Scan>, Failure> {
+        let mut partitions = self.partitions.clone();
+        let start = self.start.resolve(&hqueue.admin(), &self.queue, &mut partitions).await?;
+        let stop = match &self.stop {
+            Some(stop) => Some(stop.resolve(&hqueue.admin(), &self.queue, &mut partitions).await?),
+            None => None,
+        };
         // `latest` is where each partition ends at this moment.
-        let last = if self.start == Position::Latest || self.stop == Some(Position::Latest) {
+        let last = if start == Position::Latest || stop == Some(Position::Latest) {
             let status = hqueue.admin().queue_status(&self.queue).await?;
             status.partitions.into_iter().filter_map(|p| Some((p.partition, p.last_id?))).collect()
         } else {
             BTreeMap::new()
         };
         let now = now_ms();
-        if self.stop.is_some_and(|stop| hqueue_protocol::values::is_reversed(self.start, stop, now)) {
+        if stop.is_some_and(|stop| hqueue_protocol::values::is_reversed(start, stop, now)) {
             warn("--stop is before --start, so the range is empty");
         }
-        let partitions = if self.partitions.is_empty() {
+        if partitions.is_empty() {
             let count = hqueue.queue(&self.queue)?.partitions().await?;
-            (0..i16::try_from(count).unwrap_or(i16::MAX)).collect()
-        } else {
-            self.partitions.clone()
-        };
+            partitions.extend(0..i16::try_from(count).unwrap_or(i16::MAX));
+        }
         let scan = |partition: i16| {
             let id = |position: Position| position.resolve(now, last.get(&partition).copied());
-            let start = (self.start != Position::Earliest).then(|| id(self.start));
-            hqueue::Scan { start, stop: self.stop.map(id), topics: topics.to_vec() }
+            let start = (start != Position::Earliest).then(|| id(start));
+            hqueue::Scan { start, stop: stop.map(id), topics: topics.to_vec() }
         };
         Ok(partitions.into_iter().map(|partition| (partition, scan(partition))).collect())
     }

@@ -5,10 +5,11 @@ use std::io::Write;
 use clap::Args;
 use hqueue::{Admin, Position};
 use hqueue_json::SeekPreview;
-use hqueue_protocol::position::BadPosition;
+use hqueue_protocol::position::{BadPosition, text_of_id};
 use hqueue_protocol::rpc::{PreviewSeek, PreviewSeekArgs};
 use hqueue_protocol::text::trim;
 
+use super::message_argument::PositionOrJob;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -29,9 +30,10 @@ pub(crate) struct Seek {
     subscriber: String,
     /// The new position: earliest, latest, a time such as -10m, or an id.
     ///
-    /// Moving back delivers messages again, and moving forward skips them.
+    /// Moving back delivers messages again, and moving forward skips them. A job id moves only its own partition, unless
+    /// you give --partition.
     #[arg(allow_hyphen_values = true, value_parser = position)]
-    position: (Position, String),
+    position: (PositionOrJob, String),
     /// Move the subscriber only in these partitions, instead of all.
     ///
     /// Can be repeated or comma-separated.
@@ -50,21 +52,24 @@ pub(crate) struct Seek {
 }
 
 /// Keeps the text for the preview and the confirmation.
-fn position(text: &str) -> Result<(Position, String), BadPosition> {
+fn position(text: &str) -> Result<(PositionOrJob, String), BadPosition> {
     let position = text.parse()?;
-    Ok((position, if position == Position::Latest { "latest" } else { trim(text) }.to_owned()))
+    let typed = if position == PositionOrJob::Position(Position::Latest) { "latest" } else { trim(text) };
+    Ok((position, typed.to_owned()))
 }
 
 impl Seek {
-    pub(crate) async fn run(self) -> Result<(), Failure> {
-        let (admin, (position, typed)) = (self.connection.open().await?.admin(), &self.position);
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        let (target, typed) = &self.position;
+        let position = target.resolve(&admin, &self.queue, &mut self.partitions).await?;
         if self.dry_run {
-            self.preview(&admin).await?;
+            self.preview(&admin, position).await?;
         } else if self.keep_waiting {
-            admin.replay_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
+            admin.replay_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
             done(format_args!("subscriber {} of queue {} replays from {typed}", self.subscriber, self.queue));
         } else {
-            let skipped = admin.move_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
+            let skipped = admin.move_subscriber(&self.queue, &self.subscriber, position, &self.partitions).await?;
             done(format_args!("moved subscriber {} of queue {} to {typed}", self.subscriber, self.queue));
             if let Some(warning) = skipped.warning {
                 warn(warning);
@@ -82,11 +87,11 @@ impl Seek {
         Ok(())
     }
 
-    async fn preview(&self, admin: &Admin) -> Result<(), Failure> {
+    async fn preview(&self, admin: &Admin, position: Position) -> Result<(), Failure> {
         let args = PreviewSeekArgs {
             queue_name: self.queue.clone().into(),
             subscriber: self.subscriber.clone().into(),
-            position: self.position.1.clone(),
+            position: if let Position::Id(id) = position { text_of_id(id) } else { self.position.1.clone() },
             partitions: self.partitions.clone(),
         };
         let mut preview = admin.call::<PreviewSeek>(&args).await?;

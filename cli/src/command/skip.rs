@@ -4,9 +4,10 @@ use std::ffi::OsString;
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
-use hqueue::{Admin, InterruptTarget, Interrupted, MessageId};
+use hqueue::{Admin, InterruptTarget, Interrupted, MessageId, Placed};
 use serde_json::json;
 
+use super::message_argument::{IdOrJob, locate};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -27,13 +28,14 @@ pub(crate) struct Skip {
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
     /// Skip the blocking message of this partition, which `status` names.
-    #[arg(long, value_name = "N", value_parser = values::partition, required_unless_present = "key")]
+    #[arg(long, value_name = "N", value_parser = values::partition, required_unless_present = "target")]
     partition: Option<i16>,
     /// Skip only if this is the blocking message.
     ///
-    /// That makes the command safe to repeat. By default, a repeat can skip the next failing message too.
+    /// That makes the command safe to repeat. By default, a repeat can skip the next failing message too. It takes a job id,
+    /// or a message id with --partition.
     #[arg(long, value_name = "ID")]
-    id: Option<MessageId>,
+    id: Option<IdOrJob>,
     /// Skip all unfinished messages that this key has now, in every partition.
     ///
     /// The subscriber must have --ordering key. Later messages of the key are delivered as usual. An empty key selects the messages
@@ -59,17 +61,22 @@ impl Skip {
         if self.dry_run && self.id.is_some() && !self.interrupt {
             return Err(Failure::Usage("--dry-run cannot be used with --id, except with --interrupt".to_owned()));
         }
+        let job = self.id.as_ref().map(|id| id.in_partition(self.partition)).transpose()?;
         let admin = self.connection.open().await?.admin();
-        let partition = self.partition.unwrap_or_default();
-        match (self.key.as_ref().map(|key| key.as_encoded_bytes()), self.id) {
+        match (self.key.as_ref().map(|key| key.as_encoded_bytes()), job) {
             (Some(key), _) if self.interrupt => {
                 self.interrupt(&admin, InterruptTarget::Key(key), |count| of_key(count, key)).await
             }
             (Some(key), _) => self.skip_key(&admin, key).await,
-            (None, Some(id)) if self.interrupt => {
-                self.interrupt(&admin, InterruptTarget::Message(partition, id), |_| format!("message {id}")).await
+            (None, Some(job)) => {
+                let Placed { partition, id } = locate(&admin, &self.queue, &job).await?;
+                if self.interrupt {
+                    self.interrupt(&admin, InterruptTarget::Message(partition, id), |_| format!("message {id}")).await
+                } else {
+                    self.skip_message(&admin, partition, Some(id)).await
+                }
             }
-            (None, _) => self.skip_message(&admin, partition).await,
+            (None, None) => self.skip_message(&admin, self.partition.unwrap_or_default(), None).await,
         }
     }
 
@@ -100,10 +107,10 @@ impl Skip {
         Ok(())
     }
 
-    async fn skip_message(&self, admin: &Admin, partition: i16) -> Result<(), Failure> {
+    async fn skip_message(&self, admin: &Admin, partition: i16, id: Option<MessageId>) -> Result<(), Failure> {
         let Self { queue, subscriber, .. } = self;
         // Only the message that was confirmed is skipped, however long the prompt is open.
-        let id = match self.id {
+        let id = match id {
             Some(id) => id,
             None => admin.plan_skip(queue, subscriber, partition).await?,
         };

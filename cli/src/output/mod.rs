@@ -52,6 +52,6 @@ pub(crate) fn damage(messages: u64) -> Option<String> {
 }
 
 /// An error from a broker, made safe for a terminal. What the broker has escaped already is not escaped again.
-fn error_text(text: &str) -> String {
+pub(crate) fn error_text(text: &str) -> String {
     hqueue_protocol::text::sanitized(text, 64 << 10)
 }

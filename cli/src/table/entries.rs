@@ -160,6 +160,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
         example: "explain q1 0 1700000000000:0 --name mailer",
         destroys: false,
     },
+    plain("job", Group::Subscribers, Scope::Everywhere, "job q1 0-1700000000000-0"),
     plain("jobs", Group::Subscribers, Scope::Everywhere, "jobs q1 mailer"),
     plain("attempts", Group::Subscribers, Scope::Everywhere, "attempts q1 mailer --outcome failed"),
     plain("resend", Group::Subscribers, Scope::Everywhere, "resend q1 mailer 0 1700000000000:0"),

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use hqueue::MessageId;
-use hqueue_protocol::id::BadMessageId;
+use hqueue_protocol::JobId;
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::text::trim;
 use serde::Deserialize;
 
+use crate::command::message_argument::IdOrJob;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
 use crate::session::Session;
@@ -19,39 +20,63 @@ const MAX_LINE_BYTES: usize = 6 * MAX_REQUEST_BYTES;
 /// An id, and its partition if that was given.
 pub(super) type Named = (MessageId, Option<i16>);
 
-#[derive(Clone, Copy, Debug)]
+/// The dead letters that were asked for.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    pub(super) named: BTreeSet<Named>,
+    /// These job ids do not contain a message id.
+    pub(super) delayed_jobs: BTreeSet<String>,
+}
+
+/// A message id or a job id, and the partition that its line has.
+type Entry = (IdOrJob, Option<i16>);
+
+#[derive(Clone, Debug)]
 pub(super) enum IdArgument {
-    Id(MessageId),
+    Id(IdOrJob),
     StandardInput,
 }
 
 impl FromStr for IdArgument {
-    type Err = BadMessageId;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, BadMessageId> {
+    fn from_str(text: &str) -> Result<Self, String> {
         if text == "-" { Ok(Self::StandardInput) } else { text.parse().map(Self::Id) }
     }
 }
 
 /// `partition` applies to every id that has none.
-pub(super) async fn collect(arguments: &[IdArgument], partition: Option<i16>) -> Result<BTreeSet<Named>, Failure> {
+pub(super) async fn collect(arguments: &[IdArgument], partition: Option<i16>) -> Result<Wanted, Failure> {
     let mut named = Vec::new();
     for argument in arguments {
         match argument {
-            IdArgument::Id(id) => named.push((*id, None)),
+            IdArgument::Id(id) => named.push((id.clone(), None)),
             IdArgument::StandardInput => named.extend(read_standard_input().await?),
         }
     }
-    let place = |(id, own): Named| match own.zip(partition) {
+    let mut wanted = Wanted::default();
+    for (entry, own) in named {
+        match entry {
+            IdOrJob::Id(id) => wanted.named.insert((id, agreed_partition(id, own, partition)?)),
+            IdOrJob::Job(_) => match entry.in_partition(partition)? {
+                JobId::Stored { partition, id } => wanted.named.insert((id, Some(partition))),
+                delayed => wanted.delayed_jobs.insert(delayed.to_string()),
+            },
+        };
+    }
+    Ok(wanted)
+}
+
+fn agreed_partition(id: MessageId, own: Option<i16>, given: Option<i16>) -> Result<Option<i16>, Failure> {
+    match own.zip(given) {
         Some((own, given)) if own != given => {
             Err(Failure::failed(format!("{id} is listed in partition {own}, but --partition is {given}: nothing was done")))
         }
-        _ => Ok((id, own.or(partition))),
-    };
-    named.into_iter().map(place).collect()
+        _ => Ok(own.or(given)),
+    }
 }
 
-async fn read_standard_input() -> Result<Vec<Named>, Failure> {
+async fn read_standard_input() -> Result<Vec<Entry>, Failure> {
     if Session::current().is_some_and(|session| session.reads_commands()) {
         return Err(Failure::usage("standard input holds the shell's commands; give the ids as arguments"));
     }
@@ -59,7 +84,7 @@ async fn read_standard_input() -> Result<Vec<Named>, Failure> {
     let (mut named, mut numbers) = (Vec::new(), 1_u64..);
     while let Some(lines) = batches.recv().await {
         for (line, number) in lines.map_err(Failure::failed)?.iter().zip(&mut numbers) {
-            let expected = "expected ids such as 1700000000000:12, or a line that dlq list printed";
+            let expected = "expected ids such as 1700000000000:12, job ids, or a line that dlq list printed";
             let invalid = || Failure::failed(format!("line {number}: {expected}: nothing was done"));
             named.extend(parse_line(trim(&String::from_utf8_lossy(line))).ok_or_else(invalid)?);
         }
@@ -67,7 +92,7 @@ async fn read_standard_input() -> Result<Vec<Named>, Failure> {
     Ok(named)
 }
 
-fn parse_line(line: &str) -> Option<Vec<Named>> {
+fn parse_line(line: &str) -> Option<Vec<Entry>> {
     #[derive(Deserialize)]
     struct Listed {
         partition: Option<i16>,
@@ -96,11 +121,12 @@ mod tests {
 
     #[test]
     fn lines_are_ids_or_listed_dead_letters() {
-        let (a, b) = (MessageId::new(17, 0), MessageId::new(18, 1));
+        let a = || IdOrJob::Id(MessageId::new(17, 0));
+        let b = IdOrJob::Id(MessageId::new(18, 1));
         assert_eq!(parse_line(""), Some(vec![]));
-        assert_eq!(parse_line("\"17:0\", 18:1"), Some(vec![(a, None), (b, None)]));
+        assert_eq!(parse_line("\"17:0\", 18:1"), Some(vec![(a(), None), (b, None)]));
         for line in ["3 17:0", "3\t17:0\t2\terror 18:1\ttopic\t18:1", r#"{"partition":3,"id":"17:0","value":"18:1"}"#] {
-            assert_eq!(parse_line(line), Some(vec![(a, Some(3))]), "{line}");
+            assert_eq!(parse_line(line), Some(vec![(a(), Some(3))]), "{line}");
         }
         for line in ["3", "null", "17:0 and", "{", "{}", "1700000000000"] {
             assert_eq!(parse_line(line), None, "{line}");

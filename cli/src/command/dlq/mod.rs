@@ -13,7 +13,7 @@ use hqueue_protocol::rpc::{LocateDeadLetters, LocateDeadLettersArgs};
 use serde_json::json;
 
 use self::filter::LetterFilter;
-use self::ids::{IdArgument, Named};
+use self::ids::{IdArgument, Named, Wanted};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -43,7 +43,7 @@ pub(crate) struct Dlq {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// The ids to redrive or drop, as shown by list.
+    /// The ids to redrive or drop, as shown by list, or job ids.
     ///
     /// "-" reads ids, or lines of list, from standard input. If that input is empty, nothing is selected.
     ids: Vec<IdArgument>,
@@ -200,14 +200,32 @@ impl Dlq {
             ask("all")?;
             return Ok((self.connection.open().await?, None));
         }
-        let named = ids::collect(&self.ids, self.partition).await?;
-        ask(&named.len().to_string())?;
+        let Wanted { mut named, delayed_jobs } = ids::collect(&self.ids, self.partition).await?;
+        ask(&(named.len() + delayed_jobs.len()).to_string())?;
         let hqueue = self.connection.open().await?;
+        if !delayed_jobs.is_empty() {
+            named.extend(self.find_delayed(&hqueue, delayed_jobs).await?);
+        }
         if named.is_empty() && hqueue.queue(queue)?.dead_letters(subscriber).await?.next_batch(1).await?.is_empty() {
             self.check_subscriber(&hqueue).await?;
         }
         let resolved = self.resolve(&hqueue, &named).await?;
         Ok((hqueue, Some(resolved)))
+    }
+
+    /// Reads the dead letters instead of asking for each job's message, because a dead letter outlives its message.
+    async fn find_delayed(&self, hqueue: &HQueue, mut jobs: BTreeSet<String>) -> Result<Vec<Named>, Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let mut found = Vec::new();
+        self.read(hqueue, |DeadLetter { message, .. }, _| {
+            if jobs.remove(&message.job_id()) {
+                found.push((message.id, Some(message.partition)));
+            }
+            Ok(())
+        })
+        .await?;
+        let Some(job) = jobs.first() else { return Ok(found) };
+        Err(Failure::failed(format!("subscriber {subscriber} of queue {queue} has no dead letter {job}: nothing was done")))
     }
 
     /// Finds the partition of each id. Fails unless every id names exactly one dead letter.

@@ -1,0 +1,150 @@
+//! The command line and the HTTP API take and return job ids.
+
+use hqueue_tests::attempts::{attempts, rejection};
+use hqueue_tests::http::{Http, text};
+use hqueue_tests::letters::letters;
+use hqueue_tests::security::Security;
+use hqueue_tests::webhook::{Receiver, status};
+use hqueue_tests::{Broker, PATIENCE, wait};
+use serde_json::{Value, json};
+
+/// The queries of a put that is stored at once, and of one that keeps its handle as its id.
+const BOTH_KINDS: [&str; 2] = ["", "&delay=1ms"];
+
+fn start(receiver: &Receiver) -> Broker {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    broker.subscribe("q", "s", &receiver.url(), &[("retry-min", "1h"), ("retry-max", "1h")]);
+    broker
+}
+
+fn put(broker: &Broker, query: &str) -> String {
+    let receipt = Http::new(broker).post(&format!("queues/q/raw?topic=t&partition=1{query}"), "v");
+    text(&receipt["job_ids"][0]).to_owned()
+}
+
+fn reach(broker: &Broker, job: &str, state: &str) -> Value {
+    let status = || Http::new(broker).get(&format!("queues/q/jobs/{job}?subscriber=s"));
+    wait(&format!("job {job} is {state}"), PATIENCE, || status()["state"] == state);
+    status()
+}
+
+#[test]
+fn a_job_is_reported_and_repaired_by_its_id() {
+    for kind in BOTH_KINDS {
+        let receiver = Receiver::start(|number, _| status(if number < 2 { "500" } else { "200" }));
+        let broker = start(&receiver);
+        let job = put(&broker, kind);
+        reach(&broker, &job, "retrying");
+        broker.run(&["resume", "q", "s", "--id", &job]).text();
+        wait("the second failure", PATIENCE, || attempts(&broker, &["--id", &job]).len() == 2);
+        broker.run(&["skip", "q", "s", "--id", &job, "--yes"]).text();
+        assert!(reach(&broker, &job, "dead")["finished_at"].is_string());
+        assert_eq!(Http::new(&broker).get("queues/q/subscribers/s/dead-letters")["job_ids"], json!([job]));
+        broker.run(&["dlq", "redrive", "q", "s", &job, "--yes"]).text();
+
+        let succeeded = reach(&broker, &job, "succeeded");
+        assert_eq!(broker.run(&["job", "q", &job, "--format", "json"]).json_lines(), [succeeded]);
+        assert!(broker.run(&["job", "q", &job, "--subscriber", "s"]).text().starts_with("succeeded\n"));
+        assert!(broker.run(&["explain", "q", &job]).text().contains(&format!("\njob {job}: succeeded")));
+        let explained = broker.run(&["explain", "q", &job, "--format", "json"]).json_lines().remove(0);
+        let first_call = &explained["subscriptions"][0]["calls"][0];
+        assert_eq!(
+            json!([explained["outcome"], first_call["outcome"], first_call["status"]]),
+            json!(["succeeded", "failed", 500])
+        );
+        broker.run(&["resend", "q", "s", &job]).text();
+        assert_eq!(receiver.requests().len(), 4);
+    }
+}
+
+#[test]
+fn dead_letters_are_dropped_by_job_ids_only_if_all_are_found() {
+    let receiver = Receiver::start(|_, _| rejection("no"));
+    let broker = start(&receiver);
+    let jobs = BOTH_KINDS.map(|kind| put(&broker, kind));
+    wait("the dead letters", PATIENCE, || letters(&broker, "q", "s").len() == 2);
+    let pending = put(&broker, "&delay=1h");
+    broker.run(&["dlq", "drop", "q", "s", &jobs[0], &pending, "--yes"]).refused(1, &[&pending, "nothing was done"]);
+    broker.run_with(&["dlq", "drop", "q", "s", "-", "--yes"], jobs.join("\n").as_bytes()).text();
+    assert!(letters(&broker, "q", "s").is_empty());
+}
+
+#[test]
+fn a_job_id_is_a_position_in_its_own_partition() {
+    for kind in BOTH_KINDS {
+        let receiver = Receiver::start(|_, _| status("200"));
+        let broker = start(&receiver);
+        broker.put("q", 1, &["earlier"]);
+        let job = put(&broker, kind);
+        reach(&broker, &job, "succeeded");
+        broker.put("q", 0, &["elsewhere"]);
+        broker.wait_for_no_lag("q", "s");
+        assert_eq!(broker.run(&["scan", "q", "--start", &job]).text().lines().count(), 1);
+        assert!(broker.run(&["seek", "q", "s", &job, "--dry-run"]).text().contains("would replay 1 and"));
+        broker.run(&["seek", "q", "s", &job, "--partition", "0"]).refused(2, &["partition 1"]);
+        broker.run(&["seek", "q", "s", "2026-03-29"]).refused(2, &["zone"]);
+    }
+}
+
+#[test]
+fn a_page_of_messages_has_its_states_and_attempts() {
+    let receiver = Receiver::start(|number, _| if number == 0 { rejection("no") } else { status("200") });
+    let broker = start(&receiver);
+    let http = Http::new(&broker);
+    let [first, second] = BOTH_KINDS.map(|kind| put(&broker, kind));
+    let expected = json!({&first: reach(&broker, &first, "dead"), &second: reach(&broker, &second, "succeeded")});
+    assert_eq!(http.get("queues/q/messages")["job_ids"], json!([first, second]));
+    assert_eq!(http.get(&format!("queues/q/jobs?id={first}&id={second}")), json!({"jobs": expected}));
+
+    let newest = http.get("queues/q/subscribers/s/attempts?limit=1");
+    let cursor = text(&newest["next_cursor"]);
+    let rest = attempts(&broker, &["--cursor", cursor]);
+    assert_eq!(rest, attempts(&broker, &["--id", &first]));
+    assert_eq!(http.get(&format!("queues/q/subscribers/s/attempts?cursor={cursor}")), json!({"attempts": rest, "more": false}));
+}
+
+#[test]
+fn an_id_that_does_not_fit_gets_a_clear_error() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    let pending = put(&broker, "&delay=1h");
+    for (command, code, says) in [
+        ("job q 17:0", 2, "invalid job id"),
+        ("explain q 0-17", 2, "job id such as"),
+        ("resend q s 0-17-0 17:0", 2, "takes no message id"),
+        ("resume q s --id 17:0", 2, "--partition"),
+        ("skip q s --id 0-17-0 --partition 1 --yes", 2, "is in partition 0"),
+        ("dlq drop q s 0-17 --yes", 2, "job id such as"),
+        ("delayed cancel q 0-17-0", 2, "not delayed"),
+        (&format!("delayed cancel q {pending}.1"), 2, "cancelled together"),
+        (&format!("resend q s {pending}"), 1, "delayed until"),
+    ] {
+        broker.run(&command.split(' ').collect::<Vec<_>>()).refused(code, &[says]);
+    }
+    let too_many = format!("?{}", "id=0-17-0&".repeat(101));
+    for (rest, says) in
+        [("/17:0", "invalid job id"), ("?id=0-17-0&id=x", "invalid job id"), ("", "`id`"), (&too_many, "1 to 100")]
+    {
+        Http::new(&broker).send("GET", &format!("queues/q/jobs{rest}"), "").problem(400, says);
+    }
+}
+
+#[test]
+fn a_producer_gets_the_state_without_the_error_or_the_worker() {
+    let security = Security::init();
+    let receiver = Receiver::start(|_, _| rejection("private"));
+    security.add("web", &["produce:q"]);
+    let broker = security.broker(&["--push-allow", "127.0.0.1"]);
+    security.client(&broker, "admin").create("q", 1);
+    security.run(&broker, "admin", &["add_subscriber", "q", "s", "--address", &receiver.url()]).text();
+    let web =
+        Http::with_tls(&broker, &security.path("ca.pem")).header(&format!("Authorization: Bearer {}", security.token("web")));
+    let receipt = web.post("queues/q/raw?topic=t", "v");
+    let job = text(&receipt["job_ids"][0]);
+    wait("the job is dead", PATIENCE, || security.run(&broker, "web", &["job", "q", job]).text().starts_with("dead\n"));
+    let status = &web.get(&format!("queues/q/jobs?id={job}"))["jobs"][job];
+    assert_eq!(json!([status["attempts"], status["error"], status["worker"]]), json!([1, null, null]));
+    assert!(security.run(&broker, "admin", &["job", "q", job]).text().contains("answered 422"));
+    web.send("GET", &format!("queues/other/jobs?id={job}"), "").problem(403, "other");
+}
