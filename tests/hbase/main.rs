@@ -17,6 +17,7 @@ mod gate;
 mod gateways;
 mod half_alive;
 mod handover;
+mod history_table;
 mod http;
 mod late_deletes;
 mod managed;

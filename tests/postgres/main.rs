@@ -12,6 +12,7 @@ mod endpoints;
 mod features;
 mod fencing;
 mod history;
+mod history_table;
 mod holdups;
 mod identity;
 mod listings;

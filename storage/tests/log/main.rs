@@ -12,6 +12,7 @@ mod durability;
 mod failed_writes;
 mod full_disk;
 mod gone;
+mod history;
 mod index_loss;
 mod journal;
 mod let_go;
