@@ -69,7 +69,8 @@ struct RunOptions {
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
     /// Run only the `headline`, `handlers`, `jobs`, `floods` or `waiting` cases whose name starts with this; for `spread`, any of
-    /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them; for `endpoints`, their number
+    /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them; for `endpoints`, their number,
+    /// which may follow `history,`
     #[arg(long, default_value = "")]
     case: String,
     /// Messages per second at the fixed rate of `spread`, and where its search for the highest rate starts

@@ -31,12 +31,16 @@ def parse_options() -> argparse.Namespace:
     names = ", ".join(system.name for system in SYSTEMS)
     parser = argparse.ArgumentParser("bench/run job-queues", description=__doc__, epilog="The broker is $HQUEUE_BIN, or the release build.")
     parser.add_argument("--systems", type=parse_systems, default=SYSTEMS, metavar="LIST", help=f"some of {names}; default: all")
+    parser.add_argument("--history", action="store_true", help="compare HQueue with itself under `--history none`, instead of with peers")
     parser.add_argument("--rounds", type=int, metavar="N", help=f"default: {DEFAULT_ROUNDS}, or 1 with --short")
     parser.add_argument("--scale", type=float, metavar="FACTOR", help=f"make each measurement this many times as long, up to {MAX_SCALE}")
     parser.add_argument("--short", action="store_true", help="a smoke test; its figures mean nothing")
     parser.add_argument("--json", type=Path, default=INSTALLED / "rounds.json", metavar="FILE", help="every round; default: %(default)s")
     parser.add_argument("--dir", type=Path, default=DATA, help="where the servers keep their data; default: %(default)s")
     options = parser.parse_args()
+    if options.history:
+        own = [system for system in options.systems if system.store.is_hqueue]
+        options.systems = [side for system in own for side in (system, system.without_history())]
     if options.rounds is None:
         options.rounds = 1 if options.short else DEFAULT_ROUNDS
     if options.scale is None:

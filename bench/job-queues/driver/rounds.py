@@ -1,12 +1,13 @@
 """Lets the systems take turns."""
 
 import contextlib
+import os
 import sys
 from collections.abc import Iterator
 
 from cases import Case
 from client_pair import ClientPair
-from contender import Contender
+from contender import WAKE_UP, Contender
 from processes import Failure, Processes
 from results import Results
 from servers import Servers
@@ -28,6 +29,11 @@ class Rounds:
         with self._voiding(system.name, "start"):
             url = system.store.url(self._servers, system.name)
             clients = ClientPair(system, url, self._processes)
+            if not system.has_history:
+                # Once jobs have run, the worker has created its subscriber.
+                clients.run(WAKE_UP)
+                command = [os.environ["HQUEUE_BIN"], "set_subscriber", "jobs", "tasks", "--history", "none", "--connect", url]
+                self._processes.run(f"{system.name}-option", command)
             self.results.clients[system.name] = clients.producer.version
             self._contenders[system.name] = Contender(clients, self._servers.behind[url], self._scale)
 

@@ -33,12 +33,18 @@ class System:
     title: str
     program: Program
     store: Store
+    has_history: bool = True
+
+    def without_history(self) -> "System":
+        return replace(self, name=f"{self.name}-no-history", title=f"{self.title}, no history", has_history=False)
 
     def is_compared_with(self, other: "System") -> bool:
         """HQueue on its local log is compared with the peers on Redis, and HQueue on PostgreSQL with those on PostgreSQL.
 
         The Python SDK is compared with all of them, and another SDK with those in its language.
         """
+        if not (self.has_history and other.has_history):
+            return other == self.without_history()
         if self.program.language not in ("python", other.program.language):
             return False
         return self.store.is_hqueue and not other.store.is_hqueue and self.store.is_on_postgres == other.store.is_on_postgres

@@ -7,7 +7,7 @@ use hqueue::Producer;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::fleet;
+use super::fleet::{self, History};
 use super::load::{self, Load, RATE};
 use super::measure::{MISSING, PARTITIONS, wait_for_arrivals};
 use super::pair::{Broker, wait_for_owners};
@@ -57,7 +57,7 @@ pub(super) async fn measure(bench: &Bench, url: &str, endpoints: u32) -> Outcome
     let receiver = Receiver::start(clock, endpoints)?;
     let mut first = Broker::start(bench, url).await?;
     Admin::connect(first.address).await?.create_queue(&queue_name(0), PARTITIONS).await?;
-    fleet::add_together(first.address, &receiver, endpoints).await?;
+    fleet::add_together(first.address, &receiver, endpoints, History::Default).await?;
     let mut second = Broker::start(bench, url).await?;
     wait_for_owners(url, 2).await?;
     let producer = load::producer(&[first.address, second.address]).await?;

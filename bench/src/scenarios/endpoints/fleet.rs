@@ -35,6 +35,13 @@ impl Behaviour {
     }
 }
 
+/// The subscribers' option `--history`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum History {
+    Default,
+    None,
+}
+
 /// The key of an endpoint's messages, which is also the name of its subscriber.
 pub(super) fn key(endpoint: u32) -> String {
     format!("c{endpoint}")
@@ -67,25 +74,28 @@ pub(super) async fn add(broker: SocketAddr, receiver: &Receiver, endpoints: u32)
         if began > deadline {
             return Err(Failure::Invalid(format!("only {endpoint} subscribers were added within {ADDING_LIMIT:?}")));
         }
-        add_one(&client, receiver, endpoint).await?;
+        add_one(&client, receiver, endpoint, History::Default).await?;
         times.push(began.elapsed());
     }
     Ok(Additions(times))
 }
 
-pub(super) async fn add_together(broker: SocketAddr, receiver: &Receiver, endpoints: u32) -> Outcome<()> {
+pub(super) async fn add_together(broker: SocketAddr, receiver: &Receiver, endpoints: u32, history: History) -> Outcome<()> {
     let add_share = |first| async move {
         let client = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed)?;
         for endpoint in (0..endpoints).skip(first).step_by(CONCURRENT_ADDITIONS) {
-            add_one(&client, receiver, endpoint).await?;
+            add_one(&client, receiver, endpoint, history).await?;
         }
         Ok::<_, Failure>(())
     };
     try_join_all((0..CONCURRENT_ADDITIONS).map(add_share)).await.map(drop)
 }
 
-async fn add_one(client: &HQueue, receiver: &Receiver, endpoint: u32) -> Outcome<()> {
-    let spec = SubscriberSpec { name: key(endpoint), addresses: vec![receiver.url(endpoint)], ..SubscriberSpec::default() };
+async fn add_one(client: &HQueue, receiver: &Receiver, endpoint: u32, history: History) -> Outcome<()> {
+    let mut spec = SubscriberSpec { name: key(endpoint), addresses: vec![receiver.url(endpoint)], ..SubscriberSpec::default() };
+    if history == History::None {
+        spec.options.insert("history".to_owned(), "none".to_owned());
+    }
     let filter = Filter::default().header("hq-key", key(endpoint));
     // Any 32 digits are the Base64 form of 24 bytes.
     let secrets = [format!("whsec_{endpoint:032}")];

@@ -2,6 +2,7 @@
 
 mod deployment;
 mod fleet;
+mod history;
 mod load;
 mod measure;
 mod pair;
@@ -26,6 +27,9 @@ const GOALS: [(&str, f64); 5] =
 
 /// `--case` gives another number of endpoints, and `--puts` the number of messages before and after the kill.
 pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
+    if let Some(size) = bench.case.strip_prefix("history") {
+        return compare_history(bench, size.trim_start_matches([',', ' '])).await;
+    }
     if let Some(url) = &bench.postgres {
         return run_on_postgres(bench, url).await;
     }
@@ -41,6 +45,17 @@ pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
         }
         let settings = json!({"endpoints": endpoints, "partitions": PARTITIONS, "rate": RATE, "value_bytes": VALUE_BYTES});
         reports.push(ScenarioReport::new(&name, settings, rounds.rounds, rounds.failures, &goals));
+    }
+    Ok(reports)
+}
+
+async fn compare_history(bench: &Bench, size: &str) -> Outcome<Vec<ScenarioReport>> {
+    if bench.postgres.is_some() {
+        return Err(Failure::Usage("the case `history` of `endpoints` runs only on the local log".to_owned()));
+    }
+    let mut reports = Vec::new();
+    for endpoints in sizes(size)? {
+        reports.push(history::run(bench, endpoints).await?);
     }
     Ok(reports)
 }
