@@ -137,7 +137,8 @@ test("a job is named by an id, with or without its partition, or by a handle", (
   for (const text of [handle, handle.toUpperCase(), `1 ${handle}`]) assert.deepEqual(parseReference(text), { handle });
   assert.deepEqual(parseReference(`${handle}.12`), { handle: `${handle}.12` });
   assert.deepEqual(parseReference(` hq-any-${handle}`), { invented: `hq-any-${handle}` });
-  for (const text of ["", "17", "17:", "-1/17:0", "17:0/..", handle.slice(1), `${handle}.`])
+  assert.deepEqual(parseReference(" 3-1700000000000-12"), { id: "1700000000000:12", partition: 3 });
+  for (const text of ["", "2026-03-29", "17", "17:", "-1/17:0", "17:0/..", handle.slice(1), `${handle}.`])
     assert.equal(parseReference(text), undefined, text);
 });
 

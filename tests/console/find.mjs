@@ -53,7 +53,8 @@ consoleTest("a job is found by its id or its handle", async ({ broker, page, ui 
   await ui.click("Cancel");
   await ui.submit("Delete");
   await ui.findJob(pending.handle);
-  await ui.sees(/^cancelled$/);
+  await ui.sees(/^skipped$/);
+  await ui.sees("it was cancelled");
 });
 
 consoleTest("the id that Django returns finds its job", async ({ t, broker, page, ui }) => {
@@ -83,11 +84,11 @@ consoleTest("the id that Django returns finds its job", async ({ t, broker, page
     }
   };
 
-  await finds("finished", "waiting");
+  await finds("finished", "queued");
   await broker.post(`${subscriber}/unpause`);
-  await finds("finished", "delivered");
-  await finds("dead", "dead-lettered");
-  await ui.seesState("dead-lettered");
+  await finds("finished", "succeeded");
+  await finds("dead", "dead");
+  await ui.seesState("dead");
   assert.equal(await page.locator("main .good").count(), 0);
   for (const name of ["delayed None", "delayed acme"]) {
     await find(ids[name]);
@@ -103,5 +104,5 @@ consoleTest("the id that Django returns finds its job", async ({ t, broker, page
 
   // Once a message has expired, only its dead letter has the id.
   await page.route(/\/queues\/default\/messages\?/, (route) => route.fulfill({ json: { messages: [], more: false } }));
-  await finds("dead", "dead-lettered");
+  await finds("dead", "dead");
 });

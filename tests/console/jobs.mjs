@@ -121,5 +121,5 @@ consoleTest("a running job is stopped, and a waiting one is run now", async ({ t
   await eventually(async () => assert.equal(await attempts("refund"), 2));
   await ui.click("Stop");
   await ui.submit("Stop");
-  await ui.seesState("dead-lettered");
+  await ui.seesState("dead");
 });

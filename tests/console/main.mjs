@@ -12,6 +12,7 @@ describe("console", async () => {
   await import("./figures.mjs");
   await import("./filters.mjs");
   await import("./find.mjs");
+  await import("./history.mjs");
   await import("./incident.mjs");
   await import("./jobs.mjs");
   await import("./login.mjs");

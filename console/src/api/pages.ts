@@ -12,6 +12,8 @@ export interface Paging {
   next?: () => void;
 }
 
+const nextCursor = (page: Page): string | null | undefined => (page.more ? (page.next_cursor ?? page.cursor) : undefined);
+
 /** One page of a listing that has a cursor. A search can return empty pages; a limited number of them is skipped. */
 export function usePages<P extends Page>(
   path: string,
@@ -25,12 +27,12 @@ export function usePages<P extends Page>(
   const load = async (signal: AbortSignal) => {
     const read = (cursor?: string | null) => get<P>(path, { ...query, limit: PAGE_SIZE, cursor });
     let page = await read(cursors.at(-1));
-    for (let i = 1; i < MAX_EMPTY_PAGES && page.more && !rows(page).length && !signal.aborted; i++)
-      page = await read(page.cursor);
+    for (let i = 1; i < MAX_EMPTY_PAGES && nextCursor(page) && !rows(page).length && !signal.aborted; i++)
+      page = await read(nextCursor(page));
     return page;
   };
   const page = useLoader(`${listing} ${cursors.at(-1)}`, load, intervalMs);
-  const cursor = page.data?.more && page.data.cursor;
+  const cursor = page.data && nextCursor(page.data);
   return {
     ...page,
     previous: cursors.length ? () => setVisited({ listing, cursors: cursors.slice(0, -1) }) : undefined,

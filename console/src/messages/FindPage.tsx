@@ -39,8 +39,9 @@ function Result({ queue, text }: { queue: string; text: string }): VNode {
       <Empty icon="search" title="Not an id or a handle">
         <code>{text}</code>
         <p>
-          Enter an id such as <code>1767225600000:0</code>, a partition and an id such as <code>2/1767225600000:0</code>, the
-          32-digit handle of a delayed put, or the id of a Django task result, which starts with <code>hq-any-</code>.
+          Enter a job id such as <code>2-1767225600000-0</code>, a message id such as <code>1767225600000:0</code>, a partition
+          and an id such as <code>2/1767225600000:0</code>, the 32-digit handle of a delayed put, or the id of a Django task
+          result, which starts with <code>hq-any-</code>.
         </p>
       </Empty>
     );
@@ -70,12 +71,12 @@ function ByHandle({ queue, handle }: { queue: string; handle: string }): VNode {
   const mayBeId = useGrants(queue)("consume") && hasStatus(explanation.error, 404);
   useLayoutEffect(() => setSettled(mayBeId || (!!state && state !== "delayed")), [state, mayBeId]);
   if (mayBeId) return <ByInventedId queue={queue} id={handle} />;
-  const pending = ({ state, text, deliver_at }: Explanation): VNode => (
+  const pending = ({ state, outcome, text, deliver_at }: Explanation): VNode => (
     <Card title="Delayed put" actions={<a href={`#${queuePath(queue)}/delayed`}>Open delayed messages</a>}>
       <Facts
         items={[
-          ["Handle", <code>{handle}</code>],
-          ["State", <Badge state={state} />],
+          ["Job id", <code>{handle}</code>],
+          ["State", <Badge state={outcome ?? state} />],
           deliver_at ? ["Due", <Time at={deliver_at} />] : ["Details", text],
         ]}
       />

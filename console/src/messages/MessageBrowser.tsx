@@ -1,5 +1,7 @@
+import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { usePages } from "../api/pages";
+import { useLoader } from "../api/resource";
 import type { MessagePage, QueueDescription } from "../api/types";
 import { FormValues, onSubmit } from "../lib/form";
 import { queryString, queuePath, type Query } from "../lib/paths";
@@ -11,6 +13,7 @@ import { Icon } from "../ui/Icon";
 import { Empty, Loaded, Warnings } from "../ui/states";
 import { LiveTail } from "./LiveTail";
 import { MessageTable } from "./MessageTable";
+import { resolvePosition } from "./position";
 
 /** The filters are kept in the URL, so a search can be shared. */
 export function MessageBrowser({ queue, params }: { queue: QueueDescription; params: URLSearchParams }) {
@@ -90,10 +93,29 @@ export function MessageBrowser({ queue, params }: { queue: QueueDescription; par
       {live ? (
         <LiveTail key={String(params)} queue={queue.name} filter={filter} />
       ) : (
-        <Results key={searches} queue={queue.name} query={{ ...filter, ...range }} />
+        <Search key={searches} queue={queue.name} query={{ ...filter, ...range }} />
       )}
     </div>
   );
+}
+
+type RangeQuery = Query & Record<"from" | "to" | "partition", string>;
+
+/** A job id at either end of the range selects its partition. */
+async function resolveRange(queue: string, query: RangeQuery): Promise<Query> {
+  const resolved = { ...query };
+  for (const end of ["from", "to"] as const) {
+    const selected = resolved.partition ? [Number(resolved.partition)] : undefined;
+    const { position, partition } = await resolvePosition(queue, query[end], selected);
+    resolved[end] = position;
+    if (partition !== undefined) resolved.partition = String(partition);
+  }
+  return resolved;
+}
+
+function Search({ queue, query }: { queue: string; query: RangeQuery }): VNode {
+  const resolved = useLoader(queue + queryString(query), () => resolveRange(queue, query), null);
+  return <Loaded from={resolved}>{(range) => <Results queue={queue} query={range} />}</Loaded>;
 }
 
 function Results({ queue, query }: { queue: string; query: Query }) {

@@ -1,12 +1,13 @@
+import type { VNode } from "preact";
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { MessageRef } from "../api/parts";
-import type { DeliveryStatus, Explanation, Message } from "../api/types";
-import { age, timeOfId } from "../lib/format";
+import type { Call, DeliveryStatus, Explanation, Message } from "../api/types";
+import { age, plural, timeOfId } from "../lib/format";
 import { messagePath, queuePath, subscriberPath } from "../lib/paths";
 import { StopButton } from "../subscriber/JobActions";
 import { Badge, toneOf } from "../ui/Badge";
-import { Card, PageHeader } from "../ui/layout";
+import { Card, Chips, PageHeader } from "../ui/layout";
 import { Empty, Loaded, Notice, Restricted } from "../ui/states";
 import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
@@ -18,11 +19,10 @@ type Props = MessageRef & { queue: string };
 const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
   Number(a.state === "delivered") - Number(b.state === "delivered");
 
-const stateOf = ({ state, reason }: DeliveryStatus): string => (reason === "blocked" ? reason : state);
+/** A broker before 0.1.5 reports no outcome. */
+const stateOf = ({ outcome, state }: Explanation | DeliveryStatus): string => outcome ?? state;
 
-/** A failed delivery matters more than that the message is stored. */
-const headline = ({ state, subscriptions }: Explanation): string =>
-  subscriptions.map(stateOf).find((each) => toneOf(each) === "bad") ?? state;
+const isFiltered = ({ state, calls }: DeliveryStatus): boolean => state === "filtered" && !calls.length;
 
 export function MessagePage(props: Props) {
   const { queue, id } = props;
@@ -41,19 +41,29 @@ export function MessagePage(props: Props) {
     <>
       <PageHeader
         title={`Message ${id}`}
-        state={explanation.data && headline(explanation.data)}
+        state={explanation.data && stateOf(explanation.data)}
         parents={[
           ["Queues", "/queues"],
           [queue, `${queuePath(queue)}/messages`],
         ]}
-      />
+      >
+        {explanation.data?.job_id && (
+          <p>
+            <span class="muted">Job id</span> <code class="job-id">{explanation.data.job_id}</code>
+          </p>
+        )}
+      </PageHeader>
       <Loaded from={explanation}>
         {({ text, subscriptions }) => (
           <>
             {stored ? content : <Notice tone="warn">{text}</Notice>}
-            {subscriptions.toSorted(undeliveredFirst).map((status) => (
-              <Timeline key={status.name} {...props} status={status} />
-            ))}
+            {subscriptions
+              .filter((status) => !isFiltered(status))
+              .toSorted(undeliveredFirst)
+              .map((status) => (
+                <Timeline key={status.name} {...props} status={status} />
+              ))}
+            <Filtered names={subscriptions.filter(isFiltered).map(({ name }) => name)} />
             {stored && !subscriptions.length && (
               <Empty title="No deliveries">
                 <p>This queue has no subscribers.</p>
@@ -63,6 +73,32 @@ export function MessagePage(props: Props) {
         )}
       </Loaded>
     </>
+  );
+}
+
+function Filtered({ names }: { names: string[] }): VNode | null {
+  if (!names.length) return null;
+  return (
+    <details class="card folded">
+      <summary>Filtered out by {plural(names.length, "subscriber")}</summary>
+      <Chips items={names} />
+    </details>
+  );
+}
+
+function Attempt({ call, published }: { call: Call; published: number }): VNode {
+  const { time, attempt, endpoint, duration_ms, outcome, result, trace } = call;
+  return (
+    <li class={outcome ? toneOf(outcome) : undefined}>
+      <Time at={time} />
+      <div>
+        <strong>{attempt ? `Attempt ${attempt}` : "Call"}</strong> to <code>{endpoint}</code>{" "}
+        {duration_ms != null && `took ${age(duration_ms / 1000)} `}
+        <span class="muted">({age(Math.max(0, Date.parse(time) - published) / 1000)} after publishing)</span>
+        <p>{result}</p>
+        {trace && <Trace text={trace} />}
+      </div>
+    </li>
   );
 }
 
@@ -93,21 +129,13 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
             <strong>Published</strong> to partition {partition}
           </div>
         </li>
-        {status.calls.map(({ time, attempt, endpoint, result, trace }) => (
-          <li key={`${time} ${attempt}`}>
-            <Time at={time} />
-            <div>
-              <strong>{attempt ? `Attempt ${attempt}` : "Call"}</strong> to <code>{endpoint}</code>{" "}
-              <span class="muted">+{age(Math.max(0, Date.parse(time) - published) / 1000)}</span>
-              <p>{result}</p>
-              {trace && <Trace text={trace} />}
-            </div>
-          </li>
+        {status.calls.map((call) => (
+          <Attempt key={`${call.time} ${call.attempt}`} call={call} published={published} />
         ))}
         <li class={toneOf(state)}>
           <span>Now</span>
           <div>
-            <Badge state={state} />
+            <Badge state={state} /> {status.reason === "blocked" && <Badge state="blocked" />}
             <p>{status.text}</p>
             {status.behind && (
               <a href={`#${messagePath(queue, { partition, id: status.behind })}`}>Open the message it is waiting for</a>

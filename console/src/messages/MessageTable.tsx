@@ -1,13 +1,18 @@
-import type { ComponentChildren } from "preact";
+import type { ComponentChildren, VNode } from "preact";
 import type { Paging } from "../api/pages";
 import type { Content } from "../api/parts";
 import type { Message } from "../api/types";
 import { NONE, timeOfId } from "../lib/format";
+import { messagePath } from "../lib/paths";
+import { Badge } from "../ui/Badge";
 import { Chips } from "../ui/layout";
+import { Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import { keyOf, previewOf, refOf, topicOf } from "./content";
 import { MessageDetails } from "./Payload";
+import { storedJobId } from "./reference";
+import { useStatuses } from "./statuses";
 
 export const keyCell = (message: Content) => <code class="clipped">{keyOf(message) ?? NONE}</code>;
 export const valueCell = (message: Content) => <code>{previewOf(message)}</code>;
@@ -20,14 +25,33 @@ const COLUMNS: Column<Message>[] = [
   { title: "Value", cell: valueCell, class: "fill" },
 ];
 
-export const MessageTable = ({
-  queue,
-  ...table
-}: {
+interface Props {
   queue: string;
   rows: Message[];
   paging: Paging;
   empty: ComponentChildren;
-}) => (
-  <Table {...table} rowKey={refOf} columns={COLUMNS} details={(message) => <MessageDetails queue={queue} message={message} />} />
-);
+}
+
+export function MessageTable({ queue, ...table }: Props): VNode {
+  const { data, error } = useStatuses(queue, table.rows);
+  const stateCell = (message: Message): ComponentChildren => {
+    const status = data?.jobs[storedJobId(message)];
+    if (!status) return NONE;
+    return (
+      <a href={`#${messagePath(queue, message)}`} title={status.reason?.replaceAll("_", " ")}>
+        <Badge state={status.state} />
+      </a>
+    );
+  };
+  return (
+    <>
+      <Warnings items={error ? [`The states could not be loaded: ${error.message}`] : data?.warnings} />
+      <Table
+        {...table}
+        rowKey={refOf}
+        columns={[...COLUMNS, { title: "State", cell: stateCell }]}
+        details={(message) => <MessageDetails queue={queue} message={message} />}
+      />
+    </>
+  );
+}

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { useResource } from "../api/resource";
+import { usePages } from "../api/pages";
 import type { Attempt, Attempts as AttemptList } from "../api/types";
 import type { FormValues } from "../lib/form";
 import { age, count, NONE } from "../lib/format";
@@ -14,7 +14,6 @@ import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import { Trace } from "../ui/Trace";
 
-const LIMIT = 200;
 const ATTEMPTS_POLL_MS = 5000;
 const OUTCOMES = Object.entries({ "": "Any", delivered: "Delivered", failed: "Failed", rejected: "Rejected", busy: "Busy" });
 
@@ -46,8 +45,13 @@ const readFilter = (values: FormValues): Query => ({
 
 export function Attempts({ queue, name, topic, tasks }: TopicFilter & { queue: string; name: string }) {
   const [filter, setFilter] = useState<Query>({ topic });
-  const path = `${subscriberPath(queue, name)}/attempts${queryString({ ...filter, limit: LIMIT })}`;
-  const list = useResource<AttemptList>(path, ATTEMPTS_POLL_MS);
+  const list = usePages<AttemptList>(
+    `${subscriberPath(queue, name)}/attempts`,
+    filter,
+    ({ attempts }) => attempts,
+    ATTEMPTS_POLL_MS,
+  );
+  const nothing = queryString(filter) ? "No attempt matches" : "No attempts";
   const columns: Column<Attempt>[] = [
     { title: "Time", cell: ({ at }) => <Time at={at} />, class: "wide" },
     { title: "Message", cell: (row) => <a href={`#${messagePath(queue, row)}`}>{row.id}</a> },
@@ -60,7 +64,7 @@ export function Attempts({ queue, name, topic, tasks }: TopicFilter & { queue: s
   return (
     <div class="card">
       <SearchForm search={(values) => setFilter(readFilter(values))}>
-        <Field label="Message" name="message" placeholder="A message id or a webhook-id" />
+        <Field label="Message" name="message" placeholder="A job id, message id or webhook-id" />
         <TopicField topic={topic} tasks={tasks} placeholder="Of a failure" />
         <Field label="Outcome" name="outcome" choices={OUTCOMES} />
       </SearchForm>
@@ -68,13 +72,14 @@ export function Attempts({ queue, name, topic, tasks }: TopicFilter & { queue: s
         {({ attempts, more, warnings }) => (
           <>
             <Warnings items={warnings} />
-            {more && <p class="caption muted">These are the newest {LIMIT} attempts. Search to find older ones.</p>}
+            {more && !list.next && <p class="caption muted">These are the newest attempts. Search to find older ones.</p>}
             <Table
               rows={attempts}
               rowKey={keyOf}
               columns={columns}
               details={details}
-              empty={<Empty title={queryString(filter) ? "No recent attempt matches" : "No recent attempts"} />}
+              paging={list}
+              empty={<Empty title={list.next ? "No match so far" : nothing} />}
             />
           </>
         )}

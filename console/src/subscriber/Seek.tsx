@@ -4,21 +4,29 @@ import type { FormValues } from "../lib/form";
 import { plural } from "../lib/format";
 import { subscriberPath } from "../lib/paths";
 import { parsePartitions, withLocalZone } from "../lib/units";
+import { resolvePosition } from "../messages/position";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
 
-export const POSITION_HINT = "earliest, latest, -10m, a message id, or a time as YYYY-MM-DD HH:MM.";
+export const POSITION_HINT = "earliest, latest, -10m, a job or message id, or a time as YYYY-MM-DD HH:MM.";
 
-const read = (values: FormValues) => ({
-  position: withLocalZone(values.text("position")),
-  partitions: parsePartitions(values.text("partitions")),
-  keep_waiting: values.text("earlier") === "keep",
-});
+interface SeekRequest {
+  position: string;
+  partitions?: number[];
+  keep_waiting: boolean;
+}
+
+async function read(queue: string, values: FormValues): Promise<SeekRequest> {
+  const selected = parsePartitions(values.text("partitions"));
+  const { position, partition } = await resolvePosition(queue, withLocalZone(values.text("position")), selected);
+  const partitions = selected ?? (partition === undefined ? undefined : [partition]);
+  return { position, partitions, keep_waiting: values.text("earlier") === "keep" };
+}
 
 export function Seek({ queue, name }: { queue: string; name: string }) {
   const path = `${subscriberPath(queue, name)}/seek`;
   const preview = async (values: FormValues) => {
-    const { position, partitions, keep_waiting } = read(values);
+    const { position, partitions, keep_waiting } = await read(queue, values);
     const { replayed, skipped, exact } = await get<SeekPreview>(path, {
       position,
       partition: partitions,
@@ -37,13 +45,13 @@ export function Seek({ queue, name }: { queue: string; name: string }) {
       </>
     );
   };
-  const submit = (values: FormValues) =>
-    send("POST", path, read(values)).then(() => `Moved ${name} to ${values.text("position")}.`);
+  const submit = async (values: FormValues) =>
+    send("POST", path, await read(queue, values)).then(() => `Moved ${name} to ${values.text("position")}.`);
   return (
     <FormDialog title={`Seek ${name}`} action="Seek" danger preview={preview} submit={submit}>
       <p>Delivery continues with the first message at or after the position.</p>
       <Field label="Position" name="position" required hint={POSITION_HINT} />
-      <Field label="Partitions" name="partitions" placeholder="All" hint="Such as 0, 3." />
+      <Field label="Partitions" name="partitions" placeholder="All" hint="Such as 0, 3. A job id selects its own." />
       <Field
         label="Earlier unfinished messages"
         name="earlier"

@@ -6,6 +6,7 @@ import { headerLines, parseHeaders } from "../lib/headers";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { navigate } from "../lib/router";
 import { withLocalZone } from "../lib/units";
+import { resolvePosition } from "../messages/position";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
 import { OptionFields, optionsOf } from "./options";
@@ -86,12 +87,13 @@ function readHeaders(values: FormValues): Record<string, string> | undefined {
 export function AddSubscriber({ queue }: { queue: string }) {
   const submit = async (values: FormValues) => {
     const name = values.text("name");
+    const start = await resolvePosition(queue, withLocalZone(values.text("from")));
     await send("POST", `${queuePath(queue)}/subscribers`, {
       name,
       addresses: values.lines("addresses"),
       ...readTopics(values),
       match: parseHeaders(values.lines("match")),
-      from: withLocalZone(values.text("from")),
+      from: start.position,
       secrets: readSecrets(values),
       headers: readHeaders(values),
     });

@@ -32,6 +32,7 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   notify: { hint: "The queue for outage events; empty is none." },
   "notify-after": { hint: "How long an outage lasts before its event." },
   "notify-on": { hint: "With errors, a busy endpoint is no outage.", choices: ["any", "errors"] },
+  history: { hint: "Keeps attempts; auto does for tasks and webhooks.", choices: ["auto", "ttl", "none"] },
   transport: { hint: "Thrift transport.", choices: ["auto", "buffered", "framed"] },
   protocol: { hint: "Thrift protocol.", choices: ["auto", "binary", "compact"] },
 };

@@ -1,9 +1,9 @@
 export type Tone = "good" | "warn" | "bad" | "neutral";
 
 const STATES: [Tone, string[]][] = [
-  ["good", ["active", "online", "enabled", "healthy", "delivered", "redriven"]],
+  ["good", ["active", "online", "enabled", "healthy", "delivered", "redriven", "succeeded"]],
   ["warn", ["retrying", "paused", "held", "deferred", "busy", "disabled", "expired", "dropped"]],
-  ["bad", ["failing", "failed", "rejected", "blocked", "broken", "offline", "dead_lettered", "damaged"]],
+  ["bad", ["failing", "failed", "rejected", "blocked", "broken", "offline", "dead", "dead_lettered", "damaged"]],
 ];
 const LABELS: Record<string, string> = {
   passed_over: "skipped",
