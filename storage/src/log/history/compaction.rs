@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 const FANOUT: usize = 4;
-/// A merge should multiply the size of its largest run by this much, which limits how often a row is rewritten.
-const MIN_GROWTH: u64 = 3;
+/// A merge should triple the size of its largest run, which limits how often a row is rewritten.
+const MIN_GROWTH_PERCENT: u64 = 300;
 /// A run stays until its last row has expired, so none gets more than one of this many parts of the table.
 const MIN_PARTS: u64 = 4;
 /// New runs pile up during a merge, so it should take only seconds.
@@ -15,12 +15,13 @@ const MAX_SMALL_RUNS: usize = 32;
 /// `sizes` are those of all runs, from the oldest.
 pub(super) fn next_merge(sizes: &[u64]) -> Option<Range<usize>> {
     let sum = |sizes: &[u64]| sizes.iter().sum::<u64>();
+    let growth_percent = |inputs: &[u64]| 100 * sum(inputs) / inputs.iter().copied().fold(1, u64::max);
     let limit = MAX_RUN_BYTES.min(sum(sizes) / MIN_PARTS);
     let allowed = sizes.windows(FANOUT).enumerate().filter(|(_, inputs)| sum(inputs) <= limit);
-    let even = allowed.clone().find(|(_, inputs)| inputs.iter().all(|size| size * MIN_GROWTH <= sum(inputs)));
+    let even = allowed.clone().find(|(_, inputs)| growth_percent(inputs) >= MIN_GROWTH_PERCENT);
     let small_runs = sizes.iter().filter(|size| **size < MAX_RUN_BYTES / FANOUT as u64).count();
-    let cheapest = allowed.min_by_key(|(_, inputs)| sum(inputs)).filter(|_| small_runs > MAX_SMALL_RUNS);
-    even.or(cheapest).map(|(first, _)| first..first + FANOUT)
+    let least_uneven = allowed.max_by_key(|(_, inputs)| growth_percent(inputs)).filter(|_| small_runs > MAX_SMALL_RUNS);
+    even.or(least_uneven).map(|(first, _)| first..first + FANOUT)
 }
 
 #[cfg(test)]

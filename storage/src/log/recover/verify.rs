@@ -12,6 +12,8 @@ use crate::backup::{self, Listed};
 use crate::data_format;
 use crate::disk::Disk;
 use crate::log::cache::source::Source;
+use crate::log::delayed;
+use crate::log::history;
 use crate::log::index::closed_queues;
 use crate::log::layout::ending::Ending;
 use crate::log::layout::folder;
@@ -20,7 +22,6 @@ use crate::log::layout::scan::{block_at, body_of, next_block, original};
 use crate::log::layout::segment::Segment;
 use crate::log::layout::table_kind::TableKind;
 use crate::log::shared_sync::journal;
-use crate::log::{delayed, history};
 use crate::store::StoredQueue;
 
 /// The result of [`verify`].
