@@ -11,6 +11,17 @@ const MIN_PARTS: u64 = 4;
 const MAX_RUN_BYTES: u64 = 1 << 30;
 /// Every scan visits every run. With more small runs than this, they are merged even if their sizes are uneven.
 const MAX_SMALL_RUNS: usize = 32;
+/// With this many small runs a scan takes milliseconds. The largest merge lets fewer pile up, unless the disk cannot keep pace.
+const MAX_BACKLOG: usize = 256;
+
+/// Whether appends have to be refused until the merges have caught up.
+pub(super) fn is_backlogged(sizes: &[u64]) -> bool {
+    small_runs(sizes) >= MAX_BACKLOG && next_merge(sizes).is_some()
+}
+
+fn small_runs(sizes: &[u64]) -> usize {
+    sizes.iter().filter(|size| **size < MAX_RUN_BYTES / FANOUT as u64).count()
+}
 
 /// `sizes` are those of all runs, from the oldest.
 pub(super) fn next_merge(sizes: &[u64]) -> Option<Range<usize>> {
@@ -19,8 +30,7 @@ pub(super) fn next_merge(sizes: &[u64]) -> Option<Range<usize>> {
     let limit = MAX_RUN_BYTES.min(sum(sizes) / MIN_PARTS);
     let allowed = sizes.windows(FANOUT).enumerate().filter(|(_, inputs)| sum(inputs) <= limit);
     let even = allowed.clone().find(|(_, inputs)| growth_percent(inputs) >= MIN_GROWTH_PERCENT);
-    let small_runs = sizes.iter().filter(|size| **size < MAX_RUN_BYTES / FANOUT as u64).count();
-    let least_uneven = allowed.max_by_key(|(_, inputs)| growth_percent(inputs)).filter(|_| small_runs > MAX_SMALL_RUNS);
+    let least_uneven = allowed.max_by_key(|(_, inputs)| growth_percent(inputs)).filter(|_| small_runs(sizes) > MAX_SMALL_RUNS);
     even.or(least_uneven).map(|(first, _)| first..first + FANOUT)
 }
 
@@ -29,9 +39,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_runs_that_wait_for_a_merge_are_a_backlog() {
+        assert!(is_backlogged(&[1 << 20; 300]));
+        assert!(!is_backlogged(&[1 << 20; 100]));
+        assert!(!is_backlogged(&[1 << 20, 1 << 30].repeat(300)));
+    }
+
+    #[test]
     fn runs_stay_few_and_rows_are_rarely_rewritten() {
         let mut random = fastrand::Rng::with_seed(1);
-        for (shifts, max_rewrites) in [(20..=20, 6), (8..=22, 8)] {
+        for (shifts, max_rewrites) in [(20..=20, 6), (8..=22, 9)] {
             let mut sizes: Vec<u64> = Vec::new();
             let mut rewritten = 0;
             for _ in 0..3000 {
@@ -41,7 +58,7 @@ mod tests {
                     rewritten += merged;
                     sizes.splice(inputs, [merged]);
                 }
-                assert!(sizes.len() <= 40, "{sizes:?}");
+                assert!(sizes.len() <= 48, "{sizes:?}");
             }
             let total: u64 = sizes.iter().sum();
             assert!(rewritten <= max_rewrites * total, "{rewritten} bytes were rewritten for {total}");

@@ -162,9 +162,11 @@ impl Iterator for RunScan<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let next = self.advance().transpose();
-        if next.is_none() {
-            // A scan of many runs keeps open only those that still have rows for it.
+        // Only lookups use the cache. They visit every run, and so must not hold a file descriptor for each.
+        if self.cache.is_some() {
             self.open = None;
+        }
+        if next.is_none() {
             self.path.clear();
         }
         next

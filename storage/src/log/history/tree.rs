@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hqueue_budget::{Reservation, Tenant};
 use parking_lot::Mutex;
 
-use super::compaction::next_merge;
+use super::compaction::{is_backlogged, next_merge};
 use super::file::{HistoryDir, HistoryFile};
 use super::journal::{self, Journal};
 use super::recent::Recent;
@@ -72,9 +72,12 @@ impl Contents {
         self.runs.retain(|run| !run.file.is_retired());
     }
 
+    fn sizes(&self) -> Vec<u64> {
+        self.runs.iter().map(|run| run.bytes).collect()
+    }
+
     fn next_merge(&self) -> Option<Vec<Arc<Run>>> {
-        let sizes: Vec<u64> = self.runs.iter().map(|run| run.bytes).collect();
-        self.runs.get(next_merge(&sizes)?).map(<[_]>::to_vec)
+        self.runs.get(next_merge(&self.sizes())?).map(<[_]>::to_vec)
     }
 
     /// Each file with its length.
@@ -123,6 +126,9 @@ impl Tree {
         let encoded = row::encode(rows);
         let mut writer = self.writer.lock();
         self.check_room(encoded.len() as u64)?;
+        if is_backlogged(&self.contents.lock().sizes()) {
+            return Err(io::Error::other("the history grows faster than its files can be merged"));
+        }
         if writer.is_none() {
             self.flush(&mut writer)?;
         }
