@@ -116,7 +116,7 @@ def test_each_subscriber_has_its_own_status(broker: Broker, launch: Launch, serv
 def test_a_status_call_creates_nothing_and_retries_only_what_can_succeed(broker: Broker, serve: Serve, proxy: Proxy) -> None:
     web = serve(proxy.url, "mail")
     assert web.attempt(f"status {ABSENT}") == ["raise", "NOT_FOUND"]
-    assert broker.rows("list") == []
+    assert broker.rows("list") == [{"queues": []}]
     job_id = enqueue(web, f"mail a delay={HOUR}")
     assert web.attempt("status 1700000000000:12") == ["raise", "INVALID"]
     proxy.lose_reply_to = b"getJobStatus"
