@@ -88,6 +88,20 @@ fn kill_during_a_push(broker: &mut Broker) -> TFinishedJobs {
 }
 
 #[test]
+fn a_result_from_before_a_crash_is_counted_and_listed_with_its_worker() {
+    let (mut broker, backlog) = start("1");
+    let result = kill_during_a_push(&mut broker);
+    broker.restart();
+    let mut worker = attach(&broker, vec![result], vec![]);
+    assert_eq!(ids(&next_push(&mut worker)), [backlog[1]]);
+    assert_eq!(broker.subscription("q", "s").delivered(), 1);
+    assert_eq!(broker.metrics().sum("hqueue_task_finished_jobs_total", &["topic=\"t\""]), 1.0);
+    let attempts = broker.run(&["attempts", "q", "s", "--id", &backlog[0].to_string(), "--format", "json"]).json_lines();
+    let listed: Vec<_> = attempts.iter().map(|attempt| (attempt["outcome"].as_str(), attempt["endpoint"].as_str())).collect();
+    assert_eq!(listed, [(Some("delivered"), Some("attached://host-1"))]);
+}
+
+#[test]
 fn only_a_repeat_may_have_run() {
     let (broker, backlog) = start("1");
     let mut worker = attach(&broker, vec![], vec![]);
