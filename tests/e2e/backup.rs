@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_tests::delayed::{now_ms, put_at, texts, wait_for_pending};
+use hqueue_tests::finished_job::FinishedJob;
 use hqueue_tests::http::Http;
 use hqueue_tests::letters::{QUICK, failing_at, letters, values};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, Setup, run, wait};
@@ -254,4 +255,13 @@ fn backups_of_earlier_versions_verify_and_restore() {
         assert_eq!(dir.path().join("backup-list").exists(), name == "list-v1");
         assert_eq!(texts(&restore(dir.path()), 0)[..2], ["first", "last"], "{name}");
     }
+}
+
+#[test]
+fn a_finished_job_keeps_its_status() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start();
+    let job = FinishedJob::run(&broker);
+    broker.run(&["backup", dir.path().to_str().unwrap()]).text();
+    assert!(job.is_known_to(&restore(dir.path())));
 }

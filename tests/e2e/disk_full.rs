@@ -5,6 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
+use hqueue_tests::finished_job::FinishedJob;
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
@@ -140,4 +141,23 @@ fn every_remedy_frees_a_full_disk_also_after_a_restart() {
         wait("other queues have space", PATIENCE, || put_for_ids(&mut broker.gateway(), "other", 0, large()).is_ok());
     }
     drop(broker);
+}
+
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn history_is_deleted_before_a_put_fails_and_holds_up_no_delivery() {
+    let disk = SmallDisk::mount(40).unwrap();
+    let mut broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });
+    let job = FinishedJob::run(&broker);
+    broker.stop();
+    broker.restart();
+    assert!(job.is_known_to(&broker));
+
+    broker.create("q", 1);
+    let consumer = Consumer::start();
+    broker.subscribe("q", "s", &consumer.address(), &[("history", "ttl")]);
+    let acknowledged = fill(&broker);
+    assert_eq!(fs::read_dir(broker.data().join("queues/hooks/history")).unwrap().count(), 0);
+    assert!(!job.is_known_to(&broker));
+    wait("every message is pushed", PATIENCE, || consumer.count() >= acknowledged.len());
 }

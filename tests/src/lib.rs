@@ -21,6 +21,7 @@ pub mod deferred;
 pub mod delayed;
 pub mod explained;
 pub mod figures;
+pub mod finished_job;
 pub mod gateway;
 pub mod hand;
 pub mod hbase;

@@ -2,6 +2,7 @@
 
 mod content;
 mod fixtures;
+mod history;
 mod loader;
 mod refusals;
 
