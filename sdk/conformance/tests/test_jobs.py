@@ -59,13 +59,14 @@ def test_a_long_job_runs_once_despite_the_call_timeout_and_a_restart(broker: Bro
     assert first.finish().values("begin") + second.finish().values("begin") == ["job/until1", "next"]
 
 
-def lose_a_result(broker: Broker, worker: Adapter, gates: Path) -> None:
+def lose_a_result(broker: Broker, worker: Adapter, gates: Path, voids_report: bool = True) -> None:
     """Kills the broker while job b runs, with data in which job a is still running."""
     broker.put("a/until1", "b/until2", "c")
     worker.wait_for("begin")
     data = broker.directory / "data"
     # Going back to a copy loses the result of the first job every time. After a resume, the worker's report of it does not count either.
-    broker.run("resume", "q", "s")
+    if voids_report:
+        broker.run("resume", "q", "s")
     broker.process.terminate()
     broker.process.wait()
     shutil.copytree(data, gates / "copy")
@@ -96,6 +97,24 @@ def test_a_job_that_is_ahead_of_the_stored_progress_keeps_the_order(
     (tmp_path / "2").touch()
     broker.wait_until_consumed()
     assert first.finish().values("done") == ["a/until1", "b/until2"] * 2 + ["c"]
+
+
+@pytest.mark.once
+def test_a_late_worker_keeps_the_job_after_the_one_that_it_reports(broker: Broker, work: Start, tmp_path: Path) -> None:
+    broker.create_queue("q")
+    broker.add_subscriber("--ordering", "key")
+    first = work(broker.url)
+    lose_a_result(broker, first, tmp_path, voids_report=False)
+    with frozen(first):
+        broker.start()
+        second = work(broker.url)
+        # This is longer than the owner waits for workers to name their jobs.
+        time.sleep(5)
+    job = broker.rows("scan", "q")[1]["id"]
+    wait("the job", lambda: job in broker.run("jobs", "q", "s"))
+    (tmp_path / "2").touch()
+    broker.wait_until_consumed()
+    assert sorted(first.finish().values("begin") + second.finish().values("begin")) == ["a/until1", "b/until2", "c"]
 
 
 def test_a_job_that_is_ahead_of_the_stored_progress_can_be_interrupted(broker: Broker, work: Start, tmp_path: Path) -> None:

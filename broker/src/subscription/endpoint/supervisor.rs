@@ -187,8 +187,14 @@ impl Supervisor<'_> {
         loop {
             let mut is_back = false;
             for link in attached.of_worker(worker, &reporter.queue, &reporter.name) {
-                if let Some(found) = self.find_on(&link) {
-                    return Ok(found);
+                let partition = self.0.source.partition();
+                let has_gone_on =
+                    || job.handle.link().is_stand_in() && link.named().iter().any(|named| named.partition == partition);
+                match self.find_on(&link) {
+                    // Ending the call would free its key, whose next job the worker may be running. The hold applies both in order.
+                    Some(Found::Ended(..)) if has_gone_on() => return Err(Outcome::Moved),
+                    Some(found) => return Ok(found),
+                    None => {}
                 }
                 is_back |= link.is_responsive();
             }
