@@ -213,7 +213,7 @@ fn explain_a_letter_that_was_dropped() {
     wait_until(&broker, "q", 0, id, "s", "dead_lettered");
     broker.run(&["dlq", "drop", "q", "s", "--yes"]).text();
     let told = wait_until(&broker, "q", 0, id, "s", "letter_gone");
-    assert_eq!(told["calls"][0]["result"], "permanently rejected (-3)", "{told}");
+    assert!(told["calls"][0]["result"].as_str().unwrap().starts_with("permanently rejected (-3): "), "{told}");
 }
 
 /// Expired before anybody had it, and after; removed by command; never there.
@@ -326,9 +326,8 @@ fn explain_goes_by_the_topics_of_then() {
     let next = broker.put("q", 0, &["next"])[0];
     wait_until(&broker, "q", 0, next, "s", "delivered");
     let states: Vec<String> = ids.iter().map(|id| state(&explained(&broker, "q", 0, *id, "s"))).collect();
-    // The last one lies behind the last call.
-    assert_eq!(states, ["below_checkpoint", "delivered", "filtered", "delivered", "below_checkpoint"]);
-    assert!(text(&explained(&broker, "q", 0, ids[4], "s")).contains("or an earlier topic filter excluded it"));
+    assert_eq!(states, ["filtered", "delivered", "filtered", "delivered", "filtered"]);
+    assert!(text(&explained(&broker, "q", 0, ids[4], "s")).contains("the topic filter that applied at the time"));
 }
 
 /// What cannot be answered is refused in words.

@@ -19,7 +19,7 @@ fn dropped_and_redriven_letters_are_told_from_deliveries_without_the_list_of_att
     let receiver = Receiver::start(move |_, request| {
         if request.body == "good" || repaired.load(Ordering::SeqCst) { status("200") } else { rejection("no stock") }
     });
-    broker.subscribe("q", "s", &receiver.url(), &[]);
+    broker.subscribe("q", "s", &receiver.url(), &[("history", "none")]);
     let ids = broker.put("q", 0, &["good", "dropped", "redriven"]);
     broker.wait_for_no_lag("q", "s");
     is_repaired.store(true, Ordering::SeqCst);

@@ -269,7 +269,7 @@ fn explain_a_deferred_key_among_others() {
     broker.create("q", 1);
     let deferral = "429 Too Many Requests\r\nRetry-After: 600\r\nwebhook-delivery: defer-message";
     let receiver = Receiver::start(move |_, request| status(if request.body == "fine" { "200" } else { deferral }));
-    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key")]);
+    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key"), ("history", "none")]);
     let put = |key: &str, value: &str| {
         broker.run(&["put", "q", "--topic", "t", "--key", key, value]).text();
         broker.scan("q", 0).last().unwrap().id

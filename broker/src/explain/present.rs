@@ -92,8 +92,7 @@ pub(super) async fn before(
     let filter = worker.filter();
     let store = Arc::clone(&queue.store);
     let mut scanner = MessageScanner::new(store, worker.partition(), filter.clone(), from, id.successor());
-    scanner.fill_cold(1, 1).await?;
-    let first = scanner.take(1, usize::MAX)?.first().map(|slice| slice.first);
+    let first = scanner.next_message().await?.map(|slice| slice.first);
     let stored = count_between(&*queue.store, worker.partition(), &filter, from..id, LOOK_AT_MOST).await?.messages;
     if worker.report().finished == 0 {
         return Ok((first, stored));

@@ -54,18 +54,6 @@ pub enum Release {
     Unknown,
 }
 
-impl Release {
-    /// The job's outcome and its reason, for an answer that has no stored message to explain.
-    pub const fn outcome(&self) -> (&'static str, Option<&'static str>) {
-        match self {
-            Self::Pending { .. } => ("scheduled", None),
-            Self::Never => ("skipped", Some("cancelled")),
-            Self::MayBeGone => ("unknown", Some("gone")),
-            Self::Stored(_) | Self::NoSuchMessage | Self::Unknown => ("unknown", Some("not_found")),
-        }
-    }
-}
-
 /// One message of a delayed put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DelayedMessage {

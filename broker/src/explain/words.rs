@@ -182,7 +182,7 @@ fn result(id: MessageId, call: &Call) -> String {
         (CallResult::Consumed, _) => "consumed".to_owned(),
         (CallResult::Busy(None), _) => "the subscriber was busy (-2)".to_owned(),
         (CallResult::Busy(Some(reason)), _) => format!("the subscriber was busy (-2): {reason}"),
-        (CallResult::Refused(_), _) if call.first == id => "permanently rejected (-3)".to_owned(),
+        (CallResult::Refused(error), _) if call.first == id => format!("permanently rejected (-3): {error}"),
         (CallResult::Refused(_), _) => format!("{} was permanently rejected (-3)", call.first),
         (CallResult::Failed(reason) | CallResult::NoAnswer(reason), _) => reason.to_string(),
     }

@@ -189,7 +189,7 @@ table! {
     Releases: elastic(1, 4).passing(usize::MAX).pool("delayed");
     /// Rows from outboxes. Queues take turns.
     Outbox: elastic(0, 16).pool("outbox");
-    /// Journals of delayed puts and waiting messages. They are compacted early.
+    /// Journals of delayed puts, waiting messages and history. They are compacted early.
     DelayJournals: fixed(4).at_least(2 * MIB).at_most(32 * MIB).pool("journals");
     /// HTTP requests in progress. They get 503.
     HttpRequests: elastic(2, 16).at_least(768 * cost::HTTP_REQUEST).at_most(8192 * cost::HTTP_REQUEST).share(ThreeQuarters).pool("http");

@@ -18,6 +18,7 @@ mod jobs;
 mod lag;
 mod leases;
 mod memory;
+mod outcomes;
 mod problems;
 mod scenarios;
 mod seeds;

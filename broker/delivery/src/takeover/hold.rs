@@ -11,9 +11,10 @@ use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
 use super::carried::Carried;
-use super::finished::Proof;
+use super::finished::{Finished, Proof};
 use crate::call::{CallId, Reply, Request};
 use crate::choose::adoption::Unadopted;
+use crate::ending::IdRanges;
 use crate::epoch::Epoch;
 use crate::ids::{Ordinal, id_of, ordinal};
 use crate::lanes::{CallState, Calls, Job};
@@ -335,6 +336,12 @@ impl Hold {
             self.started_to = self.started_to.max(ids.last().copied().map_or(0, ordinal));
             self.void();
         }
+    }
+
+    /// The runs of a result that are valid and reach beyond this checkpoint, whether or not their order lets a claim apply them.
+    pub fn valid_runs(&self, result: &Finished, checkpoint: MessageId) -> IdRanges {
+        let runs = result.runs.iter().map(|run| id_of(run.0.start)..=id_of(run.0.end - 1));
+        runs.filter(|ids| *ids.end() > checkpoint && self.accepts(result.proof, *ids.end())).collect()
     }
 
     /// Whether a result for this message is valid.

@@ -13,7 +13,7 @@ use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::catalog::Queue;
-use crate::explain::{DelayedMessage, Release, ReleaseFinder};
+use crate::explain::{DelayedMessage, JobOutcome, Release, ReleaseFinder};
 use crate::peer::Access;
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -49,7 +49,7 @@ impl DelayedExplainer {
         }
         let job = JobId::Delayed { partition, handle: handle.to_string(), index };
         let release = self.locate(&queue, handle, index).await?;
-        let (outcome, reason) = release.outcome();
+        let outcome = JobOutcome::of_release(&release);
         let without_message = |state: &str, text: &str| TExplanation {
             queue_name: Some(queue.wire_name()),
             partition: Some(partition),
@@ -60,8 +60,8 @@ impl DelayedExplainer {
             subscriptions: Some(Vec::new()),
             deliver_at_ms: None,
             job_i_d: Some(job.to_string()),
-            outcome: Some(outcome.to_owned()),
-            outcome_reason: reason.map(str::to_owned),
+            outcome: Some(outcome.state.name().to_owned()),
+            outcome_reason: outcome.reason.map(str::to_owned),
         };
         match release {
             Release::Pending { topic } => {

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use hqueue_delivery::IdRanges;
 use hqueue_protocol::id::MessageId;
 
 use super::attempt::{Attempt, AttemptOutcome};
@@ -12,9 +13,6 @@ use crate::time::Moment;
 
 /// Errors are cut to this many bytes.
 const MAX_REASON: usize = 300;
-
-/// Ranges of ids, in ascending order.
-pub type IdRanges = smallvec::SmallVec<[RangeInclusive<MessageId>; 1]>;
 
 #[derive(Clone, Debug)]
 pub struct Call {
@@ -104,6 +102,7 @@ impl Call {
         };
         let result = match attempt.outcome {
             AttemptOutcome::Busy => CallResult::Busy(attempt.error.map(Box::from)),
+            AttemptOutcome::Rejected => CallResult::Refused(attempt.error.unwrap_or_default().into()),
             _ => CallResult::Failed(attempt.error.unwrap_or_default().into()),
         };
         Self {
@@ -136,15 +135,6 @@ impl Call {
 
     pub fn began(&self) -> Option<Moment> {
         self.details.as_ref().filter(|_| !self.is_reported).map(|details| details.began)
-    }
-
-    /// Whether this only reports the result of an earlier call again.
-    pub(super) fn repeats(&self, earlier: &Self) -> bool {
-        let is_same = match self.consumed_to {
-            Some(_) => earlier.consumed_to.is_some() && earlier.applies_to(self.first) == Some(true),
-            None => earlier.consumed_to.is_none() && (earlier.first, earlier.attempt) == (self.first, self.attempt),
-        };
-        self.is_reported && is_same
     }
 
     /// A worker stops at the first job that fails, so that error says nothing about the later jobs of its call.

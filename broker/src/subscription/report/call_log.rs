@@ -155,8 +155,7 @@ impl Calls {
         for attempt in self.log.failures.find(&self.subscriber, self.created(), &filter, MAX_REPORTED) {
             add_failure(&mut events, attempt);
         }
-        // A result that was reported after a takeover may already be in the history of the broker that made the call.
-        events.dedup_by(|later, earlier| matches!((&later.what, &earlier.what), (What::Call(a), What::Call(b)) if a.repeats(b)));
+        drop_repeated_reports(&mut events, id);
         events
     }
 
@@ -261,4 +260,20 @@ fn add_failure(events: &mut Vec<LogEntry>, attempt: Attempt) {
     let order = at.0.saturating_mul(ORDERS_PER_MS);
     let place = events.partition_point(|event| event.order < order);
     events.insert(place, LogEntry { at, order, what: What::Call(Call::from_failure(attempt)) });
+}
+
+/// A result that was reported after a takeover may already be known from the broker that made the call.
+fn drop_repeated_reports(events: &mut Vec<LogEntry>, id: MessageId) {
+    let mut has_succeeded = false;
+    let mut failed_attempts = BTreeSet::new();
+    events.retain(|event| match &event.what {
+        What::Call(call) if call.applies_to(id) == Some(false) => true,
+        What::Call(call) if call.consumed_to >= Some(id) => !(std::mem::replace(&mut has_succeeded, true) && call.is_reported),
+        What::Call(call) if call.consumed_to.is_none() => failed_attempts.insert(call.attempt) || !call.is_reported,
+        What::Buried { .. } => {
+            has_succeeded = false;
+            true
+        }
+        _ => true,
+    });
 }

@@ -1,10 +1,10 @@
 //! Something that has happened to messages of one partition.
 
-use hqueue_delivery::Stale;
+use hqueue_delivery::{IdRanges, Stale};
 use hqueue_protocol::id::MessageId;
 
 use super::attempt::Attempt;
-use super::call::{Call, IdRanges};
+use super::call::Call;
 use crate::partition::TopicFilter;
 use crate::time::Moment;
 

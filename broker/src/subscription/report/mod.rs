@@ -27,7 +27,7 @@ mod trouble;
 mod watchlist;
 
 pub use attempt::{Attempt, AttemptCursor, AttemptFilter, AttemptOutcome, keep_newest, listed_topic};
-pub use call::{Call, CallResult, IdRanges};
+pub use call::{Call, CallResult};
 pub use call_log::{CallLog, Calls};
 pub use entry::{LogEntry, Mover, What};
 pub use failure_file::FailureFile;

@@ -1,6 +1,7 @@
 //! A broker's recent entries, in bounded memory that all subscriptions share fairly.
 
-use super::call::IdRanges;
+use hqueue_delivery::IdRanges;
+
 use super::entry::{LogEntry, What};
 use super::fair_log::FairLog;
 

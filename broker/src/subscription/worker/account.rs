@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hqueue_delivery::{Applied, Ending, How, IdRanges, Letter, Loss, Proof, Reply, TopicId};
+use hqueue_delivery::{Applied, Ending, Finished, How, IdRanges, Letter, Loss, Proof, Reply, TopicId};
 use hqueue_metadata::Discards;
 use hqueue_protocol::id::MessageId;
 
@@ -102,16 +102,10 @@ impl Account {
     }
 
     fn enter_claimed(&self, ending: Ending, applied: &Applied) {
-        let between = ending.ids.iter().zip(ending.ids.iter().skip(1));
         let flight = InFlightCall {
-            first: applied.first,
-            last: ending.ids.last().map_or(applied.first, |ids| *ids.end()),
-            gaps: between.map(|(earlier, later)| earlier.end().successor()..=later.start().predecessor()).collect(),
             messages: u32::try_from(ending.messages).unwrap_or(u32::MAX),
-            endpoint: applied.source.worker.clone().unwrap_or_default(),
-            began: Moment::now(),
             attempts: applied.attempts,
-            is_redelivery: false,
+            ..reported_flight(applied.first, &ending.ids, &applied.source)
         };
         let outcome = outcome_of(applied);
         let mut call = Call::ended(flight, &outcome, is_attempt(applied.reply), &[], Exchange::default());
@@ -163,6 +157,21 @@ impl Account {
         for ids in ending.ids {
             self.context.note(self.partition, What::Missed { from: *ids.start(), to: ids.end().successor() });
         }
+    }
+}
+
+/// Stands in for a call of which only the result is known.
+pub(super) fn reported_flight(first: MessageId, ids: &IdRanges, result: &Finished) -> InFlightCall {
+    let between = ids.iter().zip(ids.iter().skip(1));
+    InFlightCall {
+        first,
+        last: ids.last().map_or(first, |ids| *ids.end()),
+        gaps: between.map(|(earlier, later)| earlier.end().successor()..=later.start().predecessor()).collect(),
+        messages: 1,
+        endpoint: result.worker.clone().unwrap_or_default(),
+        began: Moment::now(),
+        attempts: 0,
+        is_redelivery: false,
     }
 }
 

@@ -7,12 +7,15 @@ use std::time::Duration;
 use hqueue_delivery::{Action, Demand, Epoch, Event, HoldEvent, Jobs, Need, Recovery, Unadopted};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::account::reported_flight;
 use super::claims::{await_regrouping, claim_results};
 use super::host::Host;
 use super::keeper;
 use super::state::WorkerState;
 use crate::subscription::checkpoint::Checkpointed;
 use crate::subscription::endpoint::{Source, WorkerReports};
+use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::report::{Call, What};
 
 /// A slow metadata store delays the first push of an epoch by no more than this.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,10 +66,23 @@ async fn collect(worker: &Arc<impl Host>, listed: &Jobs, since: Instant) {
     if worker.context().gate.is_leaving(worker.partition()) || apply_results(worker, &reports).await == Some(Unadopted::Later) {
         return;
     }
+    note_successes(&**worker, &reports);
     worker.update(|state| state.handle(Event::Hold(HoldEvent::ResultsApplied)));
     reports.adopt_jobs().await;
     // The next checkpoint makes these results void, so the record has to have them by then.
     keeper::flush(worker).await;
+}
+
+/// A success is not applied while an earlier job of its key is unfinished. The job has run all the same, which the history has to show
+/// if its repeat is skipped.
+fn note_successes(worker: &impl Host, reports: &WorkerReports<'_>) {
+    for result in reports.results().iter().filter(|result| result.is_consumed()) {
+        let state = worker.lock();
+        let ids = state.delivery.hold().valid_runs(result, state.delivery.report().checkpoint.id);
+        let Some(first) = ids.first().map(|run| *run.start()) else { continue };
+        let call = Call::ended(reported_flight(first, &ids, result), &Outcome::Consumed(1), true, &[], Exchange::default());
+        worker.context().note(worker.partition(), What::Call(Call { ids, is_reported: true, details: None, ..call }));
+    }
 }
 
 async fn apply_results(worker: &Arc<impl Host>, reports: &WorkerReports<'_>) -> Option<Unadopted> {

@@ -75,6 +75,11 @@ impl Worker {
         }))
     }
 
+    /// Sets the filter of its next registrations.
+    pub fn set_topics(&self, topics: Vec<Vec<u8>>) {
+        self.state.lock().topics = Some(topics);
+    }
+
     pub fn is_idle(&self) -> bool {
         self.state.lock().busy_threads == 0
     }
@@ -96,6 +101,7 @@ impl Worker {
                 worker_i_d: Some(id.to_owned()),
                 running: Some(running.clone()),
                 finished: Some(finished.clone()),
+                topics: self.state.lock().topics.clone(),
                 tasks: self.tasks.clone(),
                 runs_tasks: self.tasks.is_some().then_some(true),
                 ..registration(self.threads)

@@ -52,6 +52,7 @@ pub(super) struct State {
     pub(super) ledger: Ledger,
     pub(super) busy_threads: u8,
     pub(super) is_leaving: bool,
+    pub(super) topics: Option<Vec<Vec<u8>>>,
 }
 
 impl State {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use hqueue_delivery::Stale;
+use hqueue_delivery::{IdRanges, Stale};
 use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::{id_of, ordinal};
 use crate::partition::TopicFilter;
 use crate::subscription::report::attempt::AttemptOutcome;
-use crate::subscription::report::call::{Call, CallResult, Details, IdRanges};
+use crate::subscription::report::call::{Call, CallResult, Details};
 use crate::subscription::report::entry::{LogEntry, Mover, ORDERS_PER_MS, What};
 use crate::time::Moment;
 use crate::webhook::without_excerpt;

@@ -1,0 +1,43 @@
+//! The state that a broker reports for a job is compared with what its workers have really done.
+
+mod scene;
+mod truth;
+
+use self::scene::Step::{Crash, Failover, Filter, Redrive, Replay, Restart, RollingRestart, SeekBack, SeekForward};
+use self::scene::{Scene, Step};
+use self::truth::Seen;
+use super::seeds::{seeds, simulate};
+
+const COMMANDS: [Step; 6] = [Filter, Filter, SeekBack, SeekForward, Replay, Redrive];
+
+/// Mixes two of these faults with commands, and ends with a third. Every wrong answer panics.
+async fn states_after(faults: &[Step], history: &str) -> Seen {
+    let mut steps = fastrand::choose_multiple(COMMANDS, 4);
+    steps.extend([(); 2].map(|()| fastrand::choice(faults).unwrap()));
+    fastrand::shuffle(&mut steps);
+    let mut scene = Scene::start(history).await;
+    for step in steps {
+        scene.add_jobs().await;
+        scene.take(step).await;
+    }
+    scene.finish(faults[0]).await
+}
+
+#[test]
+fn no_state_is_wrong_or_unknown_after_graceful_restarts() {
+    simulate(seeds(4), async || {
+        let seen = states_after(&[Restart, RollingRestart], "ttl").await;
+        assert_eq!(seen.get("unknown"), None);
+        assert!(["queued", "succeeded", "dead", "skipped"].iter().all(|state| seen.contains_key(*state)), "{:?}", seen.keys());
+    });
+}
+
+#[test]
+fn no_state_is_wrong_or_unknown_after_crashes() {
+    simulate(seeds(4), async || assert_eq!(states_after(&[Crash, Failover], "ttl").await.get("unknown"), None));
+}
+
+#[test]
+fn without_a_history_states_are_unknown_but_not_wrong() {
+    simulate(seeds(2), async || assert!(states_after(&[Restart, RollingRestart], "none").await.contains_key("unknown")));
+}
