@@ -12,7 +12,6 @@ mod history;
 mod listing;
 mod mailbox;
 mod releaser;
-mod removals;
 mod scheduler;
 #[cfg(test)]
 mod tests;

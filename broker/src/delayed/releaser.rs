@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use super::context::Context;
 use super::mailbox::{Found, Listed, Mailbox, NameAction, Reply, Report, Request};
-use super::removals::Removals;
 use crate::refusal::Refusal;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -31,7 +30,6 @@ pub(super) struct Releaser {
     mailbox: Arc<Mailbox>,
     partition: i16,
     schedule: Schedule,
-    removals: Arc<Removals>,
     /// This partition's part of `Context::pending_bytes`.
     counted_bytes: u64,
     failure: Option<Failure>,
@@ -46,9 +44,8 @@ struct Failure {
 
 impl Releaser {
     pub(super) fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, table: Arc<dyn DelayTable>) -> Self {
-        let removals = Arc::new(Removals::new(table));
-        let schedule = Schedule::new(Arc::clone(&removals) as _, Arc::clone(&context.store), partition);
-        Self { context, mailbox, partition, schedule, removals, counted_bytes: 0, failure: None }
+        let schedule = Schedule::new(table, Arc::clone(&context.store), partition);
+        Self { context, mailbox, partition, schedule, counted_bytes: 0, failure: None }
     }
 
     /// Returns when there is nothing to wait for.
@@ -272,7 +269,7 @@ impl Releaser {
     fn note_cancelled(&self, messages: u64) {
         if messages > 0 {
             self.context.cancelled.fetch_add(messages, Relaxed);
-            self.context.history.note_cancellations(&self.removals.take(), self.context.store.now().latest_ms);
+            self.context.history.note_cancellations(&self.schedule.take_removed(), self.context.store.now().latest_ms);
         }
     }
 
@@ -306,7 +303,7 @@ impl Releaser {
         let messages = released?;
         if messages > 0 {
             context.released.fetch_add(messages as u64, Relaxed);
-            context.history.note_release(&self.removals.take(), start..self.end_of_partition()?);
+            context.history.note_release(&self.schedule.take_removed(), start..self.end_of_partition()?);
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ use hqueue_protocol::id::MessageId;
 use super::entry::DelayedPut;
 use super::handle::Handle;
 use super::name::{NAME_ROW, PutName};
-use super::table::{Change, DelayTable, Row};
+use super::table::{Change, DelayTable, Row, Value};
 use crate::store::StoreError;
 
 pub(crate) const STATE_KEY: &[u8] = &[0];
@@ -229,11 +229,13 @@ pub(super) struct Rows {
     partition: i16,
     /// The table's generation at the last load.
     generation: u64,
+    /// The puts that the latest write was to remove.
+    removed: parking_lot::Mutex<Vec<Handle>>,
 }
 
 impl Rows {
     pub(super) const fn new(table: Arc<dyn DelayTable>, partition: i16) -> Self {
-        Self { table, partition, generation: 0 }
+        Self { table, partition, generation: 0, removed: parking_lot::Mutex::new(Vec::new()) }
     }
 
     pub(super) fn table(&self) -> &dyn DelayTable {
@@ -264,9 +266,21 @@ impl Rows {
         if read.is_ok() && self.is_outdated() { Err(self.damage("damaged rows were just skipped; try again")) } else { read }
     }
 
+    pub(super) fn take_removed(&self) -> Vec<Handle> {
+        std::mem::take(&mut self.removed.lock())
+    }
+
+    fn changes_of(&self, update: Update) -> Vec<Change> {
+        let changes = update.into_changes();
+        let deleted = changes.iter().filter(|change| matches!(change.value, Value::Deleted { .. }));
+        *self.removed.lock() =
+            deleted.filter_map(|change| get_position(self.partition, &mut change.key.strip_prefix(&[DUE])?)).collect();
+        changes
+    }
+
     pub(super) async fn write(&self, update: Update) -> Result<State, StoreError> {
         let state = update.state;
-        self.table.write(self.partition, update.into_changes()).await.map(|()| state)
+        self.table.write(self.partition, self.changes_of(update)).await.map(|()| state)
     }
 
     /// Writes new puts. The table may refuse them if they take more space than those that they replace.
@@ -275,7 +289,7 @@ impl Rows {
         if state.totals.bytes <= before.bytes {
             return self.write(update).await;
         }
-        self.table.write_growing(self.partition, update.into_changes()).await.map(|()| state)
+        self.table.write_growing(self.partition, self.changes_of(update)).await.map(|()| state)
     }
 
     pub(super) async fn scan(&self, keys: Range<Bytes>, limit: usize) -> Result<Vec<Row>, StoreError> {

@@ -87,6 +87,12 @@ impl Schedule {
         self.keep_keys_until_ms = ms;
     }
 
+    /// The puts that the latest operation has released, cancelled or replaced, if it has succeeded and reported any.
+    #[doc(hidden)]
+    pub fn take_removed(&self) -> Vec<Handle> {
+        self.rows.take_removed()
+    }
+
     #[must_use]
     pub const fn totals(&self) -> Totals {
         self.state.totals
