@@ -620,7 +620,7 @@ impl Delivery {
                 self.account.add_reply(&self.calls, call, result.reply);
                 self.replies(call).apply(call, result.reply, &result.source.error, Duration::MAX, &task);
                 self.settle();
-                Action::Applied(result)
+                Action::Applied(*result)
             }
             Found::End => return None,
             Found::Refused(why) => Action::Refuse(why),

@@ -215,6 +215,7 @@ fn state_of(facts: &Facts, verdict: &Verdict) -> (JobState, Option<&'static str>
         },
         Verdict::PassedOver { by: Mover::Task(Stale::Missed), .. } => skipped("missed"),
         Verdict::PassedOver { by: Mover::Task(_), .. } => skipped("expires"),
+        Verdict::PassedOver { by: Mover::Interruption, .. } if !facts.was_excluded => skipped("interrupted"),
         Verdict::PassedOver { .. } if facts.was_skipped() => skipped("seek"),
         Verdict::PassedOver { .. } | Verdict::Filtered { .. } if is_certainly_excluded(facts) => skipped("filtered"),
         Verdict::PassedOver { .. } | Verdict::Filtered { .. } | Verdict::BelowCheckpoint => unknown,

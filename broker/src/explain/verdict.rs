@@ -189,7 +189,8 @@ fn finished(facts: &Facts, standing: &Standing) -> Verdict {
         return Verdict::DeadLettered(letter.clone());
     }
     // A seek does not undo a run, so an ending counts even if the message was replayed and then skipped.
-    let skips = newest_first().filter(|past| matches!(past.event.what, What::Skipped { .. }));
+    let interruptions = newest_first().filter(|past| matches!(past.event.what, What::Skipped { by: Mover::Interruption, .. }));
+    let skips = interruptions.chain(newest_first().filter(|past| matches!(past.event.what, What::Skipped { .. })));
     if let Some(verdict) = ending.or_else(|| skips.chain(newest_first()).find_map(|past| passed(facts, past))) {
         return verdict;
     }

@@ -223,6 +223,9 @@ fn text(facts: &Facts, verdict: &Verdict, content: Content) -> String {
             format!("skipped at {at}: a later occurrence of its schedule was waiting")
         }
         Verdict::PassedOver { at, by: Mover::Task(_) } => format!("skipped at {at}: it was older than its task's expires"),
+        Verdict::PassedOver { at, by: Mover::Interruption } => {
+            format!("skipped by a seek at {at}, during a call that may have run it")
+        }
         Verdict::PassedOver { at, .. } => format!("skipped by a seek at {at}"),
         Verdict::BelowCheckpoint => finished_without_details(facts),
         Verdict::BeforeStart => "before the start: it was put before the subscription began".to_owned(),

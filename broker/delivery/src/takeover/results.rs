@@ -108,7 +108,7 @@ impl Results {
         }
         let request = begun?;
         let result = Applied { first: id, attempts: request.attempts, reply, source: Arc::clone(result) };
-        Ok(Found::Result { call: request.call, task, result })
+        Ok(Found::Result { call: request.call, task, result: Box::new(result) })
     }
 
     fn judge(&self, scope: &Scope<'_>, search: &Search, first: Ordinal, result: &Finished) -> Step<(Reply, TaskPolicy)> {

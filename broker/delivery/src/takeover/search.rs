@@ -52,7 +52,7 @@ pub enum Found {
     Result {
         call: CallId,
         task: TaskPolicy,
-        result: Applied,
+        result: Box<Applied>,
     },
     /// No result is left.
     End,

@@ -109,6 +109,7 @@ impl Truth {
         let is_true = match state.as_str() {
             "succeeded" => has_ended(true) && status.attempts > Some(0) && status.finished_at_ms.is_some(),
             "dead" => has_ended(false) && known_success.is_none() && Kind::of(label) != Kind::FailsOnce,
+            "skipped" if status.reason.as_deref() == Some("interrupted") => self.has_skipped,
             "skipped" => is_skipped && is_success_forgotten,
             "running" => !is_finished || is_recovering,
             "retrying" => !all.is_empty() && (is_recovering || !(is_finished || is_running)),

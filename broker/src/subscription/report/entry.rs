@@ -20,6 +20,7 @@ pub struct LogEntry {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every entry is a call, which a box would cost an allocation")]
 pub enum What {
     /// A call has ended.
     Call(Call),
@@ -43,6 +44,8 @@ pub enum Mover {
     Commit,
     /// An edit of the checkpoint's node.
     Hand,
+    /// A seek or an edit, while the messages were in a call.
+    Interruption,
     /// A new filter.
     Filter,
     /// A task's policy.

@@ -72,6 +72,14 @@ impl Account {
         }
     }
 
+    pub(super) fn enter_interrupted(&self, call: &InFlightCall, to: MessageId) {
+        let starts = std::iter::once(call.first).chain(call.gaps.iter().map(|gap| gap.end().successor()));
+        let ends = call.gaps.iter().map(|gap| gap.start().predecessor()).chain([call.last]);
+        let ranges = starts.zip(ends).map(|(start, end)| start.max(call.first)..=end.min(call.last).min(to));
+        let ids = ranges.filter(|range| !range.is_empty()).collect();
+        self.context.note(self.partition, What::Skipped { by: Mover::Interruption, ids });
+    }
+
     pub(super) fn is_logged(&self) -> bool {
         self.unlogged == (0, 0)
     }

@@ -160,12 +160,21 @@ impl WorkerState {
     #[inline]
     fn enter_endings(&mut self, mut circumstances: Circumstances<'_, '_>) {
         while let Some(ending) = self.delivery.next_ending() {
-            if ending.how == How::Consumed
+            // A further seek can come between a replayed call and its result.
+            let is_ordinary = matches!(&circumstances, Circumstances::Call(Some(report)) if !report.call.is_redelivery);
+            if (ending.how == How::Consumed || (ending.how == How::Repeated && is_ordinary))
                 && let Some(replay) = self.checkpoint.past().replayed
             {
                 self.letters.replayed.add(&ending.ids, replay);
             }
             self.account.enter(ending, &mut circumstances, &mut self.checkpoint);
+        }
+    }
+
+    /// Follows a seek to this id. The results of the calls that it has passed may never arrive.
+    pub(super) fn note_interrupted(&self, to: MessageId) {
+        for (_, call) in self.calls.iter().filter(|(_, call)| !call.is_redelivery && call.first <= to) {
+            self.account.enter_interrupted(call, to);
         }
     }
 

@@ -350,6 +350,9 @@ impl SubscriptionWorker {
             }
         }
         state.handle_with(Event::Seek(to, census), Circumstances::Move(by));
+        if by != Mover::Commit {
+            state.note_interrupted(to.id);
+        }
     }
 
     // Status.

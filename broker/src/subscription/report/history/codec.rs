@@ -59,6 +59,7 @@ enum Event<'a> {
     SkippedAsMissed,
     Committed,
     Filter { topics: Cow<'a, [Vec<u8>]>, prefixes: Cow<'a, BTreeSet<Vec<u8>>>, headers: Cow<'a, BTreeMap<String, Vec<u8>>> },
+    SkippedInCall,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -131,6 +132,7 @@ impl<'a> Encoder<'a> {
             What::Call(call) => Event::Call(self.call(call, entry.at, start)),
             What::Buried { attempts, error, .. } => Event::Buried { attempts: *attempts, error: without_excerpt(error) },
             What::Skipped { by: Mover::Seek, .. } => Event::SkippedBySeek,
+            What::Skipped { by: Mover::Interruption, .. } => Event::SkippedInCall,
             What::Skipped { by: Mover::Hand, .. } => Event::SkippedByHand,
             What::Skipped { by: Mover::Filter, .. } => Event::SkippedByFilter,
             What::Skipped { by: Mover::Task(Stale::Missed), .. } => Event::SkippedAsMissed,
@@ -212,6 +214,7 @@ impl Event<'_> {
             Self::Call(call) => What::Call(call.decode(ids, at, endpoints)?),
             Self::Buried { attempts, error } => What::Buried { id: first, attempts, error: error.into() },
             Self::SkippedBySeek => What::Skipped { by: Mover::Seek, ids },
+            Self::SkippedInCall => What::Skipped { by: Mover::Interruption, ids },
             Self::SkippedByHand => What::Skipped { by: Mover::Hand, ids },
             Self::SkippedByFilter => What::Skipped { by: Mover::Filter, ids },
             Self::SkippedAsExpired => What::Skipped { by: Mover::Task(Stale::Expired), ids },

@@ -259,7 +259,8 @@ fn samples() -> Vec<Noted> {
         Outcome::Failed("failed".into()),
         Outcome::Lost("lost".into()),
     ];
-    let movers = [Mover::Seek, Mover::Hand, Mover::Filter, Mover::Task(Stale::Expired), Mover::Task(Stale::Missed)];
+    let movers =
+        [Mover::Seek, Mover::Hand, Mover::Filter, Mover::Interruption, Mover::Task(Stale::Expired), Mover::Task(Stale::Missed)];
     let filter = TopicFilter::new(vec![b"t".to_vec()], Filter::default().topic_prefix("p").header("h", "v"));
     let mut all = Vec::from(outcomes.map(|outcome| What::Call(call(&[id(1)], &outcome, Some(2)))));
     all.extend(movers.map(|by| What::Skipped { by, ids: [id(2)..=id(2), id(4)..=id(4)].into_iter().collect() }));
