@@ -396,7 +396,11 @@ impl Subscription {
             let Some(worker) = self.staying_worker(partition) else { return false };
             worker.awaits_results() || (worker.has_calls() && reported.elapsed() < LOOKUP_TIME)
         };
-        link.reported_partitions().into_iter().any(is_needed)
+        // A seek or a new filter releases a job although its partition stays here, and the worker names it a round trip later.
+        let may_name_job = link.released_at().is_some_and(|at| at.elapsed() < LOOKUP_TIME)
+            && self.workers().iter().any(|worker| !self.gate().is_leaving(worker.partition()));
+        may_name_job
+            || link.reported_partitions().into_iter().any(is_needed)
             || link.named().iter().any(|job| self.staying_worker(job.partition).is_some())
     }
 

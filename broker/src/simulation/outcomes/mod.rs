@@ -41,3 +41,16 @@ fn no_state_is_wrong_or_unknown_after_crashes() {
 fn without_a_history_states_are_unknown_but_not_wrong() {
     simulate(seeds(2), async || assert!(states_after(&[Restart, RollingRestart], "none").await.contains_key("unknown")));
 }
+
+/// The new filter takes the running jobs from their calls while the old workers are draining.
+#[test]
+fn no_result_is_lost_when_deployments_change_the_filter() {
+    simulate(seeds(2), async || {
+        let mut scene = Scene::start("ttl").await;
+        for _ in 0..8 {
+            scene.add_jobs().await;
+            scene.take(Filter).await;
+        }
+        assert_eq!(scene.finish(Restart).await.get("unknown"), None);
+    });
+}

@@ -86,6 +86,7 @@ struct State {
     last_check: i64,
     turnover: Turnover,
     moved: Vec<i64>,
+    released_at: Option<Instant>,
     cancelled: Vec<i64>,
     owners: Option<Vec<String>>,
     connections: Option<i32>,
@@ -173,6 +174,11 @@ impl Link {
     pub fn is_drained(&self) -> bool {
         let is_leaving = self.state.lock().is_leaving;
         is_leaving && self.named().iter().all(|job| job.ended_at.is_some())
+    }
+
+    /// When a job was last [released](PushHandle::release).
+    pub fn released_at(&self) -> Option<Instant> {
+        self.state.lock().released_at
     }
 
     /// Whether anyone is waiting for a result.
@@ -474,6 +480,7 @@ impl PushHandle {
 
     /// Tells the worker to continue, and to name the job to the partition's next owner.
     pub fn release(mut self) {
+        self.link.state.lock().released_at = Some(Instant::now());
         self.close(|state| &mut state.moved);
     }
 
