@@ -122,6 +122,9 @@ fn an_id_that_does_not_fit_gets_a_clear_error() {
     ] {
         broker.run(&command.split(' ').collect::<Vec<_>>()).refused(code, &[says]);
     }
+    let stored = put(&broker, "");
+    broker.run(&["job", "q", &stored, "--subscriber", "typo"]).refused(1, &["no subscriber typo"]);
+    Http::new(&broker).send("GET", &format!("queues/q/jobs/{stored}?subscriber=typo"), "").problem(404, "typo");
     let too_many = format!("?{}", "id=0-17-0&".repeat(101));
     for (rest, says) in
         [("/17:0", "invalid job id"), ("?id=0-17-0&id=x", "invalid job id"), ("", "`id`"), (&too_many, "1 to 100")]
