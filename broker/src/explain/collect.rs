@@ -191,8 +191,9 @@ fn summarize(found: &Found, all: &AllFacts, is_complete: bool) -> JobOutcome {
         ((outcome.unavailable.is_none(), is_unwanted, is_silent, outcome.state), name, outcome)
     });
     match ranked.min_by_key(|(rank, ..)| *rank) {
-        Some((_, name, mut outcome)) => {
-            outcome.subscriber = Some(name.clone());
+        Some(((_, is_unwanted, ..), name, mut outcome)) => {
+            // If nobody wants the message, one subscriber has no more to do with it than the others.
+            outcome.subscriber = (!is_unwanted || all.len() == 1).then(|| name.clone());
             outcome
         }
         None if matches!(found, Found::Stored(_)) => JobOutcome::new(JobState::Queued, Some("no_subscriber")),

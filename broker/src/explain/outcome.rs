@@ -13,6 +13,9 @@ use crate::subscription::{Call, Doubt, MessageState, Mover, What};
 use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
+/// Two copies of an error may have been cut at different points, but not before this one.
+const COMPARED_CHARS: usize = 60;
+
 /// In the order in which subscribers are chosen to stand for a message: the one that needs the most attention comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum JobState {
@@ -97,15 +100,23 @@ impl JobOutcome {
             return Self::unavailable(why);
         }
         let mut outcome = Self::new(state, reason);
+        let mut last_call = None;
         for past in &facts.past {
             match &past.event.what {
-                What::Call(call) if past.is_own_call(facts.id) => outcome.add_call(call),
+                What::Call(call) if past.is_own_call(facts.id) => {
+                    outcome.add_call(call);
+                    last_call = Some((past.event.at, call));
+                }
                 What::Buried { attempts, error, .. } => outcome.add_letter(*attempts, error),
                 _ => {}
             }
         }
         outcome.add_verdict(facts, verdict);
-        outcome.error.take_if(|error| error.is_empty() || state == JobState::Succeeded);
+        if let Some((at, call)) = last_call.filter(|_| state == JobState::Dead) {
+            outcome.add_last_failure(at, call);
+        }
+        // An error would make a job look failed when only its success is missing.
+        outcome.error.take_if(|error| error.is_empty() || matches!(state, JobState::Succeeded | JobState::Unknown));
         outcome.finished.take_if(|_| state == JobState::Unknown);
         outcome
     }
@@ -113,10 +124,25 @@ impl JobOutcome {
     fn add_call(&mut self, call: &Call) {
         // The history leaves out some calls of a job that keeps failing, and the number leaves out failures during an outage.
         self.attempts = call.attempt.max(self.attempts.saturating_add((!call.is_busy()).into()));
-        self.worker = Some(Arc::clone(&call.endpoint)).filter(|endpoint| !endpoint.is_empty());
-        self.started = call.began();
+        self.set_start(call);
         if !call.is_busy() {
             self.error = call.result.error().map(str::to_owned);
+        }
+    }
+
+    fn set_start(&mut self, call: &Call) {
+        self.worker = Some(Arc::clone(&call.endpoint)).filter(|endpoint| !endpoint.is_empty());
+        self.started = call.began();
+    }
+
+    /// A dead letter does not tell of a later redrive, nor of the last error if the job has run out of time.
+    fn add_last_failure(&mut self, at: Moment, call: &Call) {
+        self.finished = self.finished.map(|finished| finished.max(at));
+        let (Some(error), Some(last)) = (&mut self.error, call.result.error()) else { return };
+        let start: String = last.chars().take(COMPARED_CHARS).collect();
+        if !error.contains(&start) && !last.contains(error.as_str()) {
+            error.push_str("; last error: ");
+            error.push_str(last);
         }
     }
 
@@ -157,9 +183,12 @@ impl JobOutcome {
                 self.add_letter(letter.attempts.saturating_add(is_accepted.into()), &letter.error);
                 self.finished = Some(Moment(if is_accepted { letter.removed_ms } else { letter.stored_ms }));
             }
-            Verdict::Delivered { at, .. }
-            | Verdict::Redriven { at, .. }
-            | Verdict::Committed { at }
+            // A resend may have failed since then.
+            Verdict::Delivered { at, call } | Verdict::Redriven { at, call } => {
+                self.set_start(call);
+                self.finished = Some(*at);
+            }
+            Verdict::Committed { at }
             | Verdict::LetterAway { at }
             | Verdict::LetterGone { at }
             | Verdict::PassedOver { at, .. } => self.finished = Some(*at),

@@ -150,6 +150,10 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
     if standing.is_finished || (standing.doubt.is_some() && has_ended_since(facts, standing.replayed)) {
         return finished(facts, standing);
     }
+    // A replayed message that can no longer be sent keeps its earlier ending.
+    if (facts.wanted == Some(false) || facts.gone.is_some()) && facts.past.iter().any(|past| is_own_ending(facts, past)) {
+        return finished(facts, standing);
+    }
     if facts.wanted == Some(false) {
         return Verdict::Filtered { then: false };
     }
@@ -157,6 +161,11 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
         Some(why) => Verdict::Gone(why),
         None => Verdict::Waiting(waiting(facts, standing)),
     }
+}
+
+fn is_own_ending(facts: &Facts, past: &Past) -> bool {
+    let is_certain = !matches!(&past.event.what, What::Call(call) if call.applies_to(facts.id) != Some(true));
+    is_certain && ended(facts, past).is_some()
 }
 
 fn has_ended_since(facts: &Facts, replayed: Option<Moment>) -> bool {

@@ -306,7 +306,9 @@ fn nothing_is_said_that_is_not_known() {
         let verdict = explanation(&facts);
         let told = words::standing(b"s", &facts, &verdict);
         let standing = facts.standing.as_ref();
-        let is_done = facts.standing.as_ref().is_some_and(|s| s.is_finished);
+        let was_buried = facts.past.iter().any(|past| matches!(past.event.what, What::Buried { .. }));
+        let keeps_ending = was_buried && (facts.wanted == Some(false) || facts.gone.is_some());
+        let is_done = facts.standing.as_ref().is_some_and(|s| s.is_finished || keeps_ending);
         let what = format!("seed {seed}: {verdict:?} of {facts:?}");
         assert!(told.text.is_some_and(|text| !text.is_empty()), "{what}");
         match verdict {
