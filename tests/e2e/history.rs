@@ -42,7 +42,7 @@ fn pages_list_every_delivery_once_while_new_ones_arrive() {
     let receiver = Receiver::start(|_, _| status("204"));
     let mut broker = Broker::start();
     broker.create("q", 3);
-    broker.subscribe("q", "s", &receiver.url(), &[("batch-messages", "1")]);
+    broker.subscribe("q", "s", &receiver.url(), &[]);
     for partition in 0..3 {
         broker.stop();
         broker.restart();
@@ -87,4 +87,43 @@ fn the_option_overrides_the_default_for_each_kind_of_subscriber() {
         let expected = if is_kept { json!(["succeeded", null, 1]) } else { json!(["unknown", "no_history", 0]) };
         assert_eq!(state(&broker, &job, name), expected, "{name}");
     }
+}
+
+#[test]
+fn each_request_of_a_burst_is_listed_with_its_own_id_and_status() {
+    let answer = |number: usize| if number == 20 { "500" } else { ["200", "202", "204"][number % 3] };
+    let receiver = Receiver::start(move |number, _| status(answer(number)));
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[QUICK.as_slice(), &[("ordering", "partition")]].concat());
+    broker.put("q", 0, &["event"; 60]);
+    broker.wait_for_no_lag("q", "s");
+    let requests = receiver.requests();
+    let sent =
+        requests.iter().enumerate().map(|(number, request)| format!("{} {}", request.headers["webhook-id"], answer(number)));
+    let listed = attempts(&broker, &[]);
+    let rows = listed.iter().map(|attempt| format!("{} {}", text(&attempt["webhook_id"]), attempt["status"]));
+    assert_eq!((listed.len(), BTreeSet::from_iter(rows)), (61, BTreeSet::from_iter(sent)));
+
+    broker.stop();
+    broker.restart();
+    assert_eq!(attempts(&broker, &[]), listed);
+}
+
+#[test]
+fn a_dead_event_has_its_last_error_and_the_times_of_its_last_attempt() {
+    let receiver = Receiver::start(|_, _| status("500"));
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &receiver.url(), &[("give-up-after", "2s")]);
+    let job = put(&broker, 0);
+    let ask = || Http::new(&broker).get(&format!("queues/q/jobs/{job}"));
+    broker.wait_for_no_lag("q", "s");
+    let dead = ask();
+    assert!(["--give-up-after", "answered 500"].iter().all(|part| text(&dead["error"]).contains(part)), "{dead}");
+
+    broker.run(&["dlq", "redrive", "q", "s", "--yes"]);
+    let again = ask();
+    let times = [&dead["finished_at"], &again["started_at"], &again["finished_at"]];
+    assert!(again["state"] == "dead" && times.map(text).is_sorted(), "{dead} {again}");
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use hqueue_delivery::{MAX_OUTAGE_DELAY, Unaccepted};
+use hqueue_protocol::id::MessageId;
 
 use crate::time::Moment;
 
@@ -48,6 +49,15 @@ pub struct Doubt {
     pub can_ping: bool,
 }
 
+/// A request that has delivered one message of a call.
+#[derive(Clone, Copy, Debug)]
+pub struct AcceptedRequest {
+    pub id: MessageId,
+    pub began: Moment,
+    pub ended: Moment,
+    pub status: u16,
+}
+
 /// What is known of a call besides its outcome, for the list of attempts.
 #[derive(Clone, Debug, Default)]
 pub struct Exchange {
@@ -58,6 +68,8 @@ pub struct Exchange {
     pub batch_id: Option<Box<str>>,
     /// When the last request began, if each message has a request of its own.
     pub single_began: Option<Moment>,
+    /// The requests that were accepted, in order, if several messages each have their own.
+    pub accepted: Vec<AcceptedRequest>,
     /// The stack trace of the handler's failure.
     pub trace: Option<Box<str>>,
     /// The topic of the first message that was not consumed.

@@ -8,7 +8,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::standing::InFlightCall;
-use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
 use crate::time::Moment;
 
 /// Errors are cut to this many bytes.
@@ -87,6 +87,25 @@ impl Call {
             details,
             trace,
         }
+    }
+
+    /// One request of this call, as its endpoint has seen it.
+    pub fn part(&self, request: AcceptedRequest) -> Self {
+        let AcceptedRequest { id, began, status, .. } = request;
+        // The earlier attempts were those of the first message.
+        let attempts = if id == self.first { self.attempt.saturating_sub(1) } else { 0 };
+        let flight = InFlightCall {
+            first: id,
+            last: id,
+            gaps: Vec::new(),
+            messages: 1,
+            endpoint: Arc::clone(&self.endpoint),
+            began,
+            attempts,
+            is_redelivery: self.is_redelivery,
+        };
+        let exchange = Exchange { success_status: Some(status), ..Exchange::default() };
+        Self { ids: [id..=id].into(), ..Self::ended(flight, &Outcome::Consumed(1), true, &[], exchange) }
     }
 
     /// A call of which only the failed attempt is left.

@@ -95,8 +95,12 @@ impl Calls {
         self.keeps_history.load(Relaxed) || id.timestamp >= self.started.0
     }
 
-    pub fn note(&self, partition: i16, mut what: What) {
-        let at = Moment::now();
+    pub fn note(&self, partition: i16, what: What) {
+        self.note_at(partition, what, Moment::now());
+    }
+
+    /// `at` may be earlier than the entries before it, because the requests of a call are noted when it ends.
+    pub fn note_at(&self, partition: i16, mut what: What, at: Moment) {
         match &mut what {
             What::Call(call) if call.consumed_to.is_none() => self.note_failure(partition, call, at),
             What::Buried { error, .. } => *error = short(error),
@@ -191,13 +195,19 @@ impl Calls {
         keep_newest(&mut attempts, limit);
         let enough = attempts.len() + limit;
         let state = self.log.state.lock();
-        let recent = state.recent.newest_first(&self.life).filter_map(|(partition, entry)| entry.to_attempt(*partition));
-        for attempt in recent.filter(|attempt| attempt.outcome == AttemptOutcome::Delivered && filter.matches(attempt)) {
-            // A page orders the calls of one millisecond by their ids, so it needs all of them.
-            if attempts.len() >= enough && attempts.last().is_some_and(|last| last.ended_ms != attempt.ended_ms) {
+        let mut oldest_ms = i64::MAX;
+        for (partition, entry) in state.recent.newest_first(&self.life) {
+            // No entry's time is ahead of its order, so the remaining calls are all older than those on the page.
+            if attempts.len() >= enough && entry.order / ORDERS_PER_MS < oldest_ms {
                 break;
             }
-            attempts.push(attempt);
+            let Some(attempt) = entry.to_attempt(*partition) else { continue };
+            if attempt.outcome == AttemptOutcome::Delivered && filter.matches(&attempt) {
+                if attempts.len() < enough {
+                    oldest_ms = oldest_ms.min(attempt.ended_ms);
+                }
+                attempts.push(attempt);
+            }
         }
         attempts
     }

@@ -7,12 +7,13 @@ use std::time::Duration;
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{SubscriptionConfig, WebhookFormat};
 use hqueue_protocol::dial::Dialer;
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
 use super::contract::{CONNECTION_BYTES, Connector, EndpointKind, Outgoing, PingError, TLS_BYTES, Transport};
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, Doubt, Outcome};
 use crate::time::Moment;
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
 
@@ -37,6 +38,13 @@ pub struct Webhook {
 /// Where a message is in a batch: the index of its slice, and its offset in bytes.
 type Cursor = (usize, usize);
 
+struct Request {
+    post: Post,
+    first: MessageId,
+    /// Where the next request starts.
+    next: Cursor,
+}
+
 impl Webhook {
     pub fn new(target: &WebhookTarget, dialer: Dialer, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Self {
         Self {
@@ -49,20 +57,22 @@ impl Webhook {
         }
     }
 
-    /// The request that starts at `at`, and where the next one starts. `None` at the end, or once the sender has freed the batch.
-    fn request(&self, call: &Outgoing<'_>, at: Cursor) -> Option<Result<(Post, Cursor), String>> {
+    /// The request that starts at `at`. `None` at the end, or once the sender has freed the batch.
+    fn request(&self, call: &Outgoing<'_>, at: Cursor) -> Option<Result<Request, String>> {
         let bodies = call.bodies.upgrade()?;
         let slice = bodies.slices.get(at.0)?;
         let reserve = |bytes| Arc::clone(&bodies).reserve_for(bytes);
         if !self.is_raw {
-            return Some(self.encoder.batch(&bodies.slices, call.attempt, reserve).map(|post| (post, (usize::MAX, 0))));
+            let post = self.encoder.batch(&bodies.slices, call.attempt, reserve);
+            return Some(post.map(|post| Request { post, first: slice.first, next: (usize::MAX, 0) }));
         }
         let rest = StoredSlice { bytes: slice.bytes.slice(at.1..), ..*slice };
         let message = rest.messages().next()?;
         Some(message.map_err(|error| error.to_string()).map(|message| {
             let attempt = if at == (0, 0) { call.attempt } else { 1 };
             let post = self.encoder.single(&message, reserve(rest.bytes.slice_ref(message.value)), attempt);
-            (post, if message.raw.len() < rest.bytes.len() { (at.0, at.1 + message.raw.len()) } else { (at.0 + 1, 0) })
+            let next = if message.raw.len() < rest.bytes.len() { (at.0, at.1 + message.raw.len()) } else { (at.0 + 1, 0) };
+            Request { post, first: message.id, next }
         }))
     }
 
@@ -113,6 +123,14 @@ fn may_be_an_outage(status: StatusCode) -> bool {
     matches!(status.as_u16(), 401 | 403..=405 | 407 | 408 | 421 | 502 | 504 | 520..=530)
 }
 
+fn note_acceptance(call: &Outgoing<'_>, id: MessageId, status: u16) {
+    let mut exchange = call.exchange.lock();
+    exchange.success_status = Some(status);
+    if let Some(began) = exchange.single_began.filter(|_| call.messages > 1) {
+        exchange.accepted.push(AcceptedRequest { id, began, ended: Moment::now(), status });
+    }
+}
+
 impl Connector for Webhook {
     fn transport(self: Arc<Self>) -> Box<dyn Transport> {
         Box::new(WebhookConnection { client: HttpClient::new(self.dialer.clone(), self.timeout), webhook: self })
@@ -142,7 +160,7 @@ impl Transport for WebhookConnection {
             let mut consumed = 0;
             let messages = if webhook.is_raw { 1 } else { call.messages };
             while consumed == 0 || (consumed < call.messages && (call.may_continue)()) {
-                let (post, next) = match webhook.request(call, at) {
+                let Request { post, first, next } = match webhook.request(call, at) {
                     Some(Ok(request)) => request,
                     Some(Err(reason)) => return Outcome::Failed(reason),
                     None => break,
@@ -154,9 +172,9 @@ impl Transport for WebhookConnection {
                     call.exchange.lock().batch_id =
                         post.headers().get("webhook-id").and_then(|id| id.to_str().ok()).map(Box::from);
                 }
-                let result = client.post(post, || Some(webhook.request(call, at)?.ok()?.0)).await;
+                let result = client.post(post, || Some(webhook.request(call, at)?.ok()?.post)).await;
                 match result.as_ref().ok().map(|response| response.status) {
-                    Some(status) if status.is_success() => call.exchange.lock().success_status = Some(status.as_u16()),
+                    Some(status) if status.is_success() => note_acceptance(call, first, status.as_u16()),
                     status => call.exchange.lock().error_status = status.map(u16::from),
                 }
                 if let Some(outcome) = webhook.failure(result, messages) {

@@ -12,7 +12,7 @@ use hqueue_protocol::id::MessageId;
 use super::context::WorkerContext;
 use super::uncounted::Uncounted;
 use crate::subscription::checkpoint::CheckpointState;
-use crate::subscription::outcome::{Exchange, Outcome};
+use crate::subscription::outcome::{AcceptedRequest, Exchange, Outcome};
 use crate::subscription::report::{Call, CallTally, InFlightCall, Mover, What};
 use crate::time::Moment;
 
@@ -30,6 +30,8 @@ pub(super) enum Circumstances<'a, 'r> {
 pub(super) struct CallReport<'a> {
     pub(super) call: Call,
     pub(super) outcome: &'a Outcome,
+    /// May include requests that an earlier report of the same call has covered.
+    pub(super) accepted: Vec<AcceptedRequest>,
     pub(super) tally: &'a mut CallTally,
     /// The call goes on with further messages.
     pub(super) is_partial: bool,
@@ -93,7 +95,7 @@ impl Account {
     }
 
     fn enter_call(&self, ending: Ending, report: CallReport<'_>) {
-        let CallReport { mut call, outcome, tally, is_partial, is_one_by_one } = report;
+        let CallReport { mut call, outcome, mut accepted, tally, is_partial, is_one_by_one } = report;
         let reporter = &self.context.reporter;
         let jobs = u32::try_from(ending.messages).unwrap_or(u32::MAX);
         if ending.how == How::Declined {
@@ -106,7 +108,13 @@ impl Account {
             }
         }
         call.ids = tried(ending, outcome, is_one_by_one);
-        self.context.note(self.partition, What::Call(call));
+        accepted.retain(|request| call.first <= request.id && Some(request.id) <= call.consumed_to);
+        if accepted.is_empty() {
+            return self.context.note(self.partition, What::Call(call));
+        }
+        for request in accepted {
+            reporter.calls.note_at(self.partition, What::Call(call.part(request)), request.ended);
+        }
     }
 
     fn enter_claimed(&self, ending: Ending, applied: &Applied) {

@@ -65,6 +65,7 @@ impl Source for SubscriptionWorker {
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
         let call = batch.call;
+        let accepted = std::mem::take(&mut batch.exchange.accepted);
         let exchange = batch.exchange.clone();
         let outcome = &Outcome::Consumed(count);
         let (ids, tally) = batch.ids_and_tally();
@@ -73,7 +74,7 @@ impl Source for SubscriptionWorker {
             let mut report = None;
             if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
                 let ended = Call::ended(InFlightCall { last, ..rest.clone() }, outcome, true, ids, exchange);
-                report = Some(CallReport { call: ended, outcome, tally, is_partial: true, is_one_by_one: false });
+                report = Some(CallReport { call: ended, outcome, accepted, tally, is_partial: true, is_one_by_one: false });
                 rest.first = next;
                 rest.attempts = 0;
                 rest.messages -= count;
@@ -133,6 +134,7 @@ impl Source for SubscriptionWorker {
             && matches!(outcome, Outcome::Failed(_))
             && (is_redelivery || batch.own_attempts().is_some() || batch.is_last_attempt(&self.context.options()));
         let mut exchange = std::mem::take(&mut batch.exchange);
+        let accepted = std::mem::take(&mut exchange.accepted);
         if !matches!(outcome, Outcome::Consumed(_)) {
             exchange.topic = batch.first_topic();
         }
@@ -167,7 +169,7 @@ impl Source for SubscriptionWorker {
             let ended = state.end_call(call).map(|ended| Call::ended(ended, outcome, is_attempt, ids, exchange));
             let is_one_by_one = is_one_by_one || task.is_some();
             let tally = &mut batch.tally;
-            let mut report = ended.map(|call| CallReport { call, outcome, tally, is_partial: false, is_one_by_one });
+            let mut report = ended.map(|call| CallReport { call, outcome, accepted, tally, is_partial: false, is_one_by_one });
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let event = Event::Completed { call, reply, error, time_left, task: task.unwrap_or_default() };
             state.handle_with(event, Circumstances::Call(&mut report));

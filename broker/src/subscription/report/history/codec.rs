@@ -40,7 +40,7 @@ struct Row<'a> {
 struct Entry<'a> {
     /// The distance from the previous entry's order.
     order: i64,
-    /// How far its time is behind its order, which is 0 unless the clock has stepped back.
+    /// How far its time is behind its order, if it was noted late or the clock has stepped back.
     behind_ms: i64,
     /// How many of the row's ranges it has.
     ranges: usize,
