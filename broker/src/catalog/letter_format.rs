@@ -51,6 +51,9 @@ pub fn is_dead_letter_queue(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 
+/// The partition and id that a message had before it was dead-lettered.
+pub(super) type Origin = (i16, MessageId);
+
 /// Which message of which partition could not be consumed by whom: there is one letter for that.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
 use tokio::time::{Instant, timeout};
 
-use super::letter_format::{self, Key};
+use super::letter_format::{self, Key, Origin};
 use super::letter_removals::{DrainedScan, RemovedLetter, Tombstones};
 use super::letter_topics::LetterTopics;
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
@@ -25,9 +25,6 @@ const READ_BYTES: usize = 4 << 20;
 const MAX_ACCEPTED: usize = 4 * hqueue_delivery::MAX_OFFERS;
 /// A drained queue can be used without an index, so its opening waits no longer for one. The first lookup indexes the rest.
 const DRAINED_INDEXING_TIME: Duration = Duration::from_millis(500);
-
-/// The partition and id that a message had before it was dead-lettered.
-pub(super) type Origin = (i16, MessageId);
 
 /// Rebuilt from the queue's messages when it is opened.
 #[derive(Debug, Default)]

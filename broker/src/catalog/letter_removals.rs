@@ -9,8 +9,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
 
-use super::letter_format;
-use super::letter_index::Origin;
+use super::letter_format::{self, Origin};
 use crate::partition::{Walked, walk};
 
 /// The ids of a letter and of its tombstone in the dead-letter queue.
