@@ -123,7 +123,7 @@ fn an_id_that_does_not_fit_gets_a_clear_error() {
         broker.run(&command.split(' ').collect::<Vec<_>>()).refused(code, &[says]);
     }
     let stored = put(&broker, "");
-    broker.run(&["job", "q", &stored, "--subscriber", "typo"]).refused(1, &["no subscriber typo"]);
+    broker.run(&["job", "q", &stored, "--subscriber", "typo"]).refused(1, &["no subscriber", "typo"]);
     Http::new(&broker).send("GET", &format!("queues/q/jobs/{stored}?subscriber=typo"), "").problem(404, "typo");
     let too_many = format!("?{}", "id=0-17-0&".repeat(101));
     for (rest, says) in

@@ -29,7 +29,7 @@ use crate::partition::TopicFilter;
 /// A command writes a subscriber's record right after its checkpoints, which takes milliseconds.
 const RECORD_DELAY: Duration = Duration::from_secs(3);
 /// The subscriber that the task workers of every SDK and release use.
-const TASK_SUBSCRIBER: &str = "tasks";
+pub const TASK_SUBSCRIBER: &str = "tasks";
 const CELERY_SUBSCRIBER: &str = "celery";
 
 #[derive(Debug)]

@@ -37,9 +37,6 @@ impl Job {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let status = admin.call_job_status(&self.queue, &self.id.to_string(), self.subscriber.as_deref()).await?;
-        if let Some(name) = self.subscriber.filter(|_| status.reason.as_deref() == Some("no_subscriber")) {
-            return Err(Failure::failed(format_args!("queue {} has no subscriber {name}", self.queue)));
-        }
         if self.connection.is_json() {
             return print_json(&hqueue_json::JobStatus::from(status));
         }

@@ -111,6 +111,7 @@ def test_each_subscriber_has_its_own_status(broker: Broker, launch: Launch, serv
     [job_id] = app.call("put q {}")
     reach(serve(broker.url, "t").work(), job_id, "succeeded")
     assert [app.call(f"status q {job_id}{subscriber}")[0] for subscriber in (" tasks", " s", "")] == ["succeeded", "queued", "queued"]
+    assert app.attempt(f"status q {job_id} typo") == ["raise", "NOT_FOUND"]
 
 
 def test_a_status_call_creates_nothing_and_retries_only_what_can_succeed(broker: Broker, serve: Serve, proxy: Proxy) -> None:

@@ -18,6 +18,7 @@ use crate::catalog::Queue;
 use crate::explain::{JobOutcome, Release};
 use crate::peer::Access;
 use crate::refusal::Refusal;
+use crate::subscription::TASK_SUBSCRIBER;
 use crate::time::Moment;
 
 /// Subscribers start within moments of their partition, so a short wait spares most callers an error.
@@ -95,7 +96,9 @@ impl JobStatuses {
         let explainer = self.messages.explainer();
         if let Some(name) = subscriber.filter(|name| queue.subscription(name).is_err()) {
             match self.records.find(queue, name).await? {
-                None => return explainer.outcome_without_subscriber(queue, partition, id).await,
+                // The first worker creates this subscriber, and gets the earlier jobs. Any other may have been deleted or mistyped.
+                None if name == TASK_SUBSCRIBER => return explainer.outcome_without_subscriber(queue, partition, id).await,
+                None => return Err(Refusal::no_subscriber(queue.name.as_str(), name)),
                 Some(record) if record.reads(partition) => {
                     return Err(Refusal::offline(format!("subscriber {name} is starting")));
                 }

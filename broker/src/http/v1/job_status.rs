@@ -129,12 +129,7 @@ fn may_affect_only_one_partition(refusal: &Refusal) -> bool {
 }
 
 async fn look_up(client: &Client, queue: &str, job_id: &str, subscriber: Option<&str>) -> Result<JobStatus, Refusal> {
-    let name = subscriber.unwrap_or_default();
-    let args = rpc::GetJobStatusArgs { queue_name: queue.into(), job_id: job_id.to_owned(), subscriber: name.into() };
-    let status = call!(client.job_statuses.get(args))?;
-    // An SDK names the subscriber that its first worker will create. Here, the name is mistyped or its subscriber was deleted.
-    if !name.is_empty() && status.reason.as_deref() == Some("no_subscriber") {
-        return Err(Refusal::no_subscriber(queue, name));
-    }
-    Ok(status.into())
+    let subscriber = subscriber.unwrap_or_default().into();
+    let args = rpc::GetJobStatusArgs { queue_name: queue.into(), job_id: job_id.to_owned(), subscriber };
+    Ok(call!(client.job_statuses.get(args))?.into())
 }
