@@ -51,7 +51,7 @@ def keywords(words: Sequence[str]) -> dict[str, Any]:
             found["idempotency_key"] = text
         elif name == "transaction":
             found[keyword] = FakeConnection()
-        elif name == "attempts":
+        elif name in ("attempts", "slots"):
             found[keyword] = int(text)
         elif name in DURATIONS:
             found[keyword] = int(text) / 1000

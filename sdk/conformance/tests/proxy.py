@@ -9,6 +9,7 @@ from collections.abc import Callable
 CALL_HEADER = b"\x80\x01\x00\x01"
 WORKER_ID = b"\x0b\x00\x0e\x00\x00\x00"
 TASKS = b"\x0f\x00\x12\x0c"
+MAIN_WORKER_ID = b"\x0b\x00\x14\x00\x00\x00"
 KNOWS_TASKS = b"\x02\x00\x08\x01"
 ATTACH_REPLY = b"\x80\x01\x00\x02\x00\x00\x00\x06attach"
 PUT_REPLY = re.compile(rb"\x80\x01\x00\x02\x00\x00\x00.publish")
@@ -59,6 +60,8 @@ class Proxy:
         """Strings to replace, such as the addresses that a broker names."""
         self.calls: list[tuple[str, str]] = []
         """The target and the method of each call."""
+        self.attaches: list[bytes] = []
+        """The encoded arguments of each attach."""
         self.accepted = 0
         self.detaches = 0
         self.reply_sizes: list[int] = []
@@ -106,10 +109,13 @@ class Proxy:
                     self.calls.append((target, method))
                     if method.startswith("publish"):
                         self.on_put(frame)
+                    if method == "attach":
+                        # The name is followed by a sequence id of four bytes.
+                        self.attaches.append(frame.partition(b"attach")[2][4:])
                     if self.hides_workers:
                         frame = hide_field(frame, WORKER_ID)
                     if self.hides_tasks and method == "attach":
-                        frame = hide_field(frame, TASKS)
+                        frame = hide_field(hide_field(frame, TASKS), MAIN_WORKER_ID)
                     if self.lose_reply_to and self.lose_reply_to in frame:
                         self.lose_reply_to = None
                         self._losing.add(sink)

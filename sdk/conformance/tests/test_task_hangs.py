@@ -10,10 +10,14 @@ from support import Broker, wait
 TASKS = ("mail", "stuck,timeout=4000,attempts=2")
 
 
-@pytest.fixture
-def worker(language: str, broker: Broker, serve: Serve) -> Service:
+@pytest.fixture(autouse=True)
+def skip_python(language: str) -> None:
     if language == "python":
         pytest.skip("the worker command replaces a process that has a hung job")
+
+
+@pytest.fixture
+def worker(broker: Broker, serve: Serve) -> Service:
     return serve(broker.url, *TASKS)
 
 
@@ -43,6 +47,17 @@ def test_it_takes_jobs_until_the_earlier_ones_end_and_then_waits_for_the_later_o
     start_drain(worker, tmp_path)
     worker.enqueue("mail late")
     wait("the second timeout", lambda: len(worker.logged("a job was given up")) >= 2)
+    (tmp_path / "2").touch()
+    worker.wait_for("fatal", "HUNG")
+    assert worker.finish(status=1).values("done") == ["before/until1", "after/hang2"]
+
+
+@pytest.mark.parametrize("tasks", [(TASKS[0], f"{TASKS[1]},slots=1"), (f"{TASKS[0]},slots=3", TASKS[1])], ids=["hung", "healthy"])
+def test_it_treats_the_slots_of_tasks_as_one_worker(broker: Broker, serve: Serve, tmp_path: Path, tasks: tuple[str, ...]) -> None:
+    worker = serve(broker.url, *tasks)
+    hang_beside_a_long_job(worker)
+    begin(worker, "mail", "after/hang2")
+    start_drain(worker, tmp_path)
     (tmp_path / "2").touch()
     worker.wait_for("fatal", "HUNG")
     assert worker.finish(status=1).values("done") == ["before/until1", "after/hang2"]
