@@ -361,7 +361,12 @@ struct TRegistration {
    */
   18: optional list<TTask> tasks,
   /** The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4. */
-  19: optional list<TFinishedJobs> finished
+  19: optional list<TFinishedJobs> finished,
+  /**
+   * Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
+   * even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
+   */
+  20: optional string mainWorkerID
 }
 
 struct TRegistered {
@@ -1053,7 +1058,11 @@ struct TWorkerStatus {
   /** Absent: it takes every topic. */
   4: optional list<binary> tasks,
   /** How long it has had no free slot and finished nothing. Absent while it has a free slot. */
-  5: optional i64 fullMs
+  5: optional i64 fullMs,
+  /** An opaque value that the attachments of one process share. Absent from brokers up to 0.1.4. */
+  6: optional string process,
+  /** These are a task's own slots. See TRegistration.mainWorkerID. */
+  7: optional bool ownSlots
 }
 
 struct TSubscriptionStatus {

@@ -138,6 +138,7 @@ export const REGISTRATION_FILTER = 16;
 export const REGISTRATION_RUNS_TASKS = 17;
 export const REGISTRATION_TASKS = 18;
 export const REGISTRATION_FINISHED = 19;
+export const REGISTRATION_MAIN_WORKER_ID = 20;
 
 // TRegistered
 export const REGISTERED_REGISTRATION_ID = 1;
@@ -442,6 +443,8 @@ export const WORKER_STATUS_SLOTS = 2;
 export const WORKER_STATUS_RUNNING = 3;
 export const WORKER_STATUS_TASKS = 4;
 export const WORKER_STATUS_FULL_MS = 5;
+export const WORKER_STATUS_PROCESS = 6;
+export const WORKER_STATUS_OWN_SLOTS = 7;
 
 // TSubscriptionStatus
 export const SUBSCRIPTION_STATUS_NAME = 1;

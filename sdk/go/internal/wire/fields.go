@@ -170,6 +170,7 @@ const (
 	RegistrationRunsTasks               = 17
 	RegistrationTasks                   = 18
 	RegistrationFinished                = 19
+	RegistrationMainWorkerID            = 20
 )
 
 // TRegistered
@@ -535,11 +536,13 @@ const (
 
 // TWorkerStatus
 const (
-	WorkerStatusName    = 1
-	WorkerStatusSlots   = 2
-	WorkerStatusRunning = 3
-	WorkerStatusTasks   = 4
-	WorkerStatusFullMs  = 5
+	WorkerStatusName     = 1
+	WorkerStatusSlots    = 2
+	WorkerStatusRunning  = 3
+	WorkerStatusTasks    = 4
+	WorkerStatusFullMs   = 5
+	WorkerStatusProcess  = 6
+	WorkerStatusOwnSlots = 7
 )
 
 // TSubscriptionStatus

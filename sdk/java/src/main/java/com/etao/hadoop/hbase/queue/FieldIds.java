@@ -142,6 +142,7 @@ final class FieldIds {
   static final int REGISTRATION_RUNS_TASKS = 17;
   static final int REGISTRATION_TASKS = 18;
   static final int REGISTRATION_FINISHED = 19;
+  static final int REGISTRATION_MAIN_WORKER_ID = 20;
 
   // TRegistered
   static final int REGISTERED_REGISTRATION_ID = 1;
@@ -446,6 +447,8 @@ final class FieldIds {
   static final int WORKER_STATUS_RUNNING = 3;
   static final int WORKER_STATUS_TASKS = 4;
   static final int WORKER_STATUS_FULL_MS = 5;
+  static final int WORKER_STATUS_PROCESS = 6;
+  static final int WORKER_STATUS_OWN_SLOTS = 7;
 
   // TSubscriptionStatus
   static final int SUBSCRIPTION_STATUS_NAME = 1;
