@@ -44,13 +44,18 @@ class Run(NamedTuple):
 
 
 class ClientPair:
-    def __init__(self, system: System, url: str, processes: Processes, backlog: int = 0) -> None:
-        """`backlog` is a number of empty jobs that are enqueued before the worker starts."""
+    def __init__(self, system: System, url: str, processes: Processes, *, starts_worker: bool = True) -> None:
+        self._system = system
+        self._url = url
+        self._processes = processes
         self._report = report_of(system, processes)
         self._report_offset = 0
         self.producer = Producer(system, url, processes)
-        self.fill(backlog, work_ms=0)
-        self.worker = start_client(system, url, processes, is_producer=False)
+        if starts_worker:
+            self.start_worker()
+
+    def start_worker(self) -> None:
+        self.worker = start_client(self._system, self._url, self._processes, is_producer=False)
 
     def run(self, load: Load, *, pauses_worker: bool = False) -> Times:
         """Returns when every job has finished. A paused worker takes no CPU from the producer, and runs the jobs afterwards."""
@@ -94,6 +99,15 @@ class ClientPair:
             if time.monotonic() > deadline:
                 raise self.worker.failure(f"has not run {len(numbers) - len(runs)} of {len(numbers)} jobs")
         return [runs[number] for number in numbers], repeated
+
+    def wait_for_any(self) -> list[Run]:
+        """Returns the new runs as soon as there is one."""
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while not (runs := self.new_runs()):
+            if time.monotonic() > deadline:
+                raise self.worker.failure("has not run any job")
+            time.sleep(POLL_SECONDS)
+        return runs
 
     def new_runs(self) -> list[Run]:
         if self.worker.has_ended():
