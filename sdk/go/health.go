@@ -76,9 +76,9 @@ func (w *Worker) state() State {
 		return StateStopped
 	case w.running.Err() != nil:
 		return StateStopping
-	case w.machine.IsBlocked():
+	case slices.ContainsFunc(w.attachments, func(a *attachment) bool { return a.machine.IsBlocked() }):
 		return StateRefused
-	case len(w.missingOwners()) == 0:
+	case !slices.ContainsFunc(w.attachments, func(a *attachment) bool { return len(a.missingOwners()) > 0 }):
 		return StateActive
 	case len(w.health.refusing) > 0:
 		return StateRefused
@@ -119,15 +119,19 @@ func (w *Worker) noteFailure(address, event string, err *Error) {
 }
 
 // noteBlocked needs the mutex.
-func (w *Worker) noteBlocked() {
-	if w.isDraining {
+func (a *attachment) noteBlocked() {
+	if a.isDraining {
 		return
 	}
-	const text = "subscriber %s of queue %s cannot run jobs: every slot is held by an abandoned job that has not returned"
-	err := errorf(text, w.subscriber, w.queue.name)
-	w.health.lastError = err
-	w.queue.client.reporter.report(err)
-	go func() { w.logger().Error(err.Error()) }()
+	jobs := "jobs"
+	if a.ownTask != nil {
+		jobs = "jobs of task " + a.ownTask[0].Topic
+	}
+	const text = "subscriber %s of queue %s cannot run %s: every slot is held by an abandoned job that has not returned"
+	err := errorf(text, a.subscriber, a.queue.name, jobs)
+	a.health.lastError = err
+	a.queue.client.reporter.report(err)
+	go func() { a.logger().Error(err.Error()) }()
 }
 
 // logGivenUp needs the mutex.

@@ -26,7 +26,9 @@ const maxSeekers = 64
 // anyBroker stands for an owner while no stream is open. No real owner is empty, since that means that a partition has none.
 const anyBroker = ""
 
-// owners is what a worker needs to keep one stream to each owner of its partitions.
+const cannotAttach = "hqueue: cannot attach, and keeps trying"
+
+// owners is what an attachment needs to keep one stream to each owner of its partitions.
 type owners struct {
 	// identity is that of the configured broker that was attached last.
 	identity wire.Identity
@@ -42,8 +44,8 @@ type owners struct {
 }
 
 // attachFirst tries each configured broker once.
-func (w *Worker) attachFirst() (err error) {
-	b := w.queue.client.brokers
+func (a *attachment) attachFirst() (err error) {
+	b := a.queue.client.brokers
 	addresses := b.inOrder()
 	for i, address := range addresses {
 		limit := attachWithin
@@ -51,7 +53,7 @@ func (w *Worker) attachFirst() (err error) {
 			// Creating a subscriber of many partitions can take long, and there is no other broker to try.
 			limit = max(limit, b.timeout)
 		}
-		if err = w.attach(w.running, address, limit); err == nil {
+		if err = a.attach(a.running, address, limit); err == nil {
 			return nil
 		}
 		if failure := asError(err); failure.Code != CodeClient && !failure.isTransient() {
@@ -61,19 +63,20 @@ func (w *Worker) attachFirst() (err error) {
 	return err
 }
 
-func (w *Worker) attach(ctx context.Context, address string, limit time.Duration) error {
+func (a *attachment) attach(ctx context.Context, address string, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	s, identity, err := w.dialVerified(ctx, address)
+	s, identity, err := a.dialVerified(ctx, address)
 	if err != nil {
 		return err
 	}
-	tasks := w.taskList()
-	w.mutex.Lock()
-	registered := w.machine.Register(time.Now())
-	arguments := w.registration.arguments(w.queue.name, w.owners.queueID, registered, tasks)
-	w.mutex.Unlock()
-	attached, err := invoke(ctx, s, w.registration.method, arguments, wire.DecodeAttached)
+	tasks := a.taskList()
+	reservations := a.reservations()
+	a.mutex.Lock()
+	registered := a.machine.Register(time.Now())
+	arguments := a.registration.arguments(a.queue.name, a.owners.queueID, registered, tasks)
+	a.mutex.Unlock()
+	attached, err := invoke(ctx, s, a.registration.method, arguments, wire.DecodeAttached)
 	if err == nil && !attached.IsWorker {
 		err = errorf("%s: %w", address, ErrBrokerTooOld)
 	}
@@ -82,49 +85,50 @@ func (w *Worker) attach(ctx context.Context, address string, limit time.Duration
 		return err
 	}
 
-	w.mutex.Lock()
-	if w.life.Err() != nil {
-		w.mutex.Unlock()
+	a.mutex.Lock()
+	if a.life.Err() != nil {
+		a.mutex.Unlock()
 		s.close()
 		return nil
 	}
-	if w.isConfigured(address) {
-		w.owners.identity = identity
-		w.owners.ledTo[address] = attached.Address
+	if a.isConfigured(address) {
+		a.owners.identity = identity
+		a.owners.ledTo[address] = attached.Address
 	}
-	w.owners.queueID = attached.QueueID
-	clear(w.health.refusing)
-	w.openStream(s, registered, attached, len(tasks))
-	w.followOwners()
-	w.unlock()
-	w.logWarnings(attached.Warnings)
-	if w.tasks != nil {
-		w.tasks.OnAttach(attached.KnowsTasks)
+	a.owners.queueID = attached.QueueID
+	clear(a.health.refusing)
+	opened := a.openStream(s, registered, attached, len(tasks))
+	a.reserveSlots(opened, reservations)
+	a.followOwners()
+	a.unlock()
+	a.logWarnings(attached.Warnings)
+	if a.tasks != nil {
+		a.tasks.OnAttach(attached.KnowsTasks)
 	}
 	return nil
 }
 
-func (w *Worker) isConfigured(address string) bool {
-	return slices.Contains(w.queue.client.brokers.addresses, address)
+func (a *attachment) isConfigured(address string) bool {
+	return slices.Contains(a.queue.client.brokers.addresses, address)
 }
 
 // dialVerified connects, and checks that an address that a broker named leads to the same cluster.
-func (w *Worker) dialVerified(ctx context.Context, address string) (*socket, wire.Identity, error) {
-	isLearned := !w.isConfigured(address)
+func (a *attachment) dialVerified(ctx context.Context, address string) (*socket, wire.Identity, error) {
+	isLearned := !a.isConfigured(address)
 	host, _, err := net.SplitHostPort(address)
 	if isLearned && (err != nil || host == "" || net.ParseIP(host).IsUnspecified()) {
-		return nil, wire.Identity{}, w.unverified(address, "it names no host")
+		return nil, wire.Identity{}, a.unverified(address, "it names no host")
 	}
 	var identity wire.Identity
-	s, err := w.queue.client.brokers.credentials.dial(ctx, address)
+	s, err := a.queue.client.brokers.credentials.dial(ctx, address)
 	if err == nil {
-		identity, err = identify(ctx, s, w.queue.name)
+		identity, err = identify(ctx, s, a.queue.name)
 	}
 	switch {
 	case isLearned && err != nil && !asError(err).isTransient():
-		err = w.unverified(address, err.Error())
-	case isLearned && err == nil && !w.isExpected(identity):
-		err = w.unverified(address, "another installation answers there")
+		err = a.unverified(address, err.Error())
+	case isLearned && err == nil && !a.isExpected(identity):
+		err = a.unverified(address, "another installation answers there")
 	}
 	if err != nil && s != nil {
 		s.close()
@@ -132,116 +136,116 @@ func (w *Worker) dialVerified(ctx context.Context, address string) (*socket, wir
 	return s, identity, err
 }
 
-func (w *Worker) isExpected(identity wire.Identity) bool {
-	w.mutex.Lock()
-	defer w.mutex.Unlock()
-	return identity.ClusterID != "" && identity.ClusterID == w.owners.identity.ClusterID
+func (a *attachment) isExpected(identity wire.Identity) bool {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return identity.ClusterID != "" && identity.ClusterID == a.owners.identity.ClusterID
 }
 
 // unverified pauses an address. What was answered there says nothing about this cluster, so the error is never a refusal.
-func (w *Worker) unverified(address, why string) error {
-	w.mutex.Lock()
-	defer w.mutex.Unlock()
+func (a *attachment) unverified(address, why string) error {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(w.owners.pausedUntil, func(_ string, until time.Time) bool { return now.After(until) })
-	w.owners.pausedUntil[address] = now.Add(pauseUnverified)
+	maps.DeleteFunc(a.owners.pausedUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	a.owners.pausedUntil[address] = now.Add(pauseUnverified)
 	failure := errorf("cannot verify that %s belongs to this cluster: %s", address, why)
 	failure.Retryable = true
 	return failure
 }
 
 // missingOwners returns the owners that some stream reports and that have none. It needs the mutex.
-func (w *Worker) missingOwners() map[string]bool {
-	if len(w.streams) == 0 {
+func (a *attachment) missingOwners() map[string]bool {
+	if len(a.streams) == 0 {
 		return map[string]bool{anyBroker: true}
 	}
 	missing := map[string]bool{}
-	for _, s := range w.streams {
+	for _, s := range a.streams {
 		for _, owner := range s.owners {
 			missing[owner] = true
 		}
 	}
 	delete(missing, anyBroker)
-	for _, s := range w.streams {
+	for _, s := range a.streams {
 		delete(missing, s.broker)
 	}
 	return missing
 }
 
 // ownersToSeek needs the mutex.
-func (w *Worker) ownersToSeek() map[string]bool {
-	needsStreams := !w.isDraining || w.machine.HasRunningOrphan() || w.machine.OwesResults(time.Now())
-	if w.life.Err() != nil || !needsStreams {
+func (a *attachment) ownersToSeek() map[string]bool {
+	needsStreams := !a.isDraining || a.machine.HasRunningOrphan() || a.machine.OwesResults(time.Now())
+	if a.life.Err() != nil || !needsStreams {
 		return nil
 	}
-	owners := w.missingOwners()
+	owners := a.missingOwners()
 	// An address may lead to another broker than the one that advertises it. Attaching there again would replace that stream.
-	for _, s := range w.streams {
+	for _, s := range a.streams {
 		delete(owners, s.socket.address)
 	}
 	return owners
 }
 
 // followOwners starts to attach wherever a stream is missing. It needs the mutex.
-func (w *Worker) followOwners() {
-	for owner := range w.ownersToSeek() {
-		if !w.owners.seeking[owner] && len(w.owners.seeking) < maxSeekers {
-			w.owners.seeking[owner] = true
-			go w.seek(owner)
+func (a *attachment) followOwners() {
+	for owner := range a.ownersToSeek() {
+		if !a.owners.seeking[owner] && len(a.owners.seeking) < maxSeekers {
+			a.owners.seeking[owner] = true
+			go a.seek(owner)
 		}
 	}
 }
 
 // seek tries to attach for as long as the owner lacks a stream.
-func (w *Worker) seek(owner string) {
+func (a *attachment) seek(owner string) {
 	var pauses backoff.Backoff
 	tried := ""
 	for {
-		address, isWanted := w.nextAddress(owner, tried)
+		address, isWanted := a.nextAddress(owner, tried)
 		if !isWanted {
 			return
 		}
 		if address != "" {
 			tried = address
-			if err := w.attach(w.life, address, attachWithin); err != nil && w.life.Err() == nil {
-				w.noteFailure(address, "hqueue: cannot attach, and keeps trying", asError(err))
+			if err := a.attach(a.life, address, attachWithin); err != nil && a.life.Err() == nil {
+				a.noteFailure(address, cannotAttach, asError(err))
 			}
 		}
 		// A success is followed by a pause too, so that a broker which closes every stream at once causes no busy loop.
 		pause := pauses.Next()
-		w.mutex.Lock()
-		if w.machine.HasJobToReport(time.Now()) || !w.ownersToSeek()[owner] {
+		a.mutex.Lock()
+		if a.machine.HasJobToReport(time.Now()) || !a.ownersToSeek()[owner] {
 			pause = min(pause, maxPauseWithJob)
 		}
-		w.mutex.Unlock()
-		backoff.Sleep(w.life, pause)
+		a.mutex.Unlock()
+		backoff.Sleep(a.life, pause)
 	}
 }
 
 // nextAddress returns the address after the one that was tried, or an empty one if all are paused.
-func (w *Worker) nextAddress(owner, tried string) (address string, isWanted bool) {
-	w.mutex.Lock()
-	defer w.mutex.Unlock()
-	if !w.ownersToSeek()[owner] {
-		delete(w.owners.seeking, owner)
-		w.followOwners()
+func (a *attachment) nextAddress(owner, tried string) (address string, isWanted bool) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	if !a.ownersToSeek()[owner] {
+		delete(a.owners.seeking, owner)
+		a.followOwners()
 		return "", false
 	}
 	var candidates []string
-	for _, configured := range w.queue.client.brokers.addresses {
-		if owner == anyBroker || w.owners.ledTo[configured] == owner {
+	for _, configured := range a.queue.client.brokers.addresses {
+		if owner == anyBroker || a.owners.ledTo[configured] == owner {
 			candidates = append(candidates, configured)
 		}
 	}
 	learned := []string{owner}
 	if owner == anyBroker {
-		learned = w.owners.last[:min(len(w.owners.last), maxSeekers)]
+		learned = a.owners.last[:min(len(a.owners.last), maxSeekers)]
 		if tried == "" {
-			tried = w.owners.lastFailed
+			tried = a.owners.lastFailed
 		}
 	}
 	for _, each := range learned {
-		if each != "" && !slices.Contains(candidates, each) && time.Now().After(w.owners.pausedUntil[each]) {
+		if each != "" && !slices.Contains(candidates, each) && time.Now().After(a.owners.pausedUntil[each]) {
 			candidates = append(candidates, each)
 		}
 	}

@@ -34,7 +34,8 @@ type stream struct {
 	// broker is the address that the broker advertises, which may differ from the one that was dialed.
 	broker string
 	// taskCount is the number of tasks that its attach has named.
-	taskCount int
+	taskCount  int
+	knowsTasks bool
 
 	// These fields need the worker's mutex.
 	owners []string
@@ -43,56 +44,58 @@ type stream struct {
 }
 
 // openStream needs the mutex.
-func (w *Worker) openStream(socket *socket, registered worker.Registration, attached wire.Attached, taskCount int) {
+func (a *attachment) openStream(socket *socket, registered worker.Registration, attached wire.Attached, taskCount int) *stream {
 	heartbeat := min(max(time.Duration(attached.HeartbeatMs)*time.Millisecond, minHeartbeat), maxHeartbeat)
 	socket.maxSilence = silentIntervals * heartbeat
 	s := &stream{
-		socket:    socket,
-		state:     w.machine.Attached(registered, heartbeat, time.Now()),
-		heartbeat: heartbeat,
-		hasOutput: make(chan struct{}, 1),
-		ended:     make(chan struct{}),
-		broker:    attached.Address,
-		taskCount: taskCount,
-		owners:    attached.Owners,
+		socket:     socket,
+		state:      a.machine.Attached(registered, heartbeat, time.Now()),
+		heartbeat:  heartbeat,
+		hasOutput:  make(chan struct{}, 1),
+		ended:      make(chan struct{}),
+		broker:     attached.Address,
+		taskCount:  taskCount,
+		knowsTasks: attached.KnowsTasks,
+		owners:     attached.Owners,
 	}
-	w.streams[s.state] = s
-	w.followConcurrency(attached.Connections)
-	w.writers.Go(func() { w.write(s) })
-	go w.read(s)
+	a.streams[s.state] = s
+	a.followConcurrency(attached.Connections)
+	a.writers.Go(func() { a.write(s) })
+	go a.read(s)
+	return s
 }
 
-func (w *Worker) followConcurrency(connections int) {
-	if w.followsOperator && connections > 0 {
-		w.machine.SetLimit(connections, time.Now())
+func (a *attachment) followConcurrency(connections int) {
+	if a.followsOperator && connections > 0 {
+		a.machine.SetLimit(connections, time.Now())
 	}
 }
 
-func (w *Worker) read(s *stream) {
+func (a *attachment) read(s *stream) {
 	var err error
 	for err == nil {
-		err = w.receive(s)
+		err = a.receive(s)
 	}
 	close(s.ended)
 	s.socket.close()
 
-	w.mutex.Lock()
-	delete(w.streams, s.state)
-	w.machine.Lost(s.state, errors.Is(err, io.EOF), time.Now())
-	w.owners.last = s.owners
-	w.owners.lastFailed = s.socket.address
-	w.followOwners()
-	isExpected := w.isDraining || s.isOutdated
+	a.mutex.Lock()
+	delete(a.streams, s.state)
+	a.machine.Lost(s.state, errors.Is(err, io.EOF), time.Now())
+	a.owners.last = s.owners
+	a.owners.lastFailed = s.socket.address
+	a.followOwners()
+	isExpected := a.isDraining || s.isOutdated
 	if !isExpected {
-		w.health.disconnects++
+		a.health.disconnects++
 	}
-	w.unlock()
+	a.unlock()
 	if !isExpected {
-		w.noteFailure(s.socket.address, "hqueue: lost a stream, and is trying to attach again", callError(s.socket.address, err, false))
+		a.noteFailure(s.socket.address, "hqueue: lost a stream, and is trying to attach again", callError(s.socket.address, err, false))
 	}
 }
 
-func (w *Worker) receive(s *stream) error {
+func (a *attachment) receive(s *stream) error {
 	data, err := wire.ReadFrame(s.socket.reader)
 	if err != nil {
 		return err
@@ -101,15 +104,15 @@ func (w *Worker) receive(s *stream) error {
 	if err != nil {
 		return err
 	}
-	w.mutex.Lock()
-	defer w.unlock()
-	w.followConcurrency(frame.Connections)
-	w.machine.Received(s.state, frame, time.Now())
+	a.mutex.Lock()
+	defer a.unlock()
+	a.followConcurrency(frame.Connections)
+	a.machine.Received(s.state, frame, time.Now())
 	if frame.Owners != nil {
 		s.owners = frame.Owners
 	}
 	if frame.Owners != nil || len(frame.Moved) > 0 {
-		w.followOwners()
+		a.followOwners()
 	}
 	if frame.Error != nil {
 		return frame.Error
@@ -121,25 +124,28 @@ func (w *Worker) receive(s *stream) error {
 }
 
 // write sends results and heartbeats. Results that become ready during a write share the next one.
-func (w *Worker) write(s *stream) {
+func (a *attachment) write(s *stream) {
 	defer s.socket.close()
 	// A write that is stuck must not hold up the end of the worker. Otherwise it ends when the reader gives up on the broker.
-	defer context.AfterFunc(w.life, func() { _ = s.socket.raw.SetWriteDeadline(time.Now().Add(lastWriteWithin)) })()
+	defer context.AfterFunc(a.life, func() { _ = s.socket.raw.SetWriteDeadline(time.Now().Add(lastWriteWithin)) })()
 	// The margin keeps a late timer within the interval.
 	ticker := time.NewTicker(s.heartbeat * 4 / 5)
 	defer ticker.Stop()
 	var buffer []byte
 	for {
-		hasNewTask := len(w.taskList()) > s.taskCount
-		w.mutex.Lock()
-		s.isOutdated = hasNewTask && !w.isDraining
-		isLast := w.life.Err() != nil || s.isOutdated
-		frame := w.machine.TakeFrame(s.state, time.Now())
-		w.mutex.Unlock()
+		hasNewTask := len(a.taskList()) > s.taskCount
+		reservations := a.reservations()
+		a.mutex.Lock()
+		// A task can get its handler while the worker runs.
+		a.reserveSlots(s, reservations)
+		s.isOutdated = hasNewTask && !a.isDraining
+		isLast := a.life.Err() != nil || s.isOutdated
+		frame := a.machine.TakeFrame(s.state, time.Now())
+		a.mutex.Unlock()
 		buffer = frame.Append(buffer[:0])
 		if _, err := s.socket.conn.Write(buffer); err != nil {
 			// The reader may still find the broker's last frame, which says why the stream ends.
-			await(w.life, s.ended)
+			await(a.life, s.ended)
 			return
 		}
 		if isLast {
@@ -148,7 +154,7 @@ func (w *Worker) write(s *stream) {
 		select {
 		case <-s.hasOutput:
 		case <-ticker.C:
-		case <-w.life.Done():
+		case <-a.life.Done():
 		case <-s.ended:
 			return
 		}

@@ -50,7 +50,8 @@ func (q *Queue) StartWorker(ctx context.Context, subscriber string, handler Hand
 	if handler == nil || options.Concurrency < 0 || options.Concurrency > worker.MaxConcurrency || options.DrainTimeout < 0 {
 		return nil, errorf("a worker needs a handler, a Concurrency of 1 to %d and a DrainTimeout that is not negative", worker.MaxConcurrency)
 	}
-	w := newWorker(ctx, q, subscriber, handler, options)
+	w := newWorker(ctx, q, subscriber, handler)
+	main := w.addAttachment(newRegistration(subscriber, options, w.tasks != nil), options.Concurrency)
 	isClosing := false
 	q.client.locked(func() {
 		if isClosing = q.client.isClosing; !isClosing {
@@ -59,7 +60,7 @@ func (q *Queue) StartWorker(ctx context.Context, subscriber string, handler Hand
 	})
 	var err error = errorf("%w", ErrClosed)
 	if !isClosing {
-		err = w.attachFirst()
+		err = main.attachFirst()
 	}
 	go w.drainWhenStopped(cmp.Or(options.DrainTimeout, defaultDrainTimeout))
 	if err != nil {
@@ -72,10 +73,15 @@ func (q *Queue) StartWorker(ctx context.Context, subscriber string, handler Hand
 
 // A registration is the part of an attach that never changes.
 type registration struct {
-	method     string
-	fields     wire.Fields
-	consumerID string
-	runsTasks  bool
+	method    string
+	fields    wire.Fields
+	runsTasks bool
+
+	// These fields differ between the attachments of a worker.
+	consumerID   string
+	workerID     string
+	mainWorkerID string
+	concurrency  int
 }
 
 func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool) registration {
@@ -83,13 +89,19 @@ func newRegistration(subscriber string, options SubscribeOptions, runsTasks bool
 		String(wire.RegistrationAddress, "").
 		NoI16s(wire.RegistrationPartitions).
 		OptionalString(wire.RegistrationStartPosition, options.Start).
-		String(wire.RegistrationConnections, strconv.Itoa(cmp.Or(options.Concurrency, defaultConcurrency))).
-		Flag(wire.RegistrationConnectionsIsDefault, options.Concurrency == 0).
 		Map(wire.RegistrationOptions, options.Options).
-		Flag(wire.RegistrationRunsTasks, runsTasks).
-		String(wire.RegistrationWorkerID, rand.Text())
+		Flag(wire.RegistrationRunsTasks, runsTasks)
 	fields, method := options.Filter.appendTo(fields, wire.RegistrationTopics, wire.RegistrationFilter, "attach")
-	return registration{method: method, fields: fields, consumerID: newConsumerID(), runsTasks: runsTasks}
+	return registration{method: method, fields: fields, runsTasks: runsTasks}
+}
+
+// forAttachment returns a copy with new ids. A copy of the main attachment's registration names that attachment as its main one.
+func (r registration) forAttachment(concurrency int) registration {
+	r.mainWorkerID = r.workerID
+	r.workerID = rand.Text()
+	r.consumerID = newConsumerID()
+	r.concurrency = concurrency
+	return r
 }
 
 var notInConsumerID = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
@@ -102,6 +114,10 @@ func newConsumerID() string {
 
 func (r registration) arguments(queue, queueID string, jobs worker.Registration, tasks []wire.Task) wire.Fields {
 	fields := append(wire.Fields{}, r.fields...).OptionalString(wire.RegistrationQueueID, queueID).
+		String(wire.RegistrationConnections, strconv.Itoa(cmp.Or(r.concurrency, defaultConcurrency))).
+		Flag(wire.RegistrationConnectionsIsDefault, r.concurrency == 0).
+		String(wire.RegistrationWorkerID, r.workerID).
+		OptionalString(wire.RegistrationMainWorkerID, r.mainWorkerID).
 		RunningJobs(wire.RegistrationRunning, jobs.Running).
 		FinishedJobs(wire.RegistrationFinished, jobs.Finished)
 	if r.runsTasks {

@@ -8,11 +8,11 @@ import (
 )
 
 // taskList returns the tasks to name in an attach.
-func (w *Worker) taskList() []wire.Task {
-	if w.tasks == nil {
-		return nil
+func (a *attachment) taskList() []wire.Task {
+	if a.tasks == nil || a.ownTask != nil {
+		return a.ownTask
 	}
-	return w.tasks.List()
+	return a.tasks.List()
 }
 
 // An attemptLimit enforces a task's attempts with rejections, for brokers up to 0.1.3. Zero enforces nothing.

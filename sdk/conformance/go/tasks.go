@@ -75,6 +75,7 @@ func (s *service) declare(name string, options map[string]string) (err error) {
 		RetryMax:   milliseconds(options["retry-max"]),
 		Timeout:    milliseconds(options["timeout"]),
 		Expires:    milliseconds(options["expires"]),
+		Slots:      number(options["slots"]),
 		SkipMissed: options["missed"] == "skip",
 		Every:      milliseconds(options["every"]),
 	})

@@ -2,10 +2,13 @@ package tasks
 
 import (
 	"errors"
+	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"hqueue.invalid/sdk/go/internal/wire"
+	"hqueue.invalid/sdk/go/internal/worker"
 )
 
 const (
@@ -18,6 +21,9 @@ const (
 func policyOf(name string, options HandleOptions) (wire.Task, error) {
 	if options.Attempts < 0 {
 		return wire.Task{}, errors.New("the number of Attempts must not be negative")
+	}
+	if options.Slots < 0 || options.Slots > worker.MaxConcurrency {
+		return wire.Task{}, fmt.Errorf("the number of Slots must be from 1 to %d", worker.MaxConcurrency)
 	}
 	for _, duration := range []time.Duration{options.RetryMin, options.RetryMax, options.Timeout, options.Expires} {
 		if duration != 0 && (duration < time.Millisecond || duration > maxPolicyTime) {
@@ -43,10 +49,21 @@ func needsNewBroker(policy wire.Task) bool {
 	return policy != wire.Task{Topic: policy.Topic, Attempts: min(policy.Attempts, defaultMaxAttempts)}
 }
 
+func (r *Registry) hasPolicyForNewBroker() bool {
+	return slices.ContainsFunc(r.currentPolicies(), needsNewBroker) ||
+		slices.ContainsFunc(r.currentReservations(), func(each worker.Reservation) bool { return needsNewBroker(each.Task) })
+}
+
 func (r *Registry) currentPolicies() []wire.Task {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	return r.policies
+}
+
+func (r *Registry) currentReservations() []worker.Reservation {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	return r.reservations
 }
 
 func (r *Registry) attemptsOf(name string) int {

@@ -12,6 +12,7 @@ import (
 	hqueue "hqueue.invalid/sdk/go"
 	"hqueue.invalid/sdk/go/internal/bridge"
 	"hqueue.invalid/sdk/go/internal/wire"
+	"hqueue.invalid/sdk/go/internal/worker"
 )
 
 var ensureJobQueue = bridge.EnsureJobQueue.(func(context.Context, *hqueue.Client, string, hqueue.QueueOptions) error)
@@ -53,9 +54,11 @@ type Registry struct {
 	calls *sync.WaitGroup
 	// handlers has an entry for each defined task, which is nil until the task has a handler.
 	handlers map[string]*handler
-	// policies has an entry for each handler. It is only appended to, so a copy of the slice can be read without the mutex.
-	policies  []wire.Task
-	recording *Recording
+	// Each handler has an entry in reservations if it has its own slots, and otherwise in policies. Both are only appended to, so a copy
+	// of either slice can be read without the mutex.
+	policies     []wire.Task
+	reservations []worker.Reservation
+	recording    *Recording
 	// running is set during all of Run, and worker once that has attached.
 	running *running
 	worker  *hqueue.Worker

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -99,16 +98,26 @@ func (r *Registry) Run(ctx context.Context, options RunOptions) error {
 // newLink returns what the worker needs of the registry. It signals each attach on the channel, without waiting.
 func (r *Registry) newLink(attached chan<- struct{}) *internal.Tasks {
 	var hasWarned atomic.Bool
+	var hasWarnedOfSlots atomic.Bool
 	onAttach := func(knowsTasks bool) {
-		if !knowsTasks && slices.ContainsFunc(r.currentPolicies(), needsNewBroker) && !hasWarned.Swap(true) {
+		if !knowsTasks && r.hasPolicyForNewBroker() && !hasWarned.Swap(true) {
 			r.logger().Warn("hqueue: the broker is older than 0.1.4, so it ignores RetryMin, RetryMax, Timeout, Expires, SkipMissed and Attempts above max-attempts")
+		}
+		if !knowsTasks && len(r.currentReservations()) > 0 && !hasWarnedOfSlots.Swap(true) {
+			r.logger().Warn("hqueue: the broker is older than 0.1.4, so it ignores Slots, and all tasks share the worker's slots")
 		}
 		select {
 		case attached <- struct{}{}:
 		default:
 		}
 	}
-	return &internal.Tasks{List: r.currentPolicies, Attempts: r.attemptsOf, OnAttach: onAttach, Logger: r.config.Logger}
+	return &internal.Tasks{
+		List:         r.currentPolicies,
+		Reservations: r.currentReservations,
+		Attempts:     r.attemptsOf,
+		OnAttach:     onAttach,
+		Logger:       r.config.Logger,
+	}
 }
 
 // drain ends Run, if that is in progress.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	hqueue "hqueue.invalid/sdk/go"
+	"hqueue.invalid/sdk/go/internal/worker"
 )
 
 // A Task is a kind of job whose argument has the type A, which encoding/json must write as an object. Use struct{} for none.
@@ -50,6 +51,9 @@ type HandleOptions struct {
 	Timeout  time.Duration
 	// Expires skips a job that has been due for longer than this when it would start. It has the same range.
 	Expires time.Duration
+	// Slots gives the task 1 to 256 slots of its own in each worker, in addition to [RunOptions.Concurrency]. Its jobs run only in these
+	// slots, and no other job does.
+	Slots int
 }
 
 // Handle sets the function that runs the task's jobs. Its context and result are those of a [hqueue.Handler].
@@ -89,7 +93,11 @@ func (t *Task[A]) Handle(run func(ctx context.Context, argument A) error, option
 		panic(fmt.Sprintf("tasks: task %q already has a handler", t.name))
 	}
 	t.registry.handlers[t.name] = h
-	t.registry.policies = append(t.registry.policies, policy)
+	if options.Slots == 0 {
+		t.registry.policies = append(t.registry.policies, policy)
+	} else {
+		t.registry.reservations = append(t.registry.reservations, worker.Reservation{Task: policy, Slots: options.Slots})
+	}
 }
 
 // JobOptions say when and in which order a job runs. The fields are as in [hqueue.Put].

@@ -50,7 +50,7 @@ const (
 	ReportRetiring
 )
 
-// A Machine is the state of one worker.
+// A Machine is the state of one attachment of a worker.
 type Machine struct {
 	limit   int
 	streams []*Stream

@@ -23,16 +23,16 @@ func (m *Machine) noteHung(hung *Job) {
 	if !m.retiresWhenHung || m.isRetiring {
 		return
 	}
+	m.Retire()
+	m.actions = append(m.actions, Action{Kind: ReportRetiring})
+}
+
+// Retire begins the retirement, for a job that has hung in this machine or in another one of the same worker.
+func (m *Machine) Retire() {
 	m.isRetiring = true
 	for _, job := range m.active {
 		job.delaysDrain = true
 	}
-	m.actions = append(m.actions, Action{Kind: ReportRetiring})
-}
-
-// IsRetiring reports whether a job has hung in a worker that ends for that reason. It stays true if the job returns.
-func (m *Machine) IsRetiring() bool {
-	return m.isRetiring
 }
 
 // IsDrainDue reports whether a retiring worker should stop taking jobs.

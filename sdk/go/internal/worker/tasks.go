@@ -12,10 +12,18 @@ type TasksKey struct {
 	Queue any
 }
 
+// A Reservation is a task with its own slots.
+type Reservation struct {
+	Task  wire.Task
+	Slots int
+}
+
 // Tasks links a worker to package tasks. The worker calls the functions without its mutex.
 type Tasks struct {
-	// List returns the tasks that have a handler. It only grows.
+	// List returns the tasks that have a handler and share the worker's slots. It only grows.
 	List func() []wire.Task
+	// Reservations returns the tasks that have their own slots. It only grows.
+	Reservations func() []Reservation
 	// Attempts returns a task's own limit, or zero.
 	Attempts func(topic string) int
 	// OnAttach is called after each successful attach.
