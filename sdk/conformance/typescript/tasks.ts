@@ -41,6 +41,7 @@ function declare(tasks: Tasks, declaration: string): DeclaredTask<Arguments> {
     retryMaxMs: optionalNumber(given["retry-max"]),
     timeoutMs: optionalNumber(given.timeout),
     expiresMs: optionalNumber(given.expires),
+    slots: optionalNumber(given.slots),
     missed: given.missed as "run" | "skip" | undefined,
     everyMs: optionalNumber(given.every),
   };

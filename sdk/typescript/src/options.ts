@@ -39,6 +39,7 @@ const TASK: Names<TaskOptions<never>> = {
   timeoutMs: true,
   expiresMs: true,
   missed: true,
+  slots: true,
   parse: true,
 };
 const TASKS: Names<TasksOptions> = {

@@ -3,6 +3,7 @@
 import { checkInteger, checkNumber } from "../check";
 import * as F from "../fields";
 import { Writer } from "../wire/writer";
+import { MAX_CONCURRENCY } from "../worker/lane";
 import type { TaskOptions } from "./task";
 
 /** The broker's limits. */
@@ -13,9 +14,11 @@ const DEFAULT_MAX_ATTEMPTS = 16;
 
 export const IGNORED_POLICIES =
   "the broker is older than 0.1.4, so it ignores retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed and attempts above max-attempts";
+export const IGNORED_SLOTS = "the broker is older than 0.1.4, so it ignores the option slots, and all tasks share the worker's slots";
 
 export interface Policy {
   readonly attempts: number | undefined;
+  readonly slots: number | undefined;
   /** The TTask. */
   readonly encoded: Uint8Array;
   /** It does more than lower the attempts, which a worker can do by itself. */
@@ -23,7 +26,7 @@ export interface Policy {
 }
 
 export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
-  const { attempts, retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed = "run" } = options;
+  const { attempts, slots, retryMinMs, retryMaxMs, timeoutMs, expiresMs, missed = "run" } = options;
   if (missed !== "run" && missed !== "skip") throw new TypeError('missed must be "run" or "skip"');
   const task = new Writer()
     .data(F.TASK_TOPIC, name)
@@ -37,6 +40,7 @@ export function policyOf(name: string, options: TaskOptions<unknown>): Policy {
   const hasTime = (retryMinMs ?? retryMaxMs ?? timeoutMs ?? expiresMs) !== undefined;
   return {
     attempts,
+    slots: slots === undefined ? undefined : checkInteger("slots", slots, 1, MAX_CONCURRENCY),
     encoded: new Uint8Array(task.finish()),
     needsNewBroker: hasTime || missed === "skip" || (attempts ?? 0) > DEFAULT_MAX_ATTEMPTS,
   };

@@ -19,7 +19,7 @@ import type { Worker } from "../worker/worker";
 import { decodeArguments, encodeArguments } from "./arguments";
 import { Enqueuer, QueueJob } from "./enqueuer";
 import { type Definition, listener } from "./listener";
-import { IGNORED_POLICIES, policyOf } from "./policy";
+import { IGNORED_POLICIES, IGNORED_SLOTS, policyOf } from "./policy";
 import { Recorder, type Recording } from "./recording";
 import { Sender } from "./sender";
 import { Startup } from "./startup";
@@ -90,7 +90,7 @@ export class Tasks {
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
     const declared = this.declare<Args>(name);
     this.#definitions.set(name, { policy, schedule, run: (args, context) => handler(parse(args), context) });
-    this.#link?.add?.(policy.encoded);
+    this.#link?.add?.(policy);
     return {
       ...declared,
       call: async (args, context): Promise<Awaited<Result>> => {
@@ -196,16 +196,20 @@ export class Tasks {
 
   #newLink(startup: Startup): TaskLink {
     const policies = () => [...this.#definitions.values()].map(({ policy }) => policy);
-    let hasWarned = false;
+    const warned = new Set<string>();
+    const warnOnce = (text: string) => {
+      if (!warned.has(text)) this.#log.write("warn", text);
+      warned.add(text);
+    };
     return {
       log: this.#options.logger && this.#log,
-      list: () => policies().map(({ encoded }) => encoded),
+      list: policies,
       attemptsOf: (topic) => this.#definitions.get(topic)?.policy.attempts,
       onAttach: (knowsTasks) => {
         startup.noteAttach();
-        if (knowsTasks || hasWarned || !policies().some(({ needsNewBroker }) => needsNewBroker)) return;
-        hasWarned = true;
-        this.#log.write("warn", IGNORED_POLICIES);
+        if (knowsTasks) return;
+        if (policies().some(({ needsNewBroker }) => needsNewBroker)) warnOnce(IGNORED_POLICIES);
+        if (policies().some(({ slots }) => slots !== undefined)) warnOnce(IGNORED_SLOTS);
       },
     };
   }

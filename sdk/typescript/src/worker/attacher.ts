@@ -31,16 +31,22 @@ export class Unverified extends HQueueError {
   }
 }
 
+/** What the slot groups of a worker know about their cluster. */
+export interface Cluster {
+  /** That of the configured broker that was attached last. */
+  identity?: Identity;
+}
+
 export class Attacher {
   readonly #brokers: Brokers;
   readonly #subscription: Subscription;
   readonly #jobsToReport: () => Registered;
-  /** That of the configured broker that was attached last. */
-  #expected: Identity | undefined;
+  readonly #cluster: Cluster;
   #queueId: string | undefined;
 
-  constructor(brokers: Brokers, subscription: Subscription, jobsToReport: () => Registered) {
+  constructor(brokers: Brokers, cluster: Cluster, subscription: Subscription, jobsToReport: () => Registered) {
     this.#brokers = brokers;
+    this.#cluster = cluster;
     this.#subscription = subscription;
     this.#jobsToReport = jobsToReport;
   }
@@ -53,10 +59,10 @@ export class Attacher {
       if (!isConfigured && isUnspecified(address)) throw new Unverified(address, "that broker has to advertise its own address");
       return await this.#brokers.dial(address, deadline, async (connection) => {
         const identity = await identify(connection, this.#subscription.queue, deadline);
-        if (!isConfigured && !isSame(identity, this.#expected)) throw new Unverified(address, "it belongs to another cluster");
+        if (!isConfigured && !isSame(identity, this.#cluster.identity)) throw new Unverified(address, "it belongs to another cluster");
         isTrusted = true;
         const attachment = await this.#register(connection, timeoutMs);
-        if (isConfigured) this.#expected = identity;
+        if (isConfigured) this.#cluster.identity = identity;
         return attachment;
       });
     } catch (thrown) {
@@ -67,10 +73,14 @@ export class Attacher {
   }
 
   async #register(connection: Connection, timeoutMs: number): Promise<Attachment> {
-    const { queue, method, consumerId, tasks } = this.#subscription;
+    const { queue, method, consumerId, workerId, mainWorkerId, concurrency, isDefaultConcurrency, tasks } = this.#subscription;
     const registered = this.#jobsToReport();
     const registration = new Writer()
       .raw(this.#subscription.registration)
+      .data(F.REGISTRATION_CONNECTIONS, String(concurrency))
+      .bool(F.REGISTRATION_CONNECTIONS_IS_DEFAULT, isDefaultConcurrency)
+      .data(F.REGISTRATION_WORKER_ID, workerId)
+      .data(F.REGISTRATION_MAIN_WORKER_ID, mainWorkerId)
       .data(F.REGISTRATION_QUEUE_ID, this.#queueId)
       .structs(F.REGISTRATION_RUNNING, registered.running.map(encodeJob));
     if (registered.finished.length > 0) registration.structs(F.REGISTRATION_FINISHED, encodeFinished(registered.finished));

@@ -5,12 +5,12 @@ import { type ErrorDetails, HQueueError } from "../errors";
 import type { Message } from "../message";
 import type { Settings } from "../net/brokers";
 import type { Failure } from "./push";
-import type { Subscription } from "./subscription";
+import type { Subscription, WorkerTask } from "./subscription";
 
 /**
  * - `ACTIVE`: attached to every broker that owns one of its partitions.
  * - `CONNECTING`: a broker is out of reach, or the queue is missing.
- * - `REFUSED`: its credentials or settings are not accepted, or hung jobs fill all of its slots.
+ * - `REFUSED`: its credentials or settings are not accepted, or hung jobs fill all of its shared slots or all of a task's own.
  * - `STOPPING`: draining.
  * - `STOPPED`: it will handle nothing more.
  */
@@ -28,7 +28,7 @@ export interface Hiring {
 export type ToStreams =
   | "collect"
   | { kind: "failed"; slot: number; consumed: number; failure: Failure }
-  | { kind: "addTask"; task: Uint8Array }
+  | { kind: "addTask"; task: WorkerTask }
   | { kind: "drain" }
   | { kind: "giveUp" };
 
@@ -40,6 +40,7 @@ export type FailedJob = Pick<Message, "topic" | "partition" | "id" | "jobId">;
 /** All times are by the stream thread's clock. */
 export type ToApplication =
   | { kind: "offers"; sentAt: number; offers: Offer[] }
+  | { kind: "addSlots"; memory: SharedArrayBuffer }
   | { kind: "draining" }
   | { kind: "abandon"; slot: number; why: string }
   | { kind: "log"; level: "warn" | "error"; text: string }

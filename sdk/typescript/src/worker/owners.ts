@@ -1,6 +1,6 @@
 // Keeps a worker attached to every owner of its partitions.
 
-import { asHQueueError, type HQueueError, isTransient } from "../errors";
+import { asHQueueError, type HQueueError, isRefusal, isTransient } from "../errors";
 import type { Brokers } from "../net/brokers";
 import { backoffMs, now, sleep } from "../time";
 import { type Attacher, type Attachment, Unverified } from "./attacher";
@@ -53,6 +53,19 @@ export class Owners {
       } catch (error) {
         if (isLast || !isTransient(error)) throw error;
       }
+    }
+  }
+
+  /** Makes one attempt at a broker that has accepted another slot group, and throws if it refuses. `follow` retries other failures. */
+  async startAt(address: string): Promise<void> {
+    this.#isSearching = true;
+    this.#lastOwners = [address];
+    try {
+      await this.#attach(address, ATTACH_MS).finally(() => (this.#isSearching = false));
+    } catch (thrown) {
+      const error = asHQueueError(thrown);
+      if (isRefusal(error)) throw error;
+      this.#events.failed(address, error);
     }
   }
 

@@ -27,6 +27,14 @@ export interface SubscribeOptions extends WorkerOptions, FilterOptions {
   start?: Position | undefined;
 }
 
+/** A task with its own slots. `encoded` is its TTask. */
+export interface Reservation {
+  readonly encoded: Uint8Array;
+  readonly slots: number;
+}
+
+export type WorkerTask = Reservation | { readonly encoded: Uint8Array; readonly slots: undefined };
+
 /** Plain data, which can be sent to another thread. */
 export interface Subscription {
   queue: string;
@@ -34,10 +42,15 @@ export interface Subscription {
   label: string;
   method: string;
   consumerId: string;
-  /** The fields of the TRegistration that never change. */
+  workerId: string;
+  /** Set in every slot group except the main one. */
+  mainWorkerId?: string;
+  /** The fields of the TRegistration that never change, and that all slot groups share. */
   registration: Uint8Array;
-  /** The TTasks, if the worker runs tasks. The stream thread appends those that are defined later. */
+  /** The TTasks of these slots, if the worker runs tasks. The stream thread appends those that are defined later. */
   tasks: Uint8Array[] | undefined;
+  /** The tasks that are waiting for a slot group of their own. */
+  reservations: Reservation[];
   concurrency: number;
   isDefaultConcurrency: boolean;
   drainTimeoutMs: number;
@@ -49,7 +62,7 @@ const DEFAULT_DRAIN_MS = 30_000;
 /** Leaves room for the rest of a consumer's id, which has at most 128 characters. */
 const MAX_HOST_LENGTH = 100;
 
-export function describeSubscription(queue: string, subscriber: string, options: SubscribeOptions, tasks?: Uint8Array[]): Subscription {
+export function describeSubscription(queue: string, subscriber: string, options: SubscribeOptions, tasks?: WorkerTask[]): Subscription {
   const filter = new Filter(options);
   const concurrency = checkInteger("concurrency", options.concurrency ?? DEFAULT_CONCURRENCY, 1, MAX_CONCURRENCY);
   const isDefaultConcurrency = options.concurrency === undefined;
@@ -60,23 +73,41 @@ export function describeSubscription(queue: string, subscriber: string, options:
     .dataList(F.REGISTRATION_TOPICS, filter.topics)
     .i16List(F.REGISTRATION_PARTITIONS, filter.partitions)
     .data(F.REGISTRATION_START_POSITION, positionText(options.start ?? "latest"))
-    .data(F.REGISTRATION_CONNECTIONS, String(concurrency))
-    .bool(F.REGISTRATION_CONNECTIONS_IS_DEFAULT, isDefaultConcurrency)
     .dataMap(F.REGISTRATION_OPTIONS, settings)
-    .data(F.REGISTRATION_WORKER_ID, randomBytes(16).toString("hex"))
     .struct(F.REGISTRATION_FILTER, filter.conditions)
     .bool(F.REGISTRATION_RUNS_TASKS, tasks !== undefined);
-  const host = hostname().replace(/[^\w.-]/g, "_");
   return {
     queue,
     label: `subscriber ${subscriber} of queue ${queue}`,
     method: filter.method("attach"),
-    consumerId: `${host.slice(0, MAX_HOST_LENGTH)}-${process.pid}-${randomBytes(6).toString("hex")}`,
+    ...newIds(),
     registration: new Uint8Array(registration.fields()),
-    tasks,
+    tasks: tasks?.filter(({ slots }) => slots === undefined).map(({ encoded }) => encoded),
+    reservations: tasks?.filter((task) => task.slots !== undefined) ?? [],
     concurrency,
     isDefaultConcurrency,
     drainTimeoutMs: checkNumber("drainTimeoutMs", options.drainTimeoutMs ?? DEFAULT_DRAIN_MS, 0),
     stopOnHang: Boolean(options.stopOnHang),
+  };
+}
+
+/** The subscription of the slot group that runs only this task. */
+export function forReservation(main: Subscription, { encoded, slots }: Reservation): Subscription {
+  return {
+    ...main,
+    ...newIds(),
+    mainWorkerId: main.workerId,
+    tasks: [encoded],
+    reservations: [],
+    concurrency: slots,
+    isDefaultConcurrency: false,
+  };
+}
+
+function newIds(): Pick<Subscription, "consumerId" | "workerId"> {
+  const host = hostname().replace(/[^\w.-]/g, "_");
+  return {
+    consumerId: `${host.slice(0, MAX_HOST_LENGTH)}-${process.pid}-${randomBytes(6).toString("hex")}`,
+    workerId: randomBytes(16).toString("hex"),
   };
 }

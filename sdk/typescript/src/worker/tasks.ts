@@ -4,6 +4,7 @@ import { Reject } from "../errors";
 import type { Log } from "../log";
 import type { Message } from "../message";
 import { FAILED, type Failure, REJECTED } from "./push";
+import type { WorkerTask } from "./subscription";
 
 /** The option with which the task layer passes its `TaskLink`. The package does not export it. */
 export const TASKS = Symbol("tasks");
@@ -11,12 +12,12 @@ export const TASKS = Symbol("tasks");
 export interface TaskLink {
   /** Gets the final failures. By default the client's log does. */
   readonly log: Log | undefined;
-  /** A TTask for each task that has a handler. */
-  list(): Uint8Array[];
+  /** The tasks that have a handler. */
+  list(): WorkerTask[];
   attemptsOf(topic: string): number | undefined;
   onAttach(knowsTasks: boolean): void;
   /** Set by the worker, to be told of the tasks that are defined after it has read the list. */
-  add?: (task: Uint8Array) => void;
+  add?: (task: WorkerTask) => void;
 }
 
 /** Enforces a task's attempts with rejections, for brokers up to 0.1.3. */

@@ -106,6 +106,9 @@ class ThreadWorker implements Worker {
         for (const offer of mail.offers)
           soon(() => this.#runner.run(offer, this.#progress, this.#answer).catch((error) => this.#end(asHQueueError(error))));
         break;
+      case "addSlots":
+        this.#starts.grow(mail.memory);
+        break;
       case "draining":
         this.#noteDraining();
         break;
