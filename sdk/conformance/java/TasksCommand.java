@@ -70,6 +70,7 @@ final class TasksCommand {
         case "retry-max": policy = policy.withRetryMax(millis(option[1])); break;
         case "timeout": policy = policy.withTimeout(millis(option[1])); break;
         case "expires": policy = policy.withExpires(millis(option[1])); break;
+        case "slots": policy = policy.withSlots(Integer.parseInt(option[1])); break;
         case "missed": policy = policy.withMissed(TaskPolicy.Missed.valueOf(option[1].toUpperCase(Locale.ROOT))); break;
         case "every": every = millis(option[1]); break;
         case "untyped": isUntyped = true; break;

@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
 import java.util.stream.Collectors;
 
 /** Keeps a stream open to each owner of a subscriber's partitions. Thread-safe. */
@@ -20,10 +21,6 @@ final class Attachments {
   private static final Log LOG = new Log(HQueueSubscriber.class);
   /** The pause before another attempt at an address that led elsewhere. */
   private static final long FOREIGN_MS = 5000;
-  /** The least time between two reports of the same problem. */
-  private static final long REPORT_MS = 30_000;
-  /** A broker has a few warnings per subscriber, but some contain counts, so their texts can keep changing. */
-  private static final int REMEMBERED_WARNINGS = 100;
   /** How often a subscriber that is leaving checks whether it should attach again. This adds little to the pause between attempts. */
   private static final long LEAVING_CHECK_MS = 25;
 
@@ -38,23 +35,30 @@ final class Attachments {
   private final String label;
   private final Registration registration;
   private final Dispatcher dispatcher;
+  private final LoggedProblems logged;
+  /** It is told of each stream that is about to be served. */
+  private final Consumer<PushStream> onAttach;
+  private final boolean isMain;
   private final Executor threads;
   private final Set<PushStream> streams = new HashSet<>();
   private final Set<String> attaching = new HashSet<>();
   private final Map<String, Attempts> attempts = new HashMap<>();
   /** By advertised address, the configured address that last led to that broker. Behind a port mapping, only the latter works. */
   private final Map<String, String> aliases = new HashMap<>();
-  private final Map<String, Long> reportedMs = new HashMap<>();
-  private final Set<String> loggedWarnings = new HashSet<>();
   private Set<String> lastOwners = Collections.emptySet();
   private HQueueException lastError;
+  private boolean hasMetTaskBroker;
   private boolean detached;
   private boolean closed;
 
-  Attachments(HQueue queue, Subscription subscription, String label, Dispatcher dispatcher) {
+  Attachments(HQueue queue, Subscription subscription, String label, Dispatcher dispatcher, LoggedProblems logged,
+      Consumer<PushStream> onAttach) {
     this.queue = queue;
     this.label = label;
     this.dispatcher = dispatcher;
+    this.logged = logged;
+    this.onAttach = onAttach;
+    isMain = subscription.mainWorkerId == null;
     threads = queue.client.carriers.threads;
     registration = new Registration(queue, subscription, dispatcher.pool.size, dispatcher.orphans());
   }
@@ -77,9 +81,43 @@ final class Attachments {
   /** Follows the owners until {@link #detach}. */
   synchronized void maintain(PushStream first) throws InterruptedException {
     threads.execute(() -> serve(first));
+    followOwners();
+  }
+
+  /**
+   * Attaches to the broker of another slot group's stream, and then follows the owners until {@link #detach}.
+   *
+   * @throws HQueueException if that broker refuses. Other failures are retried.
+   */
+  void maintainBeside(PushStream other) throws HQueueException, InterruptedException {
+    registration.expect(other.identity);
+    try {
+      PushStream first = registration.attach(other.dialed(), false);
+      if (add(first)) {
+        maintain(first);
+      }
+    } catch (HQueueException error) {
+      if (error.isRefusal()) {
+        throw error;
+      }
+      backOff(other.dialed(), error);
+      followOwners();
+    }
+  }
+
+  private synchronized void followOwners() throws InterruptedException {
     while (!detached) {
       wait(attachWhereDue());
     }
+  }
+
+  String workerId() {
+    return registration.workerId;
+  }
+
+  /** Whether any broker so far has followed the list of tasks. */
+  synchronized boolean hasMetTaskBroker() {
+    return hasMetTaskBroker;
   }
 
   synchronized State state() {
@@ -113,13 +151,9 @@ final class Attachments {
     return Threads.await(this, streams::isEmpty, deadlineMs);
   }
 
-  /** Like {@link #awaitClosed}, but keeps attaching for a while if no broker has the last results. */
-  synchronized boolean awaitReported(long deadlineMs) throws InterruptedException {
-    while ((!streams.isEmpty() || isReporting()) && Threads.nowMs() < deadlineMs) {
-      followJobs();
-      wait(LEAVING_CHECK_MS);
-    }
-    return streams.isEmpty();
+  /** Waits briefly, and returns whether the streams are closed and no further attach is needed to report the last results. */
+  synchronized boolean pollReported() throws InterruptedException {
+    return Threads.await(this, () -> streams.isEmpty() && !isReporting(), Threads.nowMs() + LEAVING_CHECK_MS);
   }
 
   /** An attach that has begun may lead to the owner, even if another broker has taken the results since. */
@@ -138,6 +172,7 @@ final class Attachments {
     detached = true;
     closed = true;
     streams.forEach(PushStream::close);
+    notifyAll();
   }
 
   /** Starts the attempts that are due. Returns the time until the next one, or 0 if there is none. */
@@ -220,13 +255,17 @@ final class Attachments {
     attempts.remove(address);
     streams.add(stream);
     lastOwners = owners();
-    LOG.info("{} is attached to {}", label, address);
-    stream.warnings.stream().filter(this::isNewWarning).forEach(warning -> LOG.warn("{}: {}", label, warning));
+    if (isMain) {
+      LOG.info("{} is attached to {}", label, address);
+    }
+    hasMetTaskBroker |= stream.knowsTasks;
+    stream.warnings.stream().filter(logged::isNewWarning).forEach(warning -> LOG.warn("{}: {}", label, warning));
     notifyAll();
     return true;
   }
 
   private void serve(PushStream stream) {
+    onAttach.accept(stream);
     stream.serve(dispatcher, this::wake, reason -> {
       synchronized (this) {
         streams.remove(stream);
@@ -235,7 +274,7 @@ final class Attachments {
     });
   }
 
-  private void backOff(String address, HQueueException error) {
+  private synchronized void backOff(String address, HQueueException error) {
     notifyAll();
     Attempts failed = attemptsAt(address);
     failed.nextMs = Threads.nowMs() + (error.isForeign() ? FOREIGN_MS : dispatcher.orphans().pauseMs(Threads.backoffMs(failed.failures++)));
@@ -245,7 +284,7 @@ final class Attachments {
     failed.isRefused = error.isRefusal();
     // A refusal says more than another broker that is out of reach.
     lastError = failed.isRefused || state() != State.REFUSED ? error : lastError;
-    if (isReportDue(address + " " + error.getCode() + " " + error.isForeign())) {
+    if (logged.isReportDue(address + " " + error.getCode() + " " + error.isForeign())) {
       String text = label + (failed.isRefused ? " is refused by " : " is not attached to ") + address + ", and keeps trying: " + error.getMessage();
       if (failed.isRefused) {
         LOG.error("{}", text);
@@ -254,20 +293,6 @@ final class Attachments {
       }
       queue.client.report(error.withMessage(text));
     }
-  }
-
-  /** Every broker repeats its warnings at every registration. */
-  private boolean isNewWarning(String warning) {
-    if (loggedWarnings.size() > REMEMBERED_WARNINGS) {
-      loggedWarnings.clear();
-    }
-    return loggedWarnings.add(warning);
-  }
-
-  private boolean isReportDue(String problem) {
-    long nowMs = Threads.nowMs();
-    reportedMs.values().removeIf(time -> nowMs - time >= REPORT_MS);
-    return reportedMs.putIfAbsent(problem, nowMs) == null;
   }
 
   private synchronized void wake() {

@@ -15,10 +15,10 @@ import java.util.function.Consumer;
 import java.util.function.LongSupplier;
 import java.util.function.Predicate;
 
-/** Runs the pushes of all of a subscriber's streams, a limited number at a time, and keeps conflicting ones apart. Thread-safe. */
+/** Runs the pushes of all of a slot group's streams, a limited number at a time, and keeps conflicting ones apart. Thread-safe. */
 final class Dispatcher {
   private static final Log LOG = new Log(HQueueSubscriber.class);
-  private static final int MAX_CONCURRENCY = 256;
+  static final int MAX_CONCURRENCY = 256;
   /** How long a message may wait for a thread, or behind the other messages of its push, if the broker can take it back. */
   private static final long SLOW_MS = 200;
   private static final long SWEEP_MS = SLOW_MS / 4;
@@ -49,7 +49,7 @@ final class Dispatcher {
   Dispatcher(HQueue queue, Subscription subscription, Handler handler, String label, Consumer<String> onHung) {
     this.handler = handler;
     this.subscription = subscription;
-    pool = subscription.executor == null ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
+    pool = subscription.usesClientThreads() ? queue.client.listeners : new ListenerPool(Integer.MAX_VALUE);
     waitLimitMs = new WaitLimit(queue, subscription.name);
     concurrency = subscription.concurrency;
     givenUp = new GivenUpJobs(label, pool, this::slots, onHung);
@@ -381,7 +381,8 @@ final class Dispatcher {
       drain();
       if (subscription.executor == null) {
         running.keySet().forEach(Thread::interrupt);
-      } else {
+      }
+      if (!subscription.usesClientThreads()) {
         pool.close();
       }
     }

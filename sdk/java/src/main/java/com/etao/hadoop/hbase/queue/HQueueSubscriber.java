@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.io.UncheckedIOException;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -38,8 +39,7 @@ public final class HQueueSubscriber implements AutoCloseable {
   final HQueue queue;
   private final Subscription subscription;
   private final String label;
-  private final Dispatcher dispatcher;
-  private final Attachments attachments;
+  private final SlotGroups slots;
   private final CountDownLatch stopped = new CountDownLatch(1);
   private volatile HQueueException crash;
   private volatile boolean timedOut;
@@ -57,25 +57,33 @@ public final class HQueueSubscriber implements AutoCloseable {
     this.queue = queue;
     subscription = settings.copy();
     label = "subscriber " + subscription.name + " of " + queue.name;
-    dispatcher = new Dispatcher(queue, subscription, handler, label, this::noteHung);
-    attachments = new Attachments(queue, subscription, label, dispatcher);
+    slots = new SlotGroups(queue, subscription, handler, label, this::noteHung, this::fail);
+  }
+
+  /** Drains all slot groups, because one of them cannot run. */
+  private void fail(HQueueException error) {
+    synchronized (lock) {
+      if (!stopping) {
+        crash = error;
+        LOG.error("{} cannot attach the slots of a task: {}", label, error.getMessage());
+        queue.client.report(error);
+        beginStop("it could not start");
+      }
+    }
   }
 
   private void noteHung(String task) {
-    if (dispatcher.givenUp.isBlocked()) {
-      attachments.noteError(dispatcher.givenUp.blockedError());
-    }
     if (subscription.onHungJob != null && !stopping && !retiring) {
       retiring = true;
       subscription.onHungJob.accept(task);
-      drainAfter(dispatcher.healthyJobs(), "a job of task " + task + " hangs");
+      drainAfter(slots.healthyJobs(), "a job of task " + task + " hangs");
       LOG.warn("{}: a job hangs, so the worker will end when its other jobs have finished", label);
     }
   }
 
   /** The process cannot be replaced while these jobs run, so it keeps taking others until they have ended or hung too. */
   private void drainAfter(Set<Push> jobs, String reason) {
-    jobs.retainAll(dispatcher.healthyJobs());
+    jobs.retainAll(slots.healthyJobs());
     if (jobs.isEmpty()) {
       beginDrain(reason);
     } else if (!stopping) {
@@ -98,7 +106,7 @@ public final class HQueueSubscriber implements AutoCloseable {
       queue.client.started(this);
     }
     try {
-      launch(attachments.attachFirst());
+      launch(slots.attachFirst());
     } finally {
       synchronized (lock) {
         if (supervisor == null) {
@@ -123,16 +131,16 @@ public final class HQueueSubscriber implements AutoCloseable {
 
   /** Returns at once, without calling a broker. */
   public State getState() {
-    return stopped.getCount() == 0 ? State.STOPPED : stopping ? State.STOPPING : isBlocked() ? State.REFUSED : attachments.state();
+    return stopped.getCount() == 0 ? State.STOPPED : stopping ? State.STOPPING : blockedError().isPresent() ? State.REFUSED : slots.state();
   }
 
-  private boolean isBlocked() {
-    return supervisor != null && !stopping && dispatcher.givenUp.isBlocked();
+  private Optional<HQueueException> blockedError() {
+    return supervisor != null && !stopping ? slots.blockedError() : Optional.empty();
   }
 
   /** The last failure to attach, stay attached or run jobs, even if the subscriber has recovered since. Null if there has been none. */
   public HQueueException getLastError() {
-    return crash != null ? crash : isBlocked() ? dispatcher.givenUp.blockedError() : attachments.lastError();
+    return crash != null ? crash : blockedError().orElseGet(slots::lastError);
   }
 
   /**
@@ -179,8 +187,7 @@ public final class HQueueSubscriber implements AutoCloseable {
     synchronized (lock) {
       if (!stopping) {
         LOG.info("stopping {}: {}", label, reason);
-        attachments.detach();
-        dispatcher.drain();
+        slots.drain();
         stopping = true;
         if (supervisor == null) {
           release();
@@ -190,7 +197,7 @@ public final class HQueueSubscriber implements AutoCloseable {
   }
 
   boolean isInListener() {
-    return dispatcher.isInListener();
+    return slots.isInListener();
   }
 
   /** Waits for the drain, and cuts it short at the deadline. Returns false if it timed out. */
@@ -208,7 +215,7 @@ public final class HQueueSubscriber implements AutoCloseable {
 
   private void supervise(PushStream first) {
     try {
-      attachments.maintain(first);
+      slots.maintain(first);
       drain();
     } catch (InterruptedException | RuntimeException | Error error) {
       crash = new HQueueException(Code.FAILED, label + " has stopped unexpectedly: " + error, error);
@@ -223,9 +230,9 @@ public final class HQueueSubscriber implements AutoCloseable {
     timedOut = !awaitDrained();
     if (timedOut) {
       LOG.warn("{} did not drain in time; its unfinished messages will be delivered again", label);
-      dispatcher.answerRunning();
+      slots.answerRunning();
       try {
-        attachments.awaitClosed(Threads.nowMs() + LAST_RESULTS_MS);
+        slots.awaitClosed(Threads.nowMs() + LAST_RESULTS_MS);
       } catch (InterruptedException error) {
         Thread.currentThread().interrupt();
       }
@@ -237,14 +244,13 @@ public final class HQueueSubscriber implements AutoCloseable {
     try {
       awaitHealthyJobs();
       long deadlineMs = Threads.nowMs() + subscription.drainTimeoutMs;
-      while (!dispatcher.awaitIdle(Math.min(deadlineMs, Threads.nowMs() + EXIT_CHECK_MS))) {
+      while (!slots.awaitIdle(Math.min(deadlineMs, Threads.nowMs() + EXIT_CHECK_MS))) {
         if (Threads.nowMs() >= deadlineMs) {
           return false;
         }
-        dispatcher.finishStuck();
-        attachments.followJobs();
+        slots.advanceDrain();
       }
-      return attachments.awaitReported(deadlineMs);
+      return slots.awaitReported(deadlineMs);
     } catch (InterruptedException error) {
       return false;
     }
@@ -252,9 +258,8 @@ public final class HQueueSubscriber implements AutoCloseable {
 
   /** Lets a drain that a hung job has started take as long as the other jobs need, unless the subscriber is told to stop. */
   private void awaitHealthyJobs() throws InterruptedException {
-    while (!stopRequested && !dispatcher.awaitIdle(Threads.nowMs() + RETIREMENT_CHECK_MS)) {
-      dispatcher.finishStuck();
-      attachments.followJobs();
+    while (!stopRequested && !slots.awaitIdle(Threads.nowMs() + RETIREMENT_CHECK_MS)) {
+      slots.advanceDrain();
     }
   }
 
@@ -262,8 +267,7 @@ public final class HQueueSubscriber implements AutoCloseable {
     synchronized (lock) {
       stopping = true;
       try {
-        attachments.close();
-        dispatcher.close();
+        slots.close();
       } finally {
         Exit.SUBSCRIBERS.remove(this);
         stopped.countDown();

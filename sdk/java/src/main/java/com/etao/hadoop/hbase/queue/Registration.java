@@ -10,10 +10,10 @@ final class Registration {
   /** It stands for the process id, which Java 8 can tell only after a lookup of the host's name. */
   private static final String PROCESS = Integer.toHexString(UUID.randomUUID().hashCode());
 
+  final String workerId = UUID.randomUUID().toString();
   private final HQueue queue;
   private final int maxConcurrency;
   private final String consumerId = newConsumerId();
-  private final String workerId = UUID.randomUUID().toString();
   private final Orphans orphans;
   private final Subscription subscription;
   private final AtomicBoolean hasMetOldBroker = new AtomicBoolean();
@@ -34,6 +34,11 @@ final class Registration {
     String host = System.getenv().getOrDefault("HOSTNAME", "");
     String suffix = Long.toHexString(UUID.randomUUID().getLeastSignificantBits());
     return (host.matches("\\w[\\w.-]{0,99}") ? host : "java") + "-" + PROCESS + "-" + suffix;
+  }
+
+  /** Accepts the learned addresses of a cluster that another slot group has verified. */
+  void expect(Identity cluster) {
+    expected = cluster;
   }
 
   /** Creating a subscriber of many partitions is slow, so an attempt that is the last chance gets the time of an ordinary call. */
@@ -88,7 +93,7 @@ final class Registration {
         stream::readAttached);
     queueId = stream.queueId;
     attached = identity;
-    if (subscription.tasks != null && !stream.knowsTasks && !hasMetOldBroker.getAndSet(true)) {
+    if (subscription.tasks != null && subscription.mainWorkerId == null && !stream.knowsTasks && !hasMetOldBroker.getAndSet(true)) {
       warnOfIgnoredPolicies();
     }
     return stream;

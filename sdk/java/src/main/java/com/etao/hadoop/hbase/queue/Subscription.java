@@ -28,6 +28,8 @@ public final class Subscription {
   int drainTimeoutMs = 30_000;
   /** Null outside the task layer. */
   Map<String, TaskPolicy> tasks;
+  /** Null unless this describes the slots of one task. */
+  String mainWorkerId;
   /** Null unless a hung job stops the subscriber. */
   Consumer<String> onHungJob;
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
@@ -140,6 +142,7 @@ public final class Subscription {
     copy.topics.addAll(topics);
     copy.filter = filter;
     copy.tasks = tasks;
+    copy.mainWorkerId = mainWorkerId;
     copy.onHungJob = onHungJob;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
@@ -152,6 +155,24 @@ public final class Subscription {
     Subscription copy = copy().setStart("earliest");
     copy.partitionStarts.clear();
     return copy;
+  }
+
+  /** By task, a subscription for each task that has its own slots. */
+  Map<String, Subscription> reservations(String mainId) {
+    Map<String, Subscription> reservations = new TreeMap<>();
+    if (tasks != null) {
+      tasks.forEach((task, policy) -> policy.slots().ifPresent(slots -> {
+        Subscription reserved = copy().setConcurrency(slots).forTasks(Collections.singletonMap(task, policy));
+        reserved.mainWorkerId = mainId;
+        reservations.put(task, reserved);
+      }));
+    }
+    return reservations;
+  }
+
+  /** A task's own slots do not count towards the client's limit, because they must never wait for another task. */
+  boolean usesClientThreads() {
+    return executor == null && mainWorkerId == null;
   }
 
   boolean hasOptions() {
@@ -169,11 +190,16 @@ public final class Subscription {
         .string(FieldIds.REGISTRATION_CONNECTIONS, Integer.toString(Math.min(concurrency, maxConcurrency)))
         .bool(FieldIds.REGISTRATION_CONNECTIONS_IS_DEFAULT, concurrencyIsDefault)
         .string(FieldIds.REGISTRATION_QUEUE_ID, queueId)
+        .string(FieldIds.REGISTRATION_MAIN_WORKER_ID, mainWorkerId)
         .bool(FieldIds.REGISTRATION_RUNS_TASKS, tasks != null)
         .mapByName(FieldIds.REGISTRATION_OPTIONS, options);
     filter.write(out, FieldIds.REGISTRATION_FILTER);
     if (tasks != null) {
-      out.structs(FieldIds.REGISTRATION_TASKS, tasks.entrySet(), task -> task.getValue().toWire(task.getKey()));
+      Map<String, TaskPolicy> listed = new TreeMap<>(tasks);
+      if (mainWorkerId == null) {
+        listed.values().removeIf(policy -> policy.slots().isPresent());
+      }
+      out.structs(FieldIds.REGISTRATION_TASKS, listed.entrySet(), task -> task.getValue().toWire(task.getKey()));
     }
   }
 

@@ -31,13 +31,15 @@ public final class TaskPolicy {
   private final Duration timeout;
   private final Duration expires;
   private final Missed missed;
+  private final OptionalInt slots;
 
   /** A policy that follows the subscriber's options, and skips no job. */
   public TaskPolicy() {
-    this(OptionalInt.empty(), null, null, null, null, Missed.RUN);
+    this(OptionalInt.empty(), null, null, null, null, Missed.RUN, OptionalInt.empty());
   }
 
-  private TaskPolicy(OptionalInt maxAttempts, Duration retryMin, Duration retryMax, Duration timeout, Duration expires, Missed missed) {
+  private TaskPolicy(OptionalInt maxAttempts, Duration retryMin, Duration retryMax, Duration timeout, Duration expires, Missed missed,
+      OptionalInt slots) {
     if (retryMin != null && retryMax != null && retryMin.compareTo(retryMax) > 0) {
       throw new IllegalArgumentException("retryMin is " + retryMin + ", above the retryMax of " + retryMax);
     }
@@ -47,6 +49,7 @@ public final class TaskPolicy {
     this.timeout = timeout;
     this.expires = expires;
     this.missed = missed;
+    this.slots = slots;
   }
 
   /** A job becomes a dead letter when it has failed or timed out this often. Replaces the subscriber's {@code max-attempts}. */
@@ -54,32 +57,48 @@ public final class TaskPolicy {
     if (attempts < 1) {
       throw new IllegalArgumentException("a task needs at least 1 attempt, not " + attempts);
     }
-    return new TaskPolicy(OptionalInt.of(attempts), retryMin, retryMax, timeout, expires, missed);
+    return new TaskPolicy(OptionalInt.of(attempts), retryMin, retryMax, timeout, expires, missed, slots);
   }
 
   /** The wait before the first retry. Replaces the subscriber's {@code retry-min}. */
   public TaskPolicy withRetryMin(Duration wait) {
-    return new TaskPolicy(maxAttempts, checkTime("retryMin", wait), retryMax, timeout, expires, missed);
+    return new TaskPolicy(maxAttempts, checkTime("retryMin", wait), retryMax, timeout, expires, missed, slots);
   }
 
   /** The longest wait before a retry. Replaces the subscriber's {@code retry-max}. */
   public TaskPolicy withRetryMax(Duration wait) {
-    return new TaskPolicy(maxAttempts, retryMin, checkTime("retryMax", wait), timeout, expires, missed);
+    return new TaskPolicy(maxAttempts, retryMin, checkTime("retryMax", wait), timeout, expires, missed, slots);
   }
 
   /** A job that runs for longer is interrupted, which costs an attempt. Replaces the subscriber's {@code max-run-time}. */
   public TaskPolicy withTimeout(Duration limit) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, checkTime("timeout", limit), expires, missed);
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, checkTime("timeout", limit), expires, missed, slots);
   }
 
   /** A job that has been due for longer than this when it would start is skipped. */
   public TaskPolicy withExpires(Duration age) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, checkTime("expires", age), missed);
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, checkTime("expires", age), missed, slots);
   }
 
   /** The default is {@link Missed#RUN}. */
   public TaskPolicy withMissed(Missed choice) {
-    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, Objects.requireNonNull(choice, "choice"));
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, Objects.requireNonNull(choice, "choice"), slots);
+  }
+
+  /**
+   * Gives the task 1 to 256 slots of its own in each worker, in addition to the worker's concurrency and the client's listener threads.
+   * Its jobs run only in these slots, and no other job does.
+   */
+  public TaskPolicy withSlots(int count) {
+    if (count < 1 || count > Dispatcher.MAX_CONCURRENCY) {
+      throw new IllegalArgumentException("a task has 1 to " + Dispatcher.MAX_CONCURRENCY + " slots, not " + count);
+    }
+    return new TaskPolicy(maxAttempts, retryMin, retryMax, timeout, expires, missed, OptionalInt.of(count));
+  }
+
+  /** Empty if the task shares the worker's slots. */
+  OptionalInt slots() {
+    return slots;
   }
 
   /** Empty if the subscriber's {@code max-attempts} applies. */
@@ -95,7 +114,8 @@ public final class TaskPolicy {
         retryMax == null ? null : "retryMax",
         timeout == null ? null : "timeout",
         expires == null ? null : "expires",
-        missed == Missed.RUN ? null : "missed").filter(Objects::nonNull);
+        missed == Missed.RUN ? null : "missed",
+        slots.isPresent() ? "slots" : null).filter(Objects::nonNull);
   }
 
   /** A TTask. */
