@@ -4,6 +4,7 @@ import signal
 import subprocess
 import sys
 import time
+import traceback
 
 TIMEOUT = 60
 
@@ -11,8 +12,14 @@ TIMEOUT = 60
 def wait(condition):
     deadline = time.monotonic() + TIMEOUT
     while not condition():
-        assert time.monotonic() < deadline
+        assert time.monotonic() < deadline, f"timed out at {_call_site()}"
         time.sleep(0.02)
+
+
+def _call_site() -> str:
+    """Describes the call of `wait` in one line, because pytest's summary shows no more."""
+    frame = traceback.extract_stack(limit=3)[0]
+    return f"{os.path.basename(frame.filename)}:{frame.lineno}: {frame.line}"
 
 
 def freeze(broker):

@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -59,14 +60,18 @@ def main() -> NoReturn:
 
 class _HealthFile:
     def __init__(self, path: str | None) -> None:
-        """Raises OSError if the file cannot be written. A file that an earlier command has left must not pass a probe."""
+        """Raises OSError if the file cannot be written. No probe may pass yet, so this removes an old file and creates none."""
         self._path = None if path is None else Path(path)
         self._is_failing = False
         if self._path is not None:
             if self._path.exists() and (not self._path.is_file() or self._path.stat().st_size):
                 raise FileExistsError(f"{path} exists and is not an empty file")
-            self._path.touch()
             self.remove()
+            if self._path.exists():
+                # A writable file can be mounted into a read-only directory.
+                self._path.open("a").close()
+            else:
+                tempfile.TemporaryFile(dir=self._path.parent).close()
 
     def touch(self) -> None:
         if self._path is None:
