@@ -11,8 +11,6 @@ from service import Serve, dead_letters, wait_for_workers
 from support import Broker, most_at_once, wait
 from wire import Fields, decode
 
-MAIN_WORKER_ID = 20
-
 
 def registrations(proxy: Proxy) -> dict[tuple[str, ...], Fields]:
     """Returns the latest registration for each list of tasks."""
@@ -63,11 +61,11 @@ def test_each_attachment_names_its_task_and_the_main_worker(proxy: Proxy, serve:
     found = registrations(proxy)
     main = found["mail", "sms"]
     own = [found[("export",)], found[("reset",)]]
-    assert MAIN_WORKER_ID not in main
+    assert idl.REGISTRATION_MAIN_WORKER_ID not in main
     assert len({each[idl.REGISTRATION_WORKER_ID] for each in (main, *own)}) == 3
     assert [each[idl.REGISTRATION_CONNECTIONS] for each in (main, *own)] == [b"4", b"2", b"1"]
     for each in own:
-        assert each[MAIN_WORKER_ID] == main[idl.REGISTRATION_WORKER_ID]
+        assert each[idl.REGISTRATION_MAIN_WORKER_ID] == main[idl.REGISTRATION_WORKER_ID]
         assert not each.get(idl.REGISTRATION_CONNECTIONS_IS_DEFAULT)
 
 

@@ -1,6 +1,7 @@
 """`python -m hqueue_sdk.tasks` and its processes."""
 
 import contextlib
+import ctypes
 import os
 import re
 import signal
@@ -175,6 +176,43 @@ def test_a_process_with_a_hung_job_is_replaced_and_finishes_its_other_jobs(start
     wait(lambda: not os.path.exists(f"/proc/{old}"))
 
 
+def give_slots(directory, *names):
+    """Defines `shop:own`, which has only these tasks, each with one slot."""
+    policies = {"hang": "timeout=0.5, retry_max=0.1"}
+    lines = [f"own.task(slots=1, {policies.get(name, '')})({name}._function)" for name in names]
+    (directory / "shop.py").write_text("\n".join([SHOP, "own = Tasks('q')", *lines]))
+
+
+def test_each_process_has_the_slots_of_a_task(start, said, queue, tmp_path):
+    give_slots(tmp_path, "slow", "alone")
+    for key in "abcd":
+        queue.put("slow", "", key=key)
+    worker = start("shop:own", "shop:other", "--processes", "2", "--concurrency", "1", "--health-file", "alive")
+    said("slow", 2)
+    queue.put("alone", "")
+    said("alone")
+    wait((tmp_path / "alive").exists)
+    assert len(said("slow")) == len(set(said("slow"))) == 2
+    (tmp_path / "gate").touch()
+    said("finished", 4)
+    worker.terminate()
+    errors_of(worker, 0)
+
+
+@pytest.mark.parametrize(("task", "flags"), [("hang", []), ("alone", ["--max-jobs", "1"])])
+def test_a_replaced_process_finishes_the_jobs_in_all_slots(start, said, queue, tmp_path, task, flags):
+    give_slots(tmp_path, "slow", task)
+    start("shop:own", "--drain-timeout", "0", *flags)
+    queue.put("slow", "", key="a")
+    [old] = said("slow")
+    for _ in range(2):
+        queue.put(task, "", key="b")
+    assert said(task, 2)[1] != old
+    (tmp_path / "gate").touch()
+    assert said("finished") == [old]
+    wait(lambda: not is_alive(old))
+
+
 def test_async_jobs_leave_a_loop_that_a_hung_job_blocks(start, said, queue):
     start("shop:tasks")
     queue.put("bystander", "", key="a")
@@ -324,6 +362,19 @@ def test_the_health_file_is_fresh_only_with_a_broker(start, broker, tmp_path):
     worker.terminate()
     errors_of(worker, 0)
     assert not file.exists()
+
+
+def test_the_health_file_never_appears_if_the_worker_cannot_start(start, tmp_path):
+    """Polling would miss a file that exists for a moment, so the kernel reports each one that is created."""
+    in_create = 0x100
+    libc = ctypes.CDLL(None)
+    with open(libc.inotify_init(), "rb", buffering=0) as events:
+        assert libc.inotify_add_watch(events.fileno(), bytes(tmp_path), in_create) >= 0
+        (tmp_path / "broken").touch()
+        errors_of(start("shop:tasks", "--health-file", "alive"), 1)
+        created = events.read(65536)
+    assert b"broken" in created
+    assert b"alive" not in created
 
 
 def test_the_log_has_a_level_and_a_line_for_each_job(start, broker, queue):

@@ -12,7 +12,8 @@ Missed = Literal["run", "skip"]
 # The limits of the protocol.
 _MAX_ATTEMPTS = 2**31 - 1
 _MAX_SECONDS = 365 * 86400
-_MAX_TASKS = 10_000
+_MAX_SLOTS = 256
+MAX_TASKS = 10_000
 
 _DEFAULT_ATTEMPTS = 16
 """The default of `max-attempts`. The SDK can lower that limit, but not raise it."""
@@ -28,7 +29,10 @@ class Policy:
         timeout: float | timedelta | None = None,
         expires: float | timedelta | None = None,
         missed: Missed = "run",
+        slots: int | None = None,
     ) -> None:
+        if slots is not None and (isinstance(slots, bool) or not isinstance(slots, int) or not 1 <= slots <= _MAX_SLOTS):
+            raise ValueError(f"invalid slots {slots!r}: expected an integer from 1 to {_MAX_SLOTS}")
         if attempts is not None and not (isinstance(attempts, int) and attempts >= 1):
             raise ValueError("attempts must be a positive integer")
         if missed not in ("run", "skip"):
@@ -37,6 +41,7 @@ class Policy:
         retry_max_ms = _milliseconds("retry_max", retry_max)
         if retry_min_ms and retry_max_ms and retry_min_ms > retry_max_ms:
             raise ValueError("retry_min must not be longer than retry_max")
+        self.slots = slots
         self.attempts = attempts and min(attempts, _MAX_ATTEMPTS)
         fields = {
             "attempts": _encode.number(_fields.TASK_ATTEMPTS, I32, self.attempts),
@@ -47,7 +52,7 @@ class Policy:
             "missed": _encode.number(_fields.TASK_SKIPS_MISSED, BOOL, True if missed == "skip" else None),
         }
         self.fields = {name: field for name, field in fields.items() if field}
-        """The encoded field of each argument that is set."""
+        """The encoded field of each argument that is set, apart from `slots`."""
 
 
 def _milliseconds(name: str, value: float | timedelta | None) -> int | None:
@@ -63,7 +68,7 @@ def _milliseconds(name: str, value: float | timedelta | None) -> int | None:
 
 def encode(tasks: Mapping[str, Policy] | None) -> bytes:
     """Returns the field of TRegistration. A worker with too many tasks sends no list, and runs as it does on an older broker."""
-    if tasks is None or len(tasks) > _MAX_TASKS:
+    if tasks is None or len(tasks) > MAX_TASKS:
         return b""
     items = [b"".join((_encode.string(_fields.TASK_TOPIC, name), *policy.fields.values(), STOP)) for name, policy in tasks.items()]
     return _encode.sequence(_fields.REGISTRATION_TASKS, STRUCT, items)
@@ -74,4 +79,6 @@ def needing_the_broker(tasks: Mapping[str, Policy]) -> list[str]:
     names = {name for policy in tasks.values() for name in policy.fields}
     if all((policy.attempts or 0) <= _DEFAULT_ATTEMPTS for policy in tasks.values()):
         names.discard("attempts")
+    if any(policy.slots for policy in tasks.values()):
+        names.add("slots")
     return sorted(names)

@@ -47,12 +47,28 @@ class Registration:
         self._options = {option: option_text(option, value) for option, value in options.items()}
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.getpid()}-{os.urandom(6).hex()}"
         self._worker_id = os.urandom(16).hex()
+        self._main_worker_id: str | None = None
+        self._separates_tasks: bool | None = None
+        """Whether the tasks with slots are left to other attachments. The first broker to reply decides, and until then they are."""
         self._queue_id: str | None = None
         self._created_ms: int | None = None
 
     @property
     def task_count(self) -> int:
         return len(self.tasks or ())
+
+    def separate_tasks(self) -> dict[str, _policy.Policy]:
+        """Returns the tasks that need an attachment of their own beside this one."""
+        if self.tasks is None or self._separates_tasks is False:
+            return {}
+        return {name: policy for name, policy in self.tasks.copy().items() if policy.slots}
+
+    def accompany(self, main: "Registration", slots: int) -> None:
+        """Makes this the registration for one of the separate tasks of `main`."""
+        self.connections = slots
+        self.connections_is_default = False
+        self._main_worker_id = main._worker_id
+        self._separates_tasks = False
 
     def _common_fields(self, is_new_queue: bool) -> bytes:
         return self._common + _encode.string(_fields.REGISTRATION_START_POSITION, "earliest" if is_new_queue else self._start)
@@ -81,6 +97,8 @@ class Registration:
         if self._options and identity.cluster is None:
             await self.add_subscriber(connection, is_new_queue, timeout)
         tasks = None if self.tasks is None else self.tasks.copy()
+        separate = self.separate_tasks()
+        listed = tasks and {name: policy for name, policy in tasks.items() if name not in separate}
         fields = [
             self._common_fields(is_new_queue),
             _encode.string(_fields.REGISTRATION_ADDRESS, ""),
@@ -92,7 +110,8 @@ class Registration:
             _encode.sequence(_fields.REGISTRATION_RUNNING, STRUCT, running),
             self.filter.conditions(_fields.REGISTRATION_FILTER),
             _encode.number(_fields.REGISTRATION_RUNS_TASKS, BOOL, tasks is not None),
-            _policy.encode(tasks),
+            _policy.encode(listed),
+            _encode.string(_fields.REGISTRATION_MAIN_WORKER_ID, self._main_worker_id),
         ]
         room = min(_finished.MAX_BYTES, _MAX_REGISTRATION_BYTES - sum(map(len, fields)))
         if entries := _finished.encode(finished, room):
@@ -105,7 +124,10 @@ class Registration:
         method = self.filter.method("attach")
         attached: _decode.Attached = await connection.call(method, _decode.struct(_decode.Attached), arguments, timeout)
         self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms
-        if tasks and not attached.knows_tasks and (ignored := _policy.needing_the_broker(tasks)):
+        if self._separates_tasks is None:
+            self._separates_tasks = bool(attached.knows_tasks) and len(listed or ()) <= _policy.MAX_TASKS
+        is_main = self._main_worker_id is None
+        if tasks and is_main and not attached.knows_tasks and (ignored := _policy.needing_the_broker(tasks)):
             warning = f"the broker ignores these policies of tasks, which need version 0.1.4: {', '.join(ignored)}"
             attached.warnings = [*attached.warnings, warning]
         return attached

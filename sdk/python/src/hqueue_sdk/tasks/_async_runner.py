@@ -13,6 +13,8 @@ _CHECK_SECONDS = 0.25
 """How often a job is checked for having been given up. It must end within a second after that, or it counts as hung."""
 _BLOCKED_CHECKS = 8
 """A job that was given up and occupies the loop at this many checks in a row is hung, and not just cleaning up."""
+_DEFAULT_THREADS = 32
+"""The most threads that asyncio's default executor has on any machine."""
 
 
 class AsyncRunner:
@@ -21,6 +23,11 @@ class AsyncRunner:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._jobs: dict[object, Job] = {}
         """By their asyncio tasks."""
+        self._added_threads = 0
+
+    def add_threads(self, count: int) -> None:
+        """Enlarges the loop's executor, so that `to_thread` or a DNS lookup in a reserved slot does not wait. Call it before the first job."""
+        self._added_threads += count
 
     def wait(self, work: Awaitable[object]) -> None:
         """Awaits `work` with the calling thread's context variables. It is cancelled if the broker gives the job up."""
@@ -63,6 +70,8 @@ class AsyncRunner:
                 self._closed = asyncio.Event()
                 threading.Thread(target=_serve, args=(started, self._closed), name="hqueue-async-tasks", daemon=True).start()
                 self._loop = started.result()
+                if self._added_threads:
+                    self._loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(_DEFAULT_THREADS + self._added_threads, "asyncio"))
             return self._loop
 
 

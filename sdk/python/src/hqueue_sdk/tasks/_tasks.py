@@ -12,6 +12,7 @@ from .._job_status import JobStatus
 from .._message import Data
 from .._policy import Missed, Policy
 from .._registration import Options
+from .._subscriber import DEFAULT_CONCURRENCY
 from . import _bulk, _schedules
 from ._arguments import Arguments
 from ._async_runner import AsyncRunner
@@ -101,6 +102,7 @@ class Tasks:
         time_zone: str | None = None,
         every: float | timedelta | None = None,
         enqueue_only: bool = False,
+        slots: int | None = None,
     ) -> _Decorator: ...
 
     def task(
@@ -119,21 +121,25 @@ class Tasks:
         time_zone: str | None = None,
         every: float | timedelta | None = None,
         enqueue_only: bool = False,
+        slots: int | None = None,
     ) -> Task[..., Any] | _Decorator:
         """Makes a function, which may be async, a task. `name` is the topic of its jobs, by default the function's name.
 
         A job fails or times out at most `attempts` times. `retry_min`, `retry_max` and `timeout` replace the subscriber's `retry-min`,
         `retry-max` and `max-run-time`. A job that has been due for longer than `expires` is skipped. Times are seconds or timedeltas.
 
+        With `slots`, from 1 to 256, the task has that many slots in each process, in addition to `concurrency`. Its jobs run only in those,
+        and no other job does.
+
         With `every`, or with `cron` in the IANA `time_zone`, `run` declares a schedule that calls it without arguments. With
         `missed="skip"`, an occurrence is skipped if a later one is waiting.
 
         With `enqueue_only`, the function only gives the signature, and the jobs are left to other workers.
         """
-        policy = Policy(attempts=attempts, retry_min=retry_min, retry_max=retry_max, timeout=timeout, expires=expires, missed=missed)
+        policy = Policy(attempts=attempts, retry_min=retry_min, retry_max=retry_max, timeout=timeout, expires=expires, missed=missed, slots=slots)
         is_scheduled = cron is not None or time_zone is not None or every is not None
-        if enqueue_only and (policy.fields or is_scheduled):
-            raise ValueError("enqueue_only excludes a policy and a schedule: set them in the worker that runs the task")
+        if enqueue_only and (policy.fields or slots or is_scheduled):
+            raise ValueError("enqueue_only excludes a policy, slots and a schedule: set them in the worker that runs the task")
 
         def define(function: Callable[P, R], /) -> Task[P, R]:
             if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -210,6 +216,8 @@ class Tasks:
         worker = self._worker
         sender = self._sender
         declarations = _schedules.Declarations(worker, sender, self._schedules)
+        if slots := sum(policy.slots or 0 for policy in self._policies.values()):
+            runner.add_threads((concurrency or DEFAULT_CONCURRENCY) + slots)
 
         def update_schedules() -> None:
             declarations.declare()

@@ -29,13 +29,15 @@ T = TypeVar("T")
 
 _REPEAT_SECONDS = 30
 """How often a worker logs that it is still waiting, as a subscriber does."""
+_STATE_ORDER = (State.STOPPING, State.STOPPED, State.REFUSED, State.CONNECTING, State.ACTIVE)
+"""A worker has the first of these states that one of its subscribers has."""
 
 
 class Stopped(Exception):
     """The worker was stopped while it was starting."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Subscription:
     sender: Sender
     listener: Callable[[Message], None]
@@ -46,6 +48,8 @@ class Subscription:
     options: Options | None
     scheduler: Scheduler | None = None
     """Replaces the client's, so that subscriptions with different clients can share their slots."""
+    main: Subscriber | None = None
+    """The worker sets this in the copy that it makes for each task with slots. That copy has no other task."""
     new_context: Callable[[], contextvars.Context] = contextvars.copy_context
     """Called on a job's thread for the context in which it runs."""
     on_hung: Callable[[Message], None] | None = None
@@ -83,6 +87,11 @@ class Subscription:
         )
         subscriber._registration.tasks = self.tasks
         subscriber._new_job_context = self.new_context
+        if self.main is not None:
+            [(name, policy)] = self.tasks.items()
+            assert policy.slots is not None
+            subscriber._registration.accompany(self.main._registration, policy.slots)
+            subscriber._health.accompany(self.main._health, name)
         if self.scheduler is not None:
             subscriber._use_scheduler(self.scheduler)
         if self.on_hung is not None:
@@ -100,15 +109,19 @@ class Worker:
         self._ends: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
         """The first item ends the worker. Unlike an event, this queue can be used from a signal handler."""
         self._stopped = threading.Event()
-        self._subscribers: list[Subscriber] = []
-        """A subscriber can run jobs before it is in this list, and is in `slots` by then."""
+        self._attached: dict[Subscription, Subscriber] = {}
+        """A subscriber can run jobs before it is here, and is in `slots` by then."""
+        self._separate: dict[tuple[Subscription, str], Subscription] = {}
+        """The subscription of each task with slots, by its main subscription and its name."""
+        self._task_schedulers: dict[Policy, Scheduler] = {}
+        """Slots are per process, so a Django task has the same ones in all queues."""
         self._drained = itertools.count(1)
 
     @property
     def state(self) -> State:
-        states = [each.state for each in self._subscribers]
-        if states and len(states) == self.slots.subscription_count:
-            return next((state for state in states if state is not State.ACTIVE), State.ACTIVE)
+        states = [each.state for each in self._attached.copy().values()]
+        if states and len(states) == self.slots.attachment_count:
+            return min(states, key=_STATE_ORDER.index)
         return State.CONNECTING if self.is_started else State.STOPPED
 
     def stop(self) -> None:
@@ -126,7 +139,7 @@ class Worker:
         with stopping(self.stop, at_hangup=True):
             try:
                 for each in subscriptions:
-                    threading.Thread(target=self._serve, args=(each,), name=f"hqueue-worker-{each.sender.name}", daemon=True).start()
+                    self._spawn("worker", self._serve, each)
                 error = self._wait_for_end()
             finally:
                 self._stopped.set()
@@ -135,6 +148,8 @@ class Worker:
                     subscriber.stop()
             for subscriber in opened:
                 subscriber.close()
+            for scheduler in self._task_schedulers.copy().values():
+                scheduler.close()
         if error is not None:
             raise error
 
@@ -145,8 +160,10 @@ class Worker:
 
     def follow_tasks(self) -> None:
         """Tells the brokers about the tasks that were added since the start."""
-        for subscriber in self._subscribers:
+        for subscription, subscriber in self._attached.copy().items():
             call_soon(subscriber._streams.follow_tasks)
+            if self._unattached_tasks(subscription):
+                self._spawn("attach", self._attach_separate_tasks, subscription)
 
     def check_running(self) -> None:
         if self._stopped.is_set():
@@ -169,7 +186,26 @@ class Worker:
                     logger.warning("the worker of queue %r is waiting for the broker: %s", sender.name, error)
             self._stopped.wait(next(pauses))
 
+    def _spawn(self, role: str, work: Callable[[Subscription], None], subscription: Subscription) -> None:
+        """Starts a thread whose failure ends the worker."""
+
+        def run() -> None:
+            try:
+                work(subscription)
+            except BaseException as error:  # noqa: BLE001 - `run` raises it, unless it has already been stopped
+                self._ends.put(error)
+
+        threading.Thread(target=run, name=f"hqueue-{role}-{subscription.sender.name}", daemon=True).start()
+
     def _serve(self, subscription: Subscription) -> None:
+        self._attach(subscription)
+        self._attach_separate_tasks(subscription)
+        logger.info("the worker of queue %r is ready", subscription.sender.name)
+        subscription.on_attached()
+        self._spawn("watch", self._watch, subscription)
+        self._wait_for_drain(subscription)
+
+    def _attach(self, subscription: Subscription) -> None:
         def attach(jobs: Queue) -> Subscriber:
             subscription.on_attaching()
             self.check_running()
@@ -179,22 +215,34 @@ class Worker:
             return subscriber
 
         sender = subscription.sender
-        try:
-            with self.retrying(sender, functools.partial(sender.with_queue, attach)) as subscriber:
-                self._subscribers.append(subscriber)
-                self.check_running()
-                if self.is_retiring:
-                    call_soon(self.retire)
-                self.follow_tasks()
-                logger.info("the worker of queue %r is ready", sender.name)
-                subscription.on_attached()
-                threading.Thread(target=self._watch, args=(subscription, subscriber), name=f"hqueue-watch-{sender.name}", daemon=True).start()
-                subscriber.run()
-        except BaseException as error:  # noqa: BLE001 - `run` raises it
-            self._ends.put(error)
-        else:
-            if next(self._drained) == self.slots.subscription_count or not self.is_retiring:
-                self.stop()
+        subscriber = self.retrying(sender, functools.partial(sender.with_queue, attach))
+        self._attached[subscription] = subscriber
+        self.check_running()
+        if self.is_retiring:
+            call_soon(self.retire)
+        call_soon(subscriber._streams.follow_tasks)
+
+    def _unattached_tasks(self, subscription: Subscription) -> dict[str, Policy]:
+        """Returns the tasks with slots that still need an attachment. In a forked child, the main subscriber is stopped."""
+        main = self._attached[subscription]
+        if main.state in (State.STOPPING, State.STOPPED):
+            return {}
+        return {name: policy for name, policy in main._registration.separate_tasks().items() if (subscription, name) not in self._separate}
+
+    def _attach_separate_tasks(self, subscription: Subscription) -> None:
+        """This follows the main attachment, whose reply says whether the broker can keep tasks apart."""
+        for name, policy in self._unattached_tasks(subscription).items():
+            scheduler = self._task_schedulers.setdefault(policy, Scheduler(policy.slots))
+            separate = replace(subscription, tasks={name: policy}, scheduler=scheduler, main=self._attached[subscription])
+            # After `follow_tasks`, two threads can get here for the same task.
+            if self._separate.setdefault((subscription, name), separate) is separate:
+                self._attach(separate)
+                self._spawn("slots", self._wait_for_drain, separate)
+
+    def _wait_for_drain(self, subscription: Subscription) -> None:
+        self._attached[subscription].run()
+        if next(self._drained) == self.slots.subscription_count + len(self._separate) or not self.is_retiring:
+            self.stop()
 
     async def _open(self, subscription: Subscription, subscriber: Subscriber) -> None:
         """Stopping a subscriber has no effect before it opens. On the I/O thread, no stop can come between the check and that."""
@@ -204,11 +252,9 @@ class Worker:
             raise Stopped
         await subscriber._open()
 
-    def _watch(self, subscription: Subscription, subscriber: Subscriber) -> None:
+    def _watch(self, subscription: Subscription) -> None:
+        subscriber = self._attached[subscription]
         seen = 1
-        try:
-            while latest := block_on(subscriber._reattached(seen, subscription.refresh_seconds())):
-                seen = latest
-                subscription.refresh()
-        except BaseException as error:  # noqa: BLE001 - `run` raises it, unless it has already been stopped
-            self._ends.put(error)
+        while latest := block_on(subscriber._reattached(seen, subscription.refresh_seconds())):
+            seen = latest
+            subscription.refresh()
