@@ -12,6 +12,7 @@ import { parseReference } from "../src/messages/reference";
 import { TrafficHistory } from "../src/overview/history";
 import { pathOf } from "../src/problems/subject";
 import { toBars } from "../src/tasks/bars";
+import { byProcess } from "../src/tasks/processes";
 
 const queue = (fields: Partial<QueueOverview>): QueueOverview => ({
   name: "q",
@@ -161,4 +162,14 @@ test("a right-to-left phrase is kept whole, without the text around it", () => {
   assert.deepEqual(phrases(`a ${one}"${one} b`), [`${one}"${one}`]);
   for (const text of [`{"${one}":"${two}"}`, `${one}=${two}`, `${one}\n${two}`, `${one}\u2029${two}`, `(${one}) ${two}`])
     assert.deepEqual(phrases(text), [one, two], text);
+});
+
+test("the attachments of a process make one row, under the name of the main one", () => {
+  const own = { name: "a", process: "1", own_slots: true, slots: 2, running: 2 };
+  const main = { name: "c", process: "1", slots: 4, running: 1 };
+  const ofOlderBroker = { name: "b", slots: 8, running: 0 };
+  assert.deepEqual(byProcess([own, ofOlderBroker, main]), [
+    { name: "c", slots: 6, running: 3, main, ownSlots: [own] },
+    { name: "b", slots: 8, running: 0, main: ofOlderBroker, ownSlots: [] },
+  ]);
 });

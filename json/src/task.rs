@@ -68,6 +68,12 @@ pub(crate) struct WorkerStatus {
     /// How long it has had no free slot and finished nothing. Absent while it has a free slot.
     #[serde(skip_serializing_if = "Option::is_none")]
     full_seconds: Option<f64>,
+    /// An opaque value that the entries of one process share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    process: Option<String>,
+    /// True if these are a task's own slots, and absent otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    own_slots: Option<bool>,
 }
 
 impl From<TWorkerStatus> for WorkerStatus {
@@ -78,6 +84,8 @@ impl From<TWorkerStatus> for WorkerStatus {
             running: worker.running.unwrap_or_default(),
             tasks: worker.tasks.map(|tasks| tasks.iter().map(|topic| escaped(topic).into_owned()).collect()),
             full_seconds: worker.full_ms.map(|ms| ms as f64 / 1e3),
+            process: worker.process,
+            own_slots: worker.own_slots,
         }
     }
 }

@@ -94,6 +94,7 @@ mod stalled_log;
 mod status;
 mod status_trouble;
 mod task_figures;
+mod task_slots;
 mod tls;
 mod topics;
 mod traces;

@@ -31,6 +31,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         filter: None,
         runs_tasks: None,
         finished: None,
+        main_worker_i_d: None,
         tasks: None,
     }
 }

@@ -168,6 +168,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         filter: None,
         runs_tasks: None,
         finished: None,
+        main_worker_i_d: None,
         tasks: None,
     }
 }

@@ -149,7 +149,9 @@ fn of_ready_messages(status: &TSubscriptionStatus) -> Option<TProblem> {
         return None;
     }
     let age = Duration::try_from_secs_f64(workload.ready_seconds?.floor()).ok()?;
-    let is_full = |worker: &&TWorkerStatus| worker.full_ms.is_some_and(|ms| Duration::from_millis(ms.unsigned_abs()) >= LATE);
+    let is_late = |ms: i64| Duration::from_millis(ms.unsigned_abs()) >= LATE;
+    // A task's own slots are a limit that is meant to be reached.
+    let is_full = |worker: &&TWorkerStatus| worker.own_slots != Some(true) && worker.full_ms.is_some_and(is_late);
     let (full, others): (Vec<_>, Vec<_>) = status.workers.iter().flatten().partition(is_full);
     let late = duration::format(LATE);
     let whose = match others.as_slice() {

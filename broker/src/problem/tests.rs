@@ -166,6 +166,21 @@ fn an_idle_pool_does_not_hide_a_full_one() {
 }
 
 #[test]
+fn full_slots_are_no_problem_if_they_are_a_tasks_own() {
+    let worker = |task: &str, full_ms| TWorkerStatus { tasks: Some(vec![task.into()]), full_ms, ..Default::default() };
+    let export = TWorkerStatus { own_slots: Some(true), ..worker("export", Some(90_000)) };
+    let with_workers = |workers| TSubscriptionStatus {
+        workload: Some(TWorkload { ready: Some(5), ready_seconds: Some(90.0.into()), ..Default::default() }),
+        workers: Some(workers),
+        ..status("s", "active", 5)
+    };
+    assert_eq!(kinds(with_workers(vec![export.clone()])), [Kind::Lagging]);
+    assert_eq!(kinds(with_workers(vec![export.clone(), worker("mail", None)])), [Kind::Lagging]);
+    let problems = decide(with_workers(vec![export, worker("mail", Some(90_000))]));
+    assert!(texts(&problems)[0].starts_with("every worker for task mail is full"));
+}
+
+#[test]
 fn no_worker_is_needed_while_every_job_waits() {
     let workload = Some(TWorkload { waiting: Some(5), ..Default::default() });
     assert_eq!(kinds(TSubscriptionStatus { workload: workload.clone(), ..status("s", "waiting", 5) }), []);

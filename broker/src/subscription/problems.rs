@@ -30,9 +30,9 @@ const HANGING_AFTER: Duration = Duration::from_secs(5);
 /// An idle worker has no call with which to show that it has recovered, so its failures are only reported for this long.
 const WORKER_FAILURE_SHOWN_MS: i64 = 60_000;
 
-/// One problem for each failing endpoint, with its own error. The subscriber's state describes a sole endpoint.
+/// One problem for each failing endpoint, with its own error. The subscriber's state describes a sole process.
 pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<TProblem> {
-    let has_healthy = endpoints.iter().any(|endpoint| endpoint.state() == State::Healthy);
+    let healthy: Vec<_> = endpoints.iter().filter(|endpoint| endpoint.state() == State::Healthy).collect();
     let problem = |endpoint: &Arc<Endpoint>| {
         let about = |kind: Kind, text: &str| TProblem {
             endpoint: Some(endpoint.address.to_string()),
@@ -41,12 +41,14 @@ pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<TProblem> {
         if endpoint.is_reserved() {
             return Some(about(Kind::Stuck, "is kept free for the last attempt of a message that may crash it"));
         }
+        let has_others = endpoints.iter().any(|other| !other.is_same_process(endpoint));
+        let has_healthy = healthy.iter().any(|other| !other.is_same_process(endpoint));
         let error = endpoint.last_error();
         let is_recent = error.as_ref().is_some_and(|error| Moment::now().0 - error.at.0 < WORKER_FAILURE_SHOWN_MS);
         let unhealthy = "is unhealthy, and gets no partitions that others can take";
         let problem = match endpoint.state() {
             State::Down if has_healthy => about(Kind::EndpointDown, unhealthy),
-            _ if endpoint.is_unreachable() && endpoints.len() > 1 => about(Kind::EndpointDown, "does not answer"),
+            _ if endpoint.is_unreachable() && has_others => about(Kind::EndpointDown, "does not answer"),
             State::Probing if endpoint.worker.is_some() && !is_recent => return None,
             State::Probing | State::Suspect if has_healthy => about(Kind::EndpointFailing, unhealthy),
             _ => return None,

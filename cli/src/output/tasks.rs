@@ -1,5 +1,6 @@
 //! The tables of tasks and workers in `status QUEUE`.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use hqueue::{SubscriptionReport, WorkerReport};
@@ -48,18 +49,37 @@ fn write_tasks(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<
 
 fn write_workers(out: &mut impl Write, report: &SubscriptionReport) -> io::Result<()> {
     let mut table = Table::new(&["WORKER", ">SLOTS", ">RUNNING", ">FULL FOR", "TASKS"]);
-    for worker in &report.workers {
-        let full_for = worker.full_for.map_or_else(|| "-".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()));
-        table.row(vec![worker.name.clone(), worker.slots.to_string(), worker.running.to_string(), full_for, tasks_of(worker)]);
+    for process in by_process(&report.workers) {
+        for (index, worker) in process.into_iter().enumerate() {
+            let name = if index == 0 { worker.name.clone() } else { format!("  {}", worker.name) };
+            let full_for = worker.full_for.map_or_else(|| "-".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()));
+            table.row(vec![name, worker.slots.to_string(), worker.running.to_string(), full_for, tasks_of(worker)]);
+        }
     }
     writeln!(out)?;
     table.write(out)
+}
+
+/// The entries of each process, beginning with its main one. The processes are sorted by that entry's name.
+fn by_process(workers: &[WorkerReport]) -> Vec<Vec<&WorkerReport>> {
+    let mut processes = BTreeMap::<_, Vec<_>>::new();
+    for worker in workers {
+        processes.entry(worker.process.as_ref().unwrap_or(&worker.name)).or_default().push(worker);
+    }
+    let mut processes: Vec<_> = processes.into_values().collect();
+    for process in &mut processes {
+        process.sort_by_key(|&worker| (worker.own_slots, &worker.tasks));
+    }
+    processes.sort_by_key(|process| process.first().map(|&worker| &worker.name));
+    processes
 }
 
 fn tasks_of(worker: &WorkerReport) -> String {
     let Some(tasks) = &worker.tasks else { return "all".to_owned() };
     match tasks.split_at_checked(MAX_NAMES) {
         Some((first, more)) if !more.is_empty() => format!("{} and {} more", topic_list(first), more.len()),
+        _ if worker.own_slots => format!("{} (own slots)", topic_list(tasks)),
+        _ if tasks.is_empty() => "-".to_owned(),
         _ => topic_list(tasks),
     }
 }

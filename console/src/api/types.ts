@@ -2244,6 +2244,10 @@ export interface components {
             full_seconds?: number | null;
             /** @description As in `endpoints`. */
             name: string;
+            /** @description True if these are a task's own slots, and absent otherwise. */
+            own_slots?: boolean | null;
+            /** @description An opaque value that the entries of one process share. */
+            process?: string | null;
             /**
              * Format: int32
              * @description The slots that are in use.

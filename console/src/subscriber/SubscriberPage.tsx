@@ -6,6 +6,7 @@ import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { useCluster } from "../overview/cluster";
 import { Problems } from "../problems/Problems";
+import { byProcess } from "../tasks/processes";
 import { taskRows } from "../tasks/rows";
 import { Tasks } from "../tasks/Tasks";
 import { Workers } from "../tasks/Workers";
@@ -75,8 +76,9 @@ function Content({ queue, subscriber, tab, topic }: Props & View) {
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={subscriber.checkpoints} /> },
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];
-  if (tasks || workers?.length)
-    tabs.splice(1, 0, { id: "workers", label: "Workers", count: workers?.length, content: <Workers rows={workers ?? []} /> });
+  const processes = workers && byProcess(workers);
+  if (tasks || processes?.length)
+    tabs.splice(1, 0, { id: "workers", label: "Workers", count: processes?.length, content: <Workers rows={processes ?? []} /> });
   if (tasks)
     tabs.unshift({
       id: "tasks",

@@ -2459,10 +2459,13 @@ pub struct TRegistration {
   pub tasks: Option<Vec<TTask>>,
   /// The worker's recent results, so that those jobs do not run again. Requires workerID. Ignored by brokers up to 0.1.4.
   pub finished: Option<Vec<TFinishedJobs>>,
+  /// Marks an additional attachment of a process, which gives a task slots of its own. It is the workerID of the process's main attachment,
+  /// even if that does not attach. Empty means absent. Requires workerID. Ignored by brokers up to 0.1.4.
+  pub main_worker_i_d: Option<String>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16, runs_tasks: F17, tasks: F18, finished: F19, main_worker_i_d: F20) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>>, F17: Into<Option<bool>>, F18: Into<Option<Vec<TTask>>>, F19: Into<Option<Vec<TFinishedJobs>>>, F20: Into<Option<String>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -2483,6 +2486,7 @@ impl TRegistration {
       runs_tasks: runs_tasks.into(),
       tasks: tasks.into(),
       finished: finished.into(),
+      main_worker_i_d: main_worker_i_d.into(),
     }
   }
 }
@@ -2509,6 +2513,7 @@ impl TSerializable for TRegistration {
     let mut f_17: Option<bool> = None;
     let mut f_18: Option<Vec<TTask>> = None;
     let mut f_19: Option<Vec<TFinishedJobs>> = None;
+    let mut f_20: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2636,6 +2641,10 @@ impl TSerializable for TRegistration {
           i_prot.read_list_end()?;
           f_19 = Some(val);
         },
+        20 => {
+          let val = i_prot.read_string()?;
+          f_20 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2663,6 +2672,7 @@ impl TSerializable for TRegistration {
       runs_tasks: f_17,
       tasks: f_18,
       finished: f_19,
+      main_worker_i_d: f_20,
     };
     Ok(ret)
   }
@@ -2794,6 +2804,11 @@ impl TSerializable for TRegistration {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.main_worker_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("mainWorkerID", TType::String, 20))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2821,6 +2836,7 @@ impl Default for TRegistration {
       runs_tasks: Some(false),
       tasks: Some(Vec::new()),
       finished: Some(Vec::new()),
+      main_worker_i_d: Some("".to_owned()),
     }
   }
 }
@@ -8294,16 +8310,22 @@ pub struct TWorkerStatus {
   pub tasks: Option<Vec<Vec<u8>>>,
   /// How long it has had no free slot and finished nothing. Absent while it has a free slot.
   pub full_ms: Option<i64>,
+  /// An opaque value that the attachments of one process share. Absent from brokers up to 0.1.4.
+  pub process: Option<String>,
+  /// These are a task's own slots. See TRegistration.mainWorkerID.
+  pub own_slots: Option<bool>,
 }
 
 impl TWorkerStatus {
-  pub fn new<F1, F2, F3, F4, F5>(name: F1, slots: F2, running: F3, tasks: F4, full_ms: F5) -> TWorkerStatus where F1: Into<Option<String>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, slots: F2, running: F3, tasks: F4, full_ms: F5, process: F6, own_slots: F7) -> TWorkerStatus where F1: Into<Option<String>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>> {
     TWorkerStatus {
       name: name.into(),
       slots: slots.into(),
       running: running.into(),
       tasks: tasks.into(),
       full_ms: full_ms.into(),
+      process: process.into(),
+      own_slots: own_slots.into(),
     }
   }
 }
@@ -8316,6 +8338,8 @@ impl TSerializable for TWorkerStatus {
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<Vec<Vec<u8>>> = None;
     let mut f_5: Option<i64> = None;
+    let mut f_6: Option<String> = None;
+    let mut f_7: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -8349,6 +8373,14 @@ impl TSerializable for TWorkerStatus {
           let val = i_prot.read_i64()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -8362,6 +8394,8 @@ impl TSerializable for TWorkerStatus {
       running: f_3,
       tasks: f_4,
       full_ms: f_5,
+      process: f_6,
+      own_slots: f_7,
     };
     Ok(ret)
   }
@@ -8397,6 +8431,16 @@ impl TSerializable for TWorkerStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.process {
+      o_prot.write_field_begin(&TFieldIdentifier::new("process", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.own_slots {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ownSlots", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -8410,6 +8454,8 @@ impl Default for TWorkerStatus {
       running: Some(0),
       tasks: Some(Vec::new()),
       full_ms: Some(0),
+      process: Some("".to_owned()),
+      own_slots: Some(false),
     }
   }
 }

@@ -45,6 +45,10 @@ pub struct WorkerReport {
     pub tasks: Option<Vec<Bytes>>,
     /// How long it has had no free slot and finished nothing. `None` while it has a free slot.
     pub full_for: Option<Duration>,
+    /// An opaque value that the entries of one process share. `None` from a broker before 0.1.5.
+    pub process: Option<String>,
+    /// Whether these are a task's own slots.
+    pub own_slots: bool,
 }
 
 impl TaskReport {
@@ -73,6 +77,8 @@ impl WorkerReport {
             running: worker.running.unwrap_or_default(),
             tasks: worker.tasks.map(|tasks| tasks.into_iter().map(Bytes::from).collect()),
             full_for: worker.full_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
+            process: worker.process,
+            own_slots: worker.own_slots.unwrap_or_default(),
         }
     }
 }

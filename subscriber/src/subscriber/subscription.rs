@@ -78,6 +78,7 @@ impl Subscription {
             runs_tasks: None,
             tasks: None,
             finished: None,
+            main_worker_i_d: None,
         }
     }
 }

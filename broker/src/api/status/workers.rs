@@ -14,6 +14,7 @@ pub fn of_subscription(subscription: &Subscription) -> Option<Vec<TWorkerStatus>
     let endpoints = subscription.attached_workers();
     let workers = endpoints.iter().filter_map(|endpoint| {
         let link = endpoint.worker.as_ref().filter(|link| !link.is_closed())?;
+        let worker = link.worker()?;
         let slots = endpoint.slots()?;
         let (running, full_for) = link.occupancy(slots);
         let names = link.task_names().iter().take(MAX_NAMES / endpoints.len());
@@ -23,6 +24,8 @@ pub fn of_subscription(subscription: &Subscription) -> Option<Vec<TWorkerStatus>
             running: Some(to_i32(running)),
             tasks: link.tasks().map(|_| names.map(|topic| topic.name.to_vec()).collect()),
             full_ms: full_for.map(|time| to_i64(time.as_millis())),
+            process: Some(format!("{:016x}", worker.main_id)),
+            own_slots: worker.has_own_slots().then_some(true),
         })
     });
     merge(Some(workers.collect()), None)
@@ -45,5 +48,13 @@ fn combine(a: TWorkerStatus, b: TWorkerStatus) -> TWorkerStatus {
     let slots = a.slots.max(b.slots);
     let running = a.running.into_iter().chain(b.running).reduce(i32::saturating_add).min(slots);
     let full_ms = a.full_ms.max(b.full_ms).or((running == slots).then_some(0));
-    TWorkerStatus { name: a.name, slots, running, tasks: a.tasks.or(b.tasks), full_ms }
+    TWorkerStatus {
+        name: a.name,
+        slots,
+        running,
+        tasks: a.tasks.or(b.tasks),
+        full_ms,
+        process: a.process.or(b.process),
+        own_slots: a.own_slots.or(b.own_slots),
+    }
 }

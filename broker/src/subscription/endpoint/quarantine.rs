@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::server::Endpoint;
 use crate::subscription::report::Reporter;
+use crate::subscription::transport::Worker;
 use crate::tasks::TaskScope;
 
 /// The partition waits for the metadata store meanwhile.
@@ -22,6 +23,8 @@ const ENTRY_TIMEOUT: Duration = Duration::from_secs(2);
 const REMOVAL_RETRY: Duration = Duration::from_secs(1);
 /// Ends the name of a node whose call has the consumer to itself.
 pub(super) const ALONE: &str = ",alone";
+/// Follows the subscriber in the name of a node whose call runs in a task's own slots.
+const OWN_SLOTS: &str = ":slots";
 
 /// Another suspect is running on the consumer.
 #[derive(Debug)]
@@ -100,15 +103,24 @@ pub(super) fn node_name(reporter: &Reporter, endpoint: &Endpoint) -> String {
     let worker = endpoint.worker.as_ref().and_then(|link| link.worker());
     let place = worker.map_or_else(|| endpoint.address.to_string(), |worker| worker.process.clone());
     let place = place.replace(|letter: char| !(letter.is_ascii_alphanumeric() || ".:-".contains(letter)), "_");
-    let worker = worker.map_or(0, |worker| worker.id);
-    format!("{place},{},{},{worker:x},{:x}", reporter.queue, reporter.name, fastrand::u64(..))
+    format!("{place},{},{},{:x}", reporter.queue, subscriber_and_worker(&reporter.name, worker), fastrand::u64(..))
+}
+
+/// All attachments of a process go by the id of the main one.
+///
+/// A 0.1.4 broker names each by its own id, and would take the main id for another process. A task's own slots therefore appear as
+/// another subscriber, which makes them a rival of that broker's nodes under the rule that both versions apply.
+fn subscriber_and_worker(subscriber: &str, worker: Option<&Worker>) -> String {
+    let suffix = if worker.is_some_and(Worker::has_own_slots) { OWN_SLOTS } else { "" };
+    let main_id = worker.map_or(0, |worker| worker.main_id);
+    format!("{subscriber}{suffix},{main_id:x}")
 }
 
 /// Whether the calls of two nodes may run in the same process.
 pub(super) fn are_rivals(own: &str, other: &str) -> bool {
     let mut differences = own.split(',').zip(other.split(',')).map(|(own, other)| own != other);
     let first_difference = differences.position(|differs| differs);
-    // Two workers of one subscriber are two processes.
+    // Two main workers of one subscriber are two processes.
     matches!(first_difference, Some(1 | 2 | 4))
 }
 
@@ -120,5 +132,25 @@ mod tests {
     fn rivals_are_the_other_calls_that_may_share_a_process() {
         let others = ["h,q,s,1,a", "g,q,s,1,b", "h,q,s,2,b", "h,q,s,1,b", "h,r,s,2,b", "h,q,t,2,b"];
         assert_eq!(others.map(|other| are_rivals("h,q,s,1,a", other)), [false, false, false, true, true, true]);
+    }
+
+    fn node(id: &str, main_id: Option<&str>) -> String {
+        let worker = Worker::new(id, main_id, "h-1-a", [127, 0, 0, 1].into());
+        format!("h,q,{},{:x}", subscriber_and_worker("s", Some(&worker)), fastrand::u64(..))
+    }
+
+    #[test]
+    fn the_attachments_of_a_process_are_rivals() {
+        let export = node("export", Some("main"));
+        assert!(are_rivals(&export, &node("main", None)));
+        assert!(are_rivals(&export, &node("reset", Some("main"))));
+        assert!(!are_rivals(&export, &node("other-export", Some("other"))));
+    }
+
+    #[test]
+    fn own_slots_are_rivals_of_the_nodes_of_a_broker_that_ignores_the_main_id() {
+        for id in ["export", "reset"] {
+            assert!(are_rivals(&node("export", Some("main")), &node(id, None)));
+        }
     }
 }

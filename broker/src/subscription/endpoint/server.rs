@@ -119,6 +119,12 @@ impl Endpoint {
         self.is_sharing.load(Relaxed)
     }
 
+    /// Whether both are the same endpoint, or attachments of one worker process.
+    pub fn is_same_process(&self, other: &Self) -> bool {
+        let main_id = |endpoint: &Self| Some(endpoint.worker.as_ref()?.worker()?.main_id);
+        std::ptr::eq(self, other) || main_id(self).is_some_and(|id| main_id(other) == Some(id))
+    }
+
     pub(super) fn hosts(&self) -> u32 {
         self.connector.lock().hosts()
     }

@@ -23,6 +23,8 @@ const SILENT_AFTER: u32 = 3;
 pub struct Worker {
     /// A hash of the id that it has on all its streams. Checkpoints store it.
     pub id: u64,
+    /// The `id` of its process's main attachment to this subscriber, which may be this one.
+    pub main_id: u64,
     /// What all workers of its process have in common. Those of other processes on its host may share it too.
     pub process: String,
     /// The address of its endpoint, unless it is absent.
@@ -36,18 +38,19 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(id: &str, consumer_id: &str, host: IpAddr) -> Self {
-        // FNV-1a, which is the same in every release.
-        let id = id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    pub fn new(id: &str, main_id: Option<&str>, consumer_id: &str, host: IpAddr) -> Self {
+        let id = hash_id(id);
+        let main_id = main_id.map_or(id, hash_id);
         // The SDKs name a consumer HOST-PID-RANDOM.
         let process = consumer_id.rsplit_once('-').map_or(consumer_id, |(process, _)| process);
         let address = Some(EndpointSpec::attached(consumer_id, 0).address.into());
-        Self { process: format!("{host}-{process}"), address, ..Self::absent(id) }
+        Self { main_id, process: format!("{host}-{process}"), address, ..Self::absent(id) }
     }
 
     pub(super) const fn absent(id: u64) -> Self {
         Self {
             id,
+            main_id: id,
             process: String::new(),
             address: None,
             tasks: None,
@@ -55,6 +58,11 @@ impl Worker {
             timeout: Mutex::new(Duration::MAX),
             is_silent: AtomicBool::new(false),
         }
+    }
+
+    /// Whether it is an additional attachment, which gives a task slots of its own.
+    pub const fn has_own_slots(&self) -> bool {
+        self.main_id != self.id
     }
 
     /// Sets the silence after which its stream ends.
@@ -94,4 +102,9 @@ impl Worker {
             }
         }
     }
+}
+
+/// FNV-1a, which is the same in every release.
+fn hash_id(id: &str) -> u64 {
+    id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

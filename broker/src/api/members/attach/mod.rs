@@ -85,7 +85,8 @@ impl Attachments {
         };
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
         let mut endpoint = EndpointRecord::attached(address, &args.consumer_id).map_err(Refusal::invalid)?;
-        endpoint.connections_is_default = request.connections_is_default == Some(true);
+        let has_own_slots = link.worker().is_some_and(Worker::has_own_slots);
+        endpoint.connections_is_default = request.connections_is_default == Some(true) && !has_own_slots;
         let mut wanted = Wanted::parse(&queue, request)?;
         placement.require(&[Feature::ATTACH]).await?;
         let mut found = self.enrollment.lock_if_needed(&queue, &mut wanted).await?;
@@ -150,19 +151,31 @@ fn link_for(request: &mut TRegistration, consumer_id: &str, host: IpAddr, memory
     let running = request.running.take().unwrap_or_default();
     let finished = request.finished.take().unwrap_or_default();
     let tasks = request.tasks.take();
+    // The default of some generated code is an empty string or list.
+    let main_id = request.main_worker_i_d.as_deref().filter(|id| !id.is_empty());
     let Some(id) = &request.worker_i_d else {
-        // The default of some generated code is an empty list.
+        if main_id.is_some() {
+            return Err(Refusal::invalid("a main worker id needs a worker id"));
+        }
         let has_tasks = tasks.is_some_and(|tasks| !tasks.is_empty());
         return if has_tasks { Err(Refusal::invalid("a list of tasks needs a worker id")) } else { Ok(Link::default()) };
     };
-    if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-        return Err(Refusal::invalid(format!("invalid worker id: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
+    check_id("worker id", id)?;
+    if let Some(main_id) = main_id {
+        check_id("main worker id", main_id)?;
     }
-    let mut worker = Worker::new(id, consumer_id, host);
+    let mut worker = Worker::new(id, main_id, consumer_id, host);
     // For the same reason, an empty list counts only for a consumer that says it runs tasks.
     let tasks = tasks.filter(|tasks| !tasks.is_empty() || request.runs_tasks == Some(true));
     worker.tasks = tasks.as_deref().map(task_list::parse).transpose()?.map(Arc::new);
     worker.task_names = tasks.iter().flatten().filter_map(|task| task.topic.as_deref()).map(Topic::new).collect();
     worker.task_names.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Link::for_worker(worker, running, finished, memory))
+}
+
+fn check_id(what: &str, id: &str) -> Result<(), Refusal> {
+    if !(1..=MAX_WORKER_ID).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        return Err(Refusal::invalid(format!("invalid {what}: expected 1 to {MAX_WORKER_ID} letters, digits and dashes")));
+    }
+    Ok(())
 }
