@@ -175,9 +175,9 @@ impl Listeners {
         Self::default().and(listener)
     }
 
-    /// One listener that gets only the jobs of these tasks. A new subscriber gets the broker's defaults for tasks.
-    pub(crate) fn for_tasks(tasks: Vec<TTask>, listener: impl MessageListener) -> Self {
-        Self { tasks: Some(tasks), ..Self::one(listener) }
+    /// The same listeners, which get only the jobs of these tasks. A new subscriber gets the broker's defaults for tasks.
+    pub(crate) fn for_tasks(&self, tasks: Vec<TTask>) -> Self {
+        Self { tasks: Some(tasks), ..self.clone() }
     }
 
     /// One listener that takes whole batches.

@@ -82,6 +82,7 @@ where
     for word in words {
         match option(word) {
             ("attempts", count) => task = task.max_attempts(count.parse().map_err(invalid)?),
+            ("slots", count) => task = task.slots(count.parse().map_err(invalid)?),
             ("retry-min", time) => task = task.retry_min(millis(time)?),
             ("retry-max", time) => task = task.retry_max(millis(time)?),
             ("timeout", time) => task = task.timeout(millis(time)?),

@@ -18,6 +18,7 @@ use super::health::Monitor;
 use super::hub::{Attempt, Connections, Hub};
 use super::orphans::Registered;
 use super::owners::Owners;
+use super::process::Process;
 use super::stream::{self, Role};
 use super::worker::Worker;
 use crate::error::{Error, ErrorCode};
@@ -39,6 +40,7 @@ pub(super) struct Attachment {
     pub(super) credentials: Credentials,
     pub(super) connect_timeout: Duration,
     pub(super) args: AttachArgs,
+    pub(super) process: Arc<Process>,
     pub(super) consumer: Arc<Consumer>,
     pub(super) monitor: Arc<Monitor>,
     /// Detaches gracefully.
@@ -194,6 +196,20 @@ impl Supervisor {
         self.owners_changed.notify_one();
     }
 
+    /// All attachments of a process get the same warnings from the same brokers, so only the main one acts on them.
+    fn note_reply(&self, warnings: &[String], knows_tasks: bool) {
+        let Attachment { args, process, monitor, .. } = &self.attachment;
+        if args.registration.main_worker_i_d.is_some() {
+            return;
+        }
+        monitor.warn(warnings);
+        if knows_tasks {
+            process.broker_knows_tasks.cancel();
+        } else {
+            monitor.warn_of_ignored_policies(args.registration.tasks.as_deref().unwrap_or_default(), &process.tasks_with_slots);
+        }
+    }
+
     /// Opens a stream and serves it until it ends.
     async fn serve(&self, address: String) -> (String, Ended) {
         let Attachment { brokers, consumer, monitor, leave, .. } = &self.attachment;
@@ -219,10 +235,7 @@ impl Supervisor {
         let is_recovery = self.owners.borrow_mut().opened(&address, broker, owners);
         tracing::info!(broker = address, consumer = self.attachment.args.consumer_id, is_recovery, "attached");
         self.queue_id.replace_with(|known| attached.queue_i_d.or(known.take()));
-        monitor.warn(&attached.warnings.unwrap_or_default());
-        if attached.knows_tasks != Some(true) {
-            monitor.warn_of_ignored_policies(self.attachment.args.registration.tasks.as_deref().unwrap_or_default());
-        }
+        self.note_reply(&attached.warnings.unwrap_or_default(), attached.knows_tasks == Some(true));
         self.on_change();
         self.ready.take().into_iter().for_each(|ready| drop(ready.send(Ok(()))));
         let heartbeat = Duration::from_millis(attached.heartbeat_ms.unwrap_or_default().max(100).unsigned_abs().into());

@@ -44,7 +44,7 @@ pub(super) struct Consumer {
     listeners: Listeners,
     /// `None`: each push says.
     order: Option<DeliveryOrder>,
-    pub(super) sequencer: Sequencer,
+    pub(super) sequencer: Arc<Sequencer>,
     unacknowledged: Unacknowledged,
     /// The application's runtime.
     runtime: Handle,
@@ -59,13 +59,12 @@ pub(super) struct Consumer {
 
 impl Consumer {
     pub(super) fn new(name: String, listeners: Listeners, order: Option<DeliveryOrder>, share: Option<Share>) -> Self {
-        let (sequencer, unacknowledged) = (Sequencer::default(), Unacknowledged::default());
         Self {
             name,
             listeners,
             order,
-            sequencer,
-            unacknowledged,
+            sequencer: Arc::default(),
+            unacknowledged: Unacknowledged::default(),
             runtime: Handle::current(),
             share,
             stopping: Arc::default(),

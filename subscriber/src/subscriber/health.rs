@@ -80,12 +80,6 @@ impl SubscriberHealth {
         if status.is_blocked() { Some(blocked_error()) } else { status.last_error.clone() }
     }
 
-    /// Completes once a job of this run is hung.
-    pub(crate) async fn hung(&self) {
-        let Some(hung) = self.0.lock().hung.clone() else { return std::future::pending().await };
-        hung.occurred.cancelled().await;
-    }
-
     /// Changes whenever this run of the subscriber becomes active again.
     pub(crate) fn activations(&self) -> watch::Receiver<()> {
         self.0.lock().activations.subscribe()
@@ -197,9 +191,12 @@ impl Monitor {
     }
 
     /// A broker does not know tasks. The worker then limits the attempts itself, but cannot apply the rest of a policy.
-    pub(super) fn warn_of_ignored_policies(&self, tasks: &[TTask]) {
+    pub(super) fn warn_of_ignored_policies(&self, tasks: &[TTask], tasks_with_slots: &[TTask]) {
         self.ignored_policies.call_once(|| {
-            let ignored: BTreeSet<_> = tasks.iter().flat_map(ignored_policies).collect();
+            let mut ignored: BTreeSet<_> = tasks.iter().chain(tasks_with_slots).flat_map(ignored_policies).collect();
+            if !tasks_with_slots.is_empty() {
+                ignored.insert("slots");
+            }
             if !ignored.is_empty() {
                 let policies = Vec::from_iter(ignored).join(", ");
                 tracing::warn!(queue = self.queue, policies, "a broker before 0.1.4 ignores these policies of tasks");

@@ -20,6 +20,7 @@ use super::hung::Hung;
 use super::limit::Share;
 use super::listening::ListenOptions;
 use super::old_broker;
+use super::process::{Process, Slots};
 use super::reachability;
 use super::registration::Registration;
 use super::running::Running;
@@ -48,6 +49,9 @@ pub struct HQueueSubscriber {
     filter: Filter,
     listeners: Listeners,
     is_attached: bool,
+    /// Present if it is one of the attachments of a task worker.
+    process: Option<Arc<Process>>,
+    slots: Slots,
     listen: ListenOptions,
     connections: Option<u16>,
     options: BTreeMap<String, String>,
@@ -73,6 +77,8 @@ impl HQueueSubscriber {
             filter: Filter::default(),
             listeners,
             is_attached: false,
+            process: None,
+            slots: Slots::Main,
             listen: ListenOptions::default(),
             connections: None,
             options: BTreeMap::new(),
@@ -90,6 +96,13 @@ impl HQueueSubscriber {
     pub fn attach(mut self) -> Self {
         self.is_attached = true;
         self
+    }
+
+    /// Attaches as a part of `process`.
+    pub(crate) fn attach_as(mut self, process: &Arc<Process>, slots: Slots) -> Self {
+        self.process = Some(Arc::clone(process));
+        self.slots = slots;
+        self.attach()
     }
 
     /// Adds topic prefixes and headers to the topics. A new subscriber is created with them, and an existing one must have the same
@@ -169,11 +182,14 @@ impl HQueueSubscriber {
             self.is_attached || ["concurrency-per-key", "keyless"].iter().any(|name| self.options.contains_key(*name));
         let order = (!follows_pushes).then(|| in_code.unwrap_or_default());
         let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
-        let consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
+        let mut consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
+        if let Some(process) = &self.process {
+            consumer.sequencer = Arc::clone(&process.sequencer);
+        }
         let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());
         // Any other listener that outlasts its cancellation is blocking a thread of the runtime.
         let threads = if self.listeners.has_threads { usize::MAX } else { Handle::current().metrics().num_workers() };
-        monitor.watch(Hung::new(threads, self.hqueue.limit.clone()));
+        monitor.watch(Hung::new(threads, self.hqueue.limit.clone(), self.hqueue.subscribers.hung.clone()));
         let running = Running::new(consumer, monitor, &self.hqueue.subscribers);
         match self.register(&running).await {
             Ok(bound) => {
@@ -229,12 +245,13 @@ impl HQueueSubscriber {
                 "an attached subscriber has no listen address, advertised address or certificate".to_owned(),
             ));
         }
-        let registration = TRegistration { worker_i_d: Some(format!("{:032x}", fastrand::u128(..))), ..self.registration() };
+        let process = self.process.clone().unwrap_or_else(|| Process::new(Vec::new()));
+        let registration = process.identify(self.slots, self.registration());
         let args = AttachArgs { queue_name: self.queue.clone().into_bytes(), registration, consumer_id: consumer_id() };
         let (brokers, credentials, connect_timeout) = self.hqueue.dial_settings();
         let (consumer, leave) = (Arc::clone(&running.consumer), running.leave.clone());
         let monitor = Arc::clone(&running.monitor);
-        let attachment = Attachment { brokers, credentials, connect_timeout, args, consumer, monitor, leave };
+        let attachment = Attachment { brokers, credentials, connect_timeout, args, process, consumer, monitor, leave };
         running.registration.spawn(running.essential(attachment.start(&self.hqueue.hub, ready, running.abort.clone())?));
         Ok(())
     }

@@ -14,16 +14,16 @@ pub(super) const HUNG_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Hung {
     pub(super) own: Overdue,
-    /// Cancelled when the first job hangs.
-    pub(super) occurred: CancellationToken,
+    /// Cancelled when the first job of the subscriber's group hangs.
+    occurred: CancellationToken,
     /// How many threads the listeners can block.
     threads: usize,
     limit: Option<Arc<Limit>>,
 }
 
 impl Hung {
-    pub(super) fn new(threads: usize, limit: Option<Arc<Limit>>) -> Self {
-        Self { own: Overdue::default(), occurred: CancellationToken::new(), threads, limit }
+    pub(super) fn new(threads: usize, limit: Option<Arc<Limit>>, occurred: CancellationToken) -> Self {
+        Self { own: Overdue::default(), occurred, threads, limit }
     }
 
     /// The job counts until its task drops `bytes`.

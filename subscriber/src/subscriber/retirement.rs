@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::health::Monitor;
+use super::running::Running;
 
 /// Adds little to the restart of a process.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -39,18 +40,26 @@ impl Jobs {
     }
 }
 
-/// Completes when the worker has left, and has no healthy job that can still finish. `leave` must keep further jobs from starting.
-pub(super) async fn retire(jobs: &Jobs, monitor: &Monitor, leave: impl FnOnce()) {
-    let Monitor { queue, subscriber, .. } = monitor;
-    let running_at_hang = jobs.current();
+/// Completes when the worker has left, and has no healthy job that can still finish.
+pub(super) async fn retire(attachments: &[Arc<Running>]) {
+    let Some(main) = attachments.first() else { return };
+    let Monitor { queue, subscriber, .. } = &*main.monitor;
+    let running_at_hang = jobs_of(attachments);
     tracing::warn!(queue, subscriber, "a job hangs, so the worker will end when its other jobs have finished");
-    wait_for(&running_at_hang, monitor).await;
-    leave();
-    wait_for(&jobs.current(), monitor).await;
+    wait_for(&running_at_hang, attachments).await;
+    for attachment in attachments {
+        attachment.begin_stop();
+    }
+    wait_for(&jobs_of(attachments), attachments).await;
+}
+
+fn jobs_of(attachments: &[Arc<Running>]) -> Vec<Job> {
+    attachments.iter().filter_map(|attachment| attachment.consumer.supervised.as_ref()).flat_map(Jobs::current).collect()
 }
 
 /// Waits until each job has ended or been given up, or until hung jobs leave them no thread to run on.
-async fn wait_for(jobs: &[Job], monitor: &Monitor) {
+async fn wait_for(jobs: &[Job], attachments: &[Arc<Running>]) {
+    let hung_jobs = || attachments.iter().map(|attachment| attachment.monitor.hung_jobs()).sum::<usize>();
     let threads = Handle::current().metrics().num_workers();
     // Counting hung jobs is not enough, because one in `block_in_place` has handed its thread's work to another. The probe also wakes an
     // idle thread, which takes over the timers and sockets if a hung job's thread was driving them.
@@ -60,7 +69,7 @@ async fn wait_for(jobs: &[Job], monitor: &Monitor) {
         if probe.is_finished() {
             probe = tokio::spawn(async {});
             probed_at = Instant::now();
-        } else if probed_at.elapsed() >= BLOCKED_AFTER && monitor.hung_jobs() >= threads {
+        } else if probed_at.elapsed() >= BLOCKED_AFTER && hung_jobs() >= threads {
             return;
         }
         pause().await;

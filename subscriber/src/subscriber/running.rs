@@ -100,6 +100,8 @@ pub(crate) struct Group {
     failure: Mutex<Option<Error>>,
     failed: Notify,
     is_supervised: bool,
+    /// Cancelled when the first job of a member hangs.
+    pub(crate) hung: CancellationToken,
 }
 
 impl Group {
@@ -111,11 +113,7 @@ impl Group {
     /// Completes when a stop would cut off no healthy job.
     pub(crate) async fn retire(&self) {
         let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
-        for member in members {
-            if let Some(jobs) = &member.consumer.supervised {
-                retirement::retire(jobs, &member.monitor, || member.begin_stop()).await;
-            }
-        }
+        retirement::retire(&members).await;
     }
 
     /// Completes when a stop has only hung jobs left to wait for, or has used up its time. It needs no timer of the runtime, because

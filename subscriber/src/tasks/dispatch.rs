@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::fmt;
+use std::num::NonZeroU16;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -61,8 +62,14 @@ impl Dispatcher {
         self.handlers.keys().copied().collect()
     }
 
-    pub(super) fn to_wire(&self) -> Vec<TTask> {
-        self.handlers.iter().map(|(name, handler)| handler.policy.to_wire(name)).collect()
+    pub(super) fn tasks_without_slots(&self) -> Vec<TTask> {
+        let handlers = self.handlers.iter().filter(|(_, handler)| handler.policy.slots.is_none());
+        handlers.map(|(name, handler)| handler.policy.to_wire(name)).collect()
+    }
+
+    pub(super) fn tasks_with_slots(&self) -> Vec<(TTask, NonZeroU16)> {
+        let policies = self.handlers.iter().map(|(name, handler)| (name, handler.policy));
+        policies.filter_map(|(name, policy)| Some((policy.to_wire(name), NonZeroU16::new(policy.slots?)?))).collect()
     }
 
     async fn run(&self, handler: &Handler, job: Job) -> TaskResult {

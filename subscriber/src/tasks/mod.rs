@@ -26,6 +26,7 @@
 //! ```
 
 mod argument;
+mod attachments;
 mod client;
 mod connection;
 mod dispatch;

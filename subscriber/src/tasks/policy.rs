@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::generated::TTask;
 
 /// The limits of `TTask`.
@@ -27,15 +28,26 @@ pub(super) struct Policy {
     pub(super) timeout: Option<Duration>,
     pub(super) expires: Option<Duration>,
     pub(super) missed: Missed,
+    pub(super) slots: Option<u16>,
 }
 
 impl Policy {
-    pub(super) const DEFAULT: Self =
-        Self { max_attempts: None, retry_min: None, retry_max: None, timeout: None, expires: None, missed: Missed::Run };
+    pub(super) const DEFAULT: Self = Self {
+        max_attempts: None,
+        retry_min: None,
+        retry_max: None,
+        timeout: None,
+        expires: None,
+        missed: Missed::Run,
+        slots: None,
+    };
 
     pub(super) fn check(&self, task: &str) -> Result<(), String> {
         if self.max_attempts == Some(0) {
             return Err(format!("task {task} has 0 attempts; expected at least 1"));
+        }
+        if let Some(slots) = self.slots.filter(|slots| !(1..=MAX_CONNECTIONS).contains(slots)) {
+            return Err(format!("task {task} has {slots} slots; expected 1 to {MAX_CONNECTIONS}"));
         }
         let times =
             [("retry_min", self.retry_min), ("retry_max", self.retry_max), ("timeout", self.timeout), ("expires", self.expires)];

@@ -75,6 +75,16 @@ impl<A> Task<A> {
         self
     }
 
+    /// Gives the task `count` slots (1 to 256) of its own in each worker. Its jobs run only in those, and no other job does.
+    ///
+    /// They are in addition to the worker's [`concurrency`](super::Worker::concurrency) and to its client's
+    /// [limit on listeners](crate::HQueue::limit_listeners).
+    #[must_use]
+    pub const fn slots(mut self, count: u16) -> Self {
+        self.policy.slots = Some(count);
+        self
+    }
+
     /// Lets JSON change the argument instead of failing the enqueue or the job. NaN and the infinities are then written as `null`, and a
     /// float or a `Value` rounds an integer beyond 64 bits.
     #[must_use]

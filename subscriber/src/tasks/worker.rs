@@ -1,4 +1,4 @@
-//! Starts and stops the subscriber that runs jobs.
+//! Starts and stops the subscribers that run jobs.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -10,13 +10,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::Connection;
+use super::attachments::Attachments;
 use super::dispatch::Dispatcher;
 use super::put::JobPut;
 use super::retry::Wait;
-use super::{Job, JobOptions, SUBSCRIBER, Task, TaskFuture, TaskResult, Tasks, schedules};
+use super::{Job, JobOptions, Task, TaskFuture, TaskResult, Tasks, schedules};
+use crate::Error;
 use crate::subscriber::Group;
-use crate::{DeliveryOrder, Error, HQueueSubscriber, Listeners, Position, Subscription};
 
 /// Why [`Worker::run_supervised`] has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,13 +99,14 @@ impl Worker {
         self
     }
 
-    /// Runs at most `count` jobs (1 to 256) at a time. By default, the subscriber's `connections` option decides.
+    /// Runs at most `count` jobs (1 to 256) at a time, apart from those of tasks with [slots](Task::slots) of their own. By default,
+    /// the subscriber's `connections` option decides.
     #[must_use]
     pub fn concurrency(self, count: u16) -> Self {
         Self { concurrency: Some(count), ..self }
     }
 
-    /// Sets an [option](HQueueSubscriber::option) of a new subscriber.
+    /// Sets an [option](crate::HQueueSubscriber::option) of a new subscriber.
     #[must_use]
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.insert(name.into(), value.into());
@@ -145,21 +146,15 @@ impl Worker {
         };
         // In a group of its own, the worker stops no other subscriber of the client.
         client.subscribers = Arc::new(Group::of_worker(hung.is_some()));
-        if let Some(limit) = limit {
-            client = client.limit_listeners(limit);
-        }
         let queue = client.queue(&connection.spec.name)?;
         let handled = dispatcher.names();
-        let listeners = Listeners::for_tasks(dispatcher.to_wire(), dispatcher);
-        let subscription = Subscription::new(SUBSCRIBER).from(Position::Earliest);
-        let mut subscriber = queue.create_subscriber(subscription, listeners).attach().ordering(DeliveryOrder::Key);
-        subscriber = concurrency.into_iter().fold(subscriber, HQueueSubscriber::connections);
-        subscriber = options.into_iter().fold(subscriber, |subscriber, (name, value)| subscriber.option(name, value));
+        let mut attachments = Attachments::new(&client, queue.name(), dispatcher, limit, &options);
         let stopping = CancellationToken::new();
+        // No further subscriber starts once the worker stops or retires.
+        let ending = stopping.child_token();
         let work = Box::pin(async {
             // Jobs come first, because a full queue may refuse a schedule until they have run.
-            start(connection, &mut subscriber, &stopping).await?;
-            let health = subscriber.health();
+            let health = attachments.start_main(connection, &ending).await?;
             let keep_schedules = async {
                 let activations = health.activations();
                 let grant = schedules::declare(&queue, &schedules).await?;
@@ -168,13 +163,15 @@ impl Worker {
             };
             let end_if_hung = async {
                 let Some(hung) = hung else { return std::future::pending().await };
-                health.hung().await;
+                client.subscribers.hung.cancelled().await;
                 hung.cancel();
+                ending.cancel();
                 stopping.run_until_cancelled(client.subscribers.retire()).await;
                 stopping.cancel();
                 client.subscribers.drained_except_hung().await;
             };
             tokio::select! {
+                Err(error) = attachments.start_additional(connection, &ending) => Err(error),
                 Some(Err(error)) = stopping.run_until_cancelled(keep_schedules) => Err(error),
                 () = end_if_hung => Ok(()),
             }
@@ -188,7 +185,7 @@ impl Worker {
             ended = work => ended,
         };
         if result.is_err() {
-            subscriber.stop("the worker has failed").await;
+            attachments.stop("the worker has failed").await;
         }
         result
     }
@@ -197,19 +194,4 @@ impl Worker {
 fn check_concurrency(count: u16) -> Result<NonZeroU16, Error> {
     let invalid = || Error::Invalid(format!("a concurrency of {count}: expected 1 to {MAX_CONNECTIONS}"));
     NonZeroU16::new(count).filter(|count| count.get() <= MAX_CONNECTIONS).ok_or_else(invalid)
-}
-
-/// A stop makes the registration fail, which is no error. Dropping this future instead would abandon the jobs that have already begun.
-async fn start(connection: &Connection, subscriber: &mut HQueueSubscriber, stopping: &CancellationToken) -> Result<(), Error> {
-    let mut wait = Wait::new(&connection.spec.name);
-    loop {
-        let started = async {
-            connection.ensure_queue().await?;
-            subscriber.start().await
-        };
-        match started.await {
-            Err(error) if !stopping.is_cancelled() => wait.after(error).await?,
-            _ => return Ok(()),
-        }
-    }
 }

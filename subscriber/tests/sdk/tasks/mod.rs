@@ -8,6 +8,7 @@ mod grants;
 mod hung;
 mod recording;
 mod schedules;
+mod slots;
 mod worker;
 
 use std::time::Duration;

@@ -1,0 +1,50 @@
+//! What the attachments of one worker share. It has a main one, and another for each task with slots of its own.
+
+use std::sync::Arc;
+
+use hqueue_protocol::generated::{TRegistration, TTask};
+use tokio_util::sync::CancellationToken;
+
+use super::sequencer::Sequencer;
+
+/// The slots that an attachment offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slots {
+    Main,
+    OfTask,
+}
+
+#[derive(Debug)]
+pub(crate) struct Process {
+    main_worker_id: String,
+    /// The tasks that the main attachment does not list.
+    pub(super) tasks_with_slots: Vec<TTask>,
+    /// A job that was given up holds its key against the jobs of all tasks.
+    pub(super) sequencer: Arc<Sequencer>,
+    /// Cancelled when a broker has accepted a list of tasks.
+    pub(crate) broker_knows_tasks: CancellationToken,
+}
+
+impl Process {
+    pub(crate) fn new(tasks_with_slots: Vec<TTask>) -> Arc<Self> {
+        Arc::new(Self {
+            main_worker_id: worker_id(),
+            tasks_with_slots,
+            sequencer: Arc::default(),
+            broker_knows_tasks: CancellationToken::new(),
+        })
+    }
+
+    /// Adds the worker ids to an attachment's registration.
+    pub(super) fn identify(&self, slots: Slots, registration: TRegistration) -> TRegistration {
+        let main_id = Some(self.main_worker_id.clone());
+        match slots {
+            Slots::Main => TRegistration { worker_i_d: main_id, ..registration },
+            Slots::OfTask => TRegistration { worker_i_d: Some(worker_id()), main_worker_i_d: main_id, ..registration },
+        }
+    }
+}
+
+fn worker_id() -> String {
+    format!("{:032x}", fastrand::u128(..))
+}
