@@ -8,6 +8,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use crate::epoch::Epoch;
+use crate::tasks::Share;
 use crate::topic_runs::TopicRuns;
 
 pub type CallId = u64;
@@ -100,6 +101,8 @@ pub struct Request {
     pub slices: Vec<StoredSlice>,
     /// Empty unless the messages were chosen by the tasks of a worker.
     pub topics: TopicRuns,
+    /// What the call counts toward.
+    pub share: Share,
     /// Earlier attempts of the first message.
     pub attempts: u32,
     pub suspicion: Suspicion,

@@ -192,6 +192,9 @@ pub enum Event<'a> {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Demand<'a> {
+    /// Complete the [bid](crate::Delivery::bid), by reading new messages and finding out the tasks of ready lanes. This gives
+    /// [`Action::Read`] or [`Action::Reload`] until it is done.
+    Look { capacity: Capacity, can_read: bool },
     /// Use a free connection. This gives [`Action::Send`], or one of the steps before it: [`Action::Read`], [`Action::Reload`],
     /// [`Action::Search`] or [`Action::Again`].
     Call { capacity: Capacity, can_read: bool, recipient: Recipient<'a> },

@@ -17,6 +17,9 @@
 //! A worker may take only some topics, each with a policy. `choose/step.rs` applies that just before a call, and `lanes/topics.rs` keeps
 //! the lanes that wait for another worker or for the end of their topic's pause.
 //!
+//! Fairness has two levels. [`Shares`] spans a subscriber's partitions, and gives each free slot to a task and a partition.
+//! `choose/selector.rs` then chooses the key.
+//!
 //! # The life of a message
 //!
 //! ```text
@@ -70,6 +73,7 @@
 //! | `report` | What the broker and its operators are told |
 //! | `redrive` | Messages that are sent again by command |
 //! | `choose` | The next call and the next read |
+//! | `shares` | Which task and partition get a free slot |
 //! | `read` | Sorting what was read into lanes, and the checkpoint |
 //! | `fail` | Replies, backoff and poison |
 //! | `record` | Loading, writing, eviction and the format |
@@ -93,6 +97,7 @@ mod read;
 mod record;
 mod redrive;
 mod report;
+mod shares;
 mod takeover;
 mod tasks;
 #[cfg(test)]
@@ -119,7 +124,8 @@ pub use report::{
     Blockage, Details, Held, KeyBacklog, KeyStanding, MessageReport, MessageState, Obstacle, Obstacles, Report, Running, Target,
     Whereabouts, Workload,
 };
+pub use shares::{Bid, Decision, Shares};
 pub use takeover::{Applied, Claim, ClaimEvent, End, Finished, Hold, HoldEvent, IdRun, JOB_GRACE, Jobs, Proof, Recovery};
-pub use tasks::{Recipient, Roster, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
+pub use tasks::{Grant, Recipient, Roster, Share, Stale, TaskList, TaskPolicy, Topic, TopicId, Unserved, Wanted};
 pub use topic_runs::TopicRuns;
 pub use upkeep::Rows;

@@ -18,12 +18,15 @@ use crate::endpoints::KnownEndpoints;
 use crate::event::{Action, Demand, Event, Losses, Need, Start};
 use crate::fail::{self, Poison, Replies, RetryState, poison, single};
 use crate::ids::ordinal;
-use crate::lanes::{Bodies, Calls, Cause, Class, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys};
+use crate::lanes::{
+    Bodies, Calls, Cause, Class, Classes, LaneId, Lanes, Naming, Pacer, Parallelism, Rules, Timeline, pace_new_keys,
+};
 use crate::phase::{Change, Phase};
-use crate::read::{Cursor, Floor, Intake, Restored, overflow, regroup, reload, replay};
+use crate::read::{Cursor, Floor, Intake, ReloadDepth, Restored, overflow, regroup, reload, replay};
 use crate::record::{self, Damaged, Extent, Head, Loader, Query, Record, Recorder, Token};
 use crate::redrive::Redrives;
 use crate::report::{Details, Report, Running, Target};
+use crate::shares::Bid;
 use crate::takeover::{Found, Hold, OpenClaim, Scope};
 use crate::tasks::{Recipient, Wanted};
 use crate::upkeep::{self, Upkeep};
@@ -44,7 +47,6 @@ pub struct Delivery {
     claim: Option<Box<OpenClaim>>,
     cursor: Cursor,
     floor: Floor,
-    selector: Selector,
     occurrences: Occurrences,
     retry: RetryState,
     /// Set with `--rate-per-key`.
@@ -57,6 +59,9 @@ pub struct Delivery {
     allowance: usize,
     /// The byte limit of the latest call.
     call_bytes: usize,
+    reload_depth: ReloadDepth,
+    /// An endpoint has asked for a call since the bodies were last dropped, so it is worth reading for the next one.
+    is_served: bool,
 }
 
 impl Delivery {
@@ -93,7 +98,6 @@ impl Delivery {
             claim: None,
             cursor: Cursor::new(Position { id: checkpoint.id, number: checkpoint.number }, filter, restored),
             floor,
-            selector: Selector::default(),
             occurrences: Occurrences::default(),
             retry: RetryState::new(options.retry_min, options.retry_max, random.fork()),
             pacer: None,
@@ -103,6 +107,8 @@ impl Delivery {
             last_resume,
             allowance: MAX_ALLOWANCE,
             call_bytes: options.batch_bytes as usize,
+            reload_depth: ReloadDepth::default(),
+            is_served: false,
         }
     }
 
@@ -115,14 +121,27 @@ impl Delivery {
         match event {
             Event::Tick { memory } => self.limit_memory(memory),
             Event::Review { wall_ms } => self.review(wall_ms),
-            Event::Evict => self.bodies = Bodies::default(),
+            Event::Evict => {
+                if std::mem::take(&mut self.bodies).bytes() > 0 {
+                    self.reload_depth.on_bodies_dropped();
+                }
+                self.is_served = false;
+            }
 
             Event::Read(chunk) => {
                 self.account.add_missing(&chunk.missing, &self.cursor);
                 self.cursor.append(chunk, intake, &mut self.bodies, self.call_bytes, self.allowance);
             }
             Event::Reloaded { from, chunk } => {
-                reload::restore(intake.lanes, &mut self.bodies, intake.record, from, chunk, self.call_bytes);
+                reload::restore(
+                    intake.lanes,
+                    &mut self.bodies,
+                    intake.record,
+                    from,
+                    chunk,
+                    self.call_bytes,
+                    &mut self.reload_depth,
+                );
             }
             Event::Regrouped { from, chunk } => regroup::apply(intake, from, chunk, self.allowance, self.cursor.replay_mut()),
             Event::Searched(chunk) => self.occurrences.observe(&chunk, self.allowance / 4),
@@ -153,6 +172,9 @@ impl Delivery {
                     redrives.set_roster(roster.clone());
                 }
                 self.lanes.set_roster(roster);
+                if let Some(record) = self.recorder.record_mut() {
+                    record.review_topics();
+                }
             }
             Event::Rerouted => self.wake(Cause::Reroute),
             Event::Recovered => self.wake(Cause::Recovery),
@@ -258,6 +280,7 @@ impl Delivery {
     pub fn poll(&mut self, demand: Demand<'_>, now: Instant) -> Option<Action> {
         self.advance(now);
         match demand {
+            Demand::Look { capacity, can_read } => self.look(capacity, can_read),
             Demand::Call { capacity, can_read, recipient } => self.next_call(capacity, can_read, recipient),
             Demand::Claim { can_read } => self.continue_claim(can_read),
             Demand::Recovery => self.hold.next_step(now).map(Action::Recover),
@@ -336,13 +359,34 @@ impl Delivery {
         (!topics.is_empty()).then_some(Wanted::Topics(topics))
     }
 
+    /// What it could send, for the subscriber's [`Shares`](crate::Shares). Only key ordering has those.
+    pub fn bid(&self, can_read: bool) -> Option<Bid> {
+        if self.policy.ordering != Ordering::Key || !self.can_call() || self.is_held() {
+            return None;
+        }
+        let mut bid = Bid::default();
+        for offer in choose::offers(&self.lanes, &self.retry, false) {
+            if offer.share.task.is_none() && self.lanes.is_sorted_by_task() {
+                bid.is_incomplete = true;
+            } else {
+                bid.offers.push(offer);
+            }
+        }
+        // A long backlog is read in the background.
+        let is_read_due = can_read && self.phase.reads() && (bid.offers.is_empty() || !self.cursor.has_unread());
+        bid.is_incomplete |= is_read_due && self.room().wanted_by_key(!bid.offers.is_empty()) > 0;
+        bid.offers.extend(self.redrives.iter().flat_map(|redrives| redrives.bids()));
+        Some(bid)
+    }
+
     /// When the next wait ends, after which an [`Event::Tick`] may bring new needs.
     pub fn next_deadline(&self) -> Option<Instant> {
         let absent = self.recorder.record().and_then(|record| record.next_due(self.lanes.rules()));
         let redriven = self.redrives.as_ref().and_then(|redrives| redrives.deadline());
         let throttle = choose::throttled_until(&self.lanes, &self.retry);
         let sorting = overflow::postponed_until(&self.lanes, self.recorder.record());
-        [self.lanes.next_due(), absent, sorting, redriven, throttle].into_iter().flatten().min()
+        let passing = self.room().passes_from().filter(|from| *from > self.lanes.rules().now);
+        [self.lanes.next_due(), absent, sorting, redriven, throttle, passing].into_iter().flatten().min()
     }
 
     // Most callers read one field. Computing the others would cost about 2,000 instructions for each call to a subscriber.
@@ -514,6 +558,7 @@ impl Delivery {
                 self.restart(replay::position(pending));
             }
         }
+        self.cursor.watch_backlog(&self.lanes, self.recorder.record());
         self.hold.settle(&mut self.calls, self.floor.mark().after);
         // The checkpoint alone has their results.
         if self.hold.awaits_write() && !self.needs(Need::Write) {
@@ -530,21 +575,57 @@ impl Delivery {
 
     // Calls and reads.
 
+    fn look(&mut self, capacity: Capacity, can_read: bool) -> Option<Action> {
+        if self.policy.ordering != Ordering::Key || !self.can_call() || self.is_held() {
+            return None;
+        }
+        self.call_bytes = capacity.bytes;
+        self.is_served = true;
+        if can_read
+            && self.phase.reads()
+            && let wanted @ 1.. = self.room().wanted_by_key(choose::is_ready(&self.lanes, &self.retry))
+        {
+            return Some(Action::Read(wanted));
+        }
+        let open = self.retry.open_classes(self.lanes.rules().now);
+        let detachable = self.room().detachable(capacity.connections);
+        let id = choose::label_ready(&mut self.lanes, &mut self.bodies, open, detachable)?;
+        self.reload(id, open, capacity)
+    }
+
+    /// Asks for the bodies of a lane, and of the nearby lanes in `company`.
+    fn reload(&mut self, id: LaneId, company: Classes, capacity: Capacity) -> Option<Action> {
+        let lane = self.lanes.get(id)?;
+        let takes_turns = self.policy.ordering == Ordering::Key && !self.room().is_fast();
+        let turn = capacity.brief_messages.min(capacity.messages);
+        let depth = self.reload_depth.next(&self.lanes, takes_turns.then_some(turn));
+        // Further bodies would be dropped again while their lanes wait.
+        let is_single = lane.is_isolated() || (lane.key.is_some() && self.pacer.as_deref().is_some_and(Pacer::is_slow));
+        let ids = reload::range(&self.lanes, (id, lane), company, if is_single { 1 } else { depth });
+        Some(Action::Reload(ids, capacity.bytes))
+    }
+
     fn next_call(&mut self, capacity: Capacity, can_read: bool, recipient: Recipient<'_>) -> Option<Action> {
         if !self.hold.admit_call(self.lanes.rules().now) || self.has_claim() || !self.can_call() {
             return None;
         }
         self.call_bytes = capacity.bytes;
-        let newest = if capacity.prefers_newest { choose::newest_leader(&self.lanes, &self.retry) } else { None };
-        let is_flood = self.room().is_flood();
-        let leader =
-            newest.or_else(|| self.selector.next_leader(&self.lanes, &self.retry, self.calls.count(), is_flood, recipient.tasks));
+        if let Some(grant) = recipient.grant {
+            self.cursor.set_busy_partitions(grant.partitions);
+        }
+        let is_fast = self.room().is_fast();
+        let selector = Selector { lanes: &self.lanes, retry: &self.retry, record: self.recorder.record() };
+        let newest = if capacity.prefers_newest { selector.newest_leader() } else { None };
+        let due = newest.or_else(|| selector.next_leader(recipient, &self.calls));
+        let leader = due.filter(|_| is_fast).and_then(|due| selector.shortcut(due, &self.bodies, recipient.tasks)).or(due);
         let wanted = if can_read && self.phase.reads() { self.room().wanted(leader, capacity, self.bodies.bytes()) } else { 0 };
         let detachable = self.room().detachable(capacity.connections);
-        let limits = CallLimits { capacity, window: self.policy.window, detachable, pacer: self.pacer.as_deref(), recipient };
-        // Redriven and ordinary messages take turns.
+        let limits =
+            CallLimits { capacity, window: self.policy.window, detachable, is_fast, pacer: self.pacer.as_deref(), recipient };
+        // Without shares, redriven and ordinary messages take turns.
+        let is_redrive_due = recipient.grant.map_or(!self.calls.was_last_redelivery(), |grant| grant.share.is_redrive);
         if let Some(redrives) = &mut self.redrives
-            && (!self.calls.was_last_redelivery() || (leader.is_none() && wanted == 0))
+            && (is_redrive_due || (leader.is_none() && wanted == 0))
             && let Some(step) = redrives.next_step(&mut self.calls, limits)
         {
             return Some(self.after(step));
@@ -554,15 +635,12 @@ impl Delivery {
         }
         let leader = leader?;
         if !self.bodies.has(leader.lane.first()) {
-            // Further bodies would be dropped again while their lanes wait.
-            let is_single = leader.lane.is_isolated() || (leader.lane.key.is_some() && limits.pacer.is_some_and(Pacer::is_slow));
-            let ids = reload::range(&self.lanes, (leader.id, leader.lane), leader.company, if is_single { 1 } else { u64::MAX });
-            return Some(Action::Reload(ids, capacity.bytes));
+            return self.reload(leader.id, leader.company, capacity);
         }
         let may_be_missed = recipient.wall_ms.is_some() && !self.room().is_last_of_subject(leader.lane, can_read);
         let occurrences = may_be_missed.then_some(&mut self.occurrences);
         let plan = Plan::new(self.calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, occurrences)?;
-        let step = plan.carry_out(&mut self.selector, &mut self.lanes, &mut self.bodies, &mut self.retry, &mut self.calls)?;
+        let step = plan.carry_out(&mut self.lanes, &mut self.bodies, &mut self.retry, &mut self.calls)?;
         Some(self.after(step))
     }
 
@@ -630,7 +708,8 @@ impl Delivery {
     /// How many messages are worth reading while every connection is busy, to find the keys that should go next.
     #[inline]
     fn wanted_ahead(&self, can_read: bool) -> u32 {
-        let is_useful = can_read && self.cursor.has_backlog() && self.calls.count() > 0 && self.phase.reads();
+        let is_active = self.is_served || self.calls.count() > 0;
+        let is_useful = can_read && self.cursor.backlog().is_some() && is_active && self.phase.reads();
         if is_useful { self.room().wanted_by_key(true) } else { 0 }
     }
 

@@ -40,6 +40,8 @@ pub struct Roster {
     pub paused: BTreeSet<TopicId>,
     /// The tasks of all workers together. It is `None` if some endpoint takes every topic.
     pub known: Option<BTreeSet<TopicId>>,
+    /// The known tasks that some worker lacks.
+    pub partial: BTreeSet<TopicId>,
 }
 
 /// Why the messages of a topic are not sent.
@@ -60,6 +62,27 @@ pub struct Recipient<'a> {
     pub wall_ms: Option<i64>,
     /// These messages are not skipped either.
     pub replayed: Option<Replayed>,
+    /// Without it, the call goes to the task with the oldest message.
+    pub grant: Option<Grant>,
+}
+
+/// What the calls of a subscriber are divided among.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Share {
+    /// `None` for a subscriber without tasks.
+    pub task: Option<TopicId>,
+    /// A redrive has a share of its own, so that it neither waits for a backlog nor stops one.
+    pub is_redrive: bool,
+}
+
+/// A partition's permission to make the next call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Grant {
+    pub share: Share,
+    /// How many partitions have work.
+    pub partitions: u32,
 }
 
 /// The endpoints that a partition has work for.
@@ -94,6 +117,25 @@ impl Topic {
 }
 
 impl Roster {
+    /// Sets the tasks from the list of each endpoint, which is `None` if that takes every topic.
+    pub fn set_tasks<'a>(&mut self, lists: impl Iterator<Item = Option<&'a TaskList>>) {
+        let lists = lists.collect::<Option<Vec<_>>>().unwrap_or_default();
+        let known: BTreeSet<TopicId> = lists.iter().flat_map(|list| list.keys()).copied().collect();
+        self.partial = known.iter().copied().filter(|topic| lists.iter().any(|list| !list.contains_key(topic))).collect();
+        self.known = (!lists.is_empty()).then_some(known);
+    }
+
+    /// False if every endpoint is known to take this topic now.
+    #[inline]
+    pub(crate) fn restricts(&self, topic: TopicId) -> bool {
+        !self.knows(topic) || self.paused.contains(&topic) || self.partial.contains(&topic)
+    }
+
+    #[inline]
+    pub(crate) fn knows(&self, topic: TopicId) -> bool {
+        self.known.as_ref().is_some_and(|known| known.contains(&topic))
+    }
+
     pub fn why_unserved(&self, topic: TopicId) -> Option<Unserved> {
         if self.paused.contains(&topic) {
             Some(Unserved::Paused)

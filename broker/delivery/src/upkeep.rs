@@ -88,9 +88,10 @@ impl Upkeep<'_> {
     fn evict(&mut self, is_complete: bool) {
         let Self { policy, cursor, allowance, .. } = *self;
         let span = cursor.offset().saturating_sub(self.extent.checkpoint.offset);
-        let classes = Room { policy, lanes: self.lanes, record: self.recorder.record(), cursor, allowance, span }.evictable();
+        let evicts_quiet =
+            Room { policy, lanes: self.lanes, record: self.recorder.record(), cursor, allowance, span }.evicts_quiet();
         if let Some(record) = self.recorder.record_mut() {
-            record::evict(record, self.lanes, classes, allowance, is_complete);
+            record::evict(record, self.lanes, evicts_quiet, allowance, is_complete);
         }
     }
 }

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::room::Room;
 use crate::call::Request;
 use crate::ids::{Ordinal, Run, id_of, ordinal};
-use crate::lanes::{CallState, Calls, Class, Group, Kind, Lane, LaneId, Lanes, OpenCall, detach};
+use crate::lanes::{CallState, Calls, Class, Group, Kind, Lane, LaneId, Lanes, NextTurn, OpenCall, detach};
 use crate::read::regroup::MAX_LINKED_BYTES;
 use crate::record;
 
@@ -157,6 +157,7 @@ fn begin_call(lanes: &mut Lanes, calls: &mut Calls, taken: &[(LaneId, Run)], is_
         groups: SmallVec::new(),
         is_late: false,
         leader,
+        next_turn: NextTurn::default(),
         is_redelivery,
     };
     calls.begin(call, lanes);

@@ -12,9 +12,9 @@ use crate::call::{CallId, Capacity, Request};
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
 use crate::lanes::{
-    Bodies, CallState, Class, Group, Groups, History, Kind, Lane, LaneId, Lanes, OpenCall, Pacer, Pool, RANK_GAP,
+    Bodies, CallState, Class, Classes, Group, Groups, History, Kind, Lane, LaneId, Lanes, NextTurn, OpenCall, Pacer, Pool,
 };
-use crate::tasks::{Recipient, TaskPolicy};
+use crate::tasks::{Recipient, Share, TaskPolicy};
 
 /// How many lanes of a class are passed over because they cannot join a call, which bounds the time to build one.
 const MAX_PASSED: usize = 64;
@@ -27,6 +27,8 @@ pub struct CallLimits<'a> {
     pub window: u32,
     /// The most runs that it takes from parallel lanes, each of which needs a lane of its own.
     pub detachable: usize,
+    /// See [`Room::is_fast`](super::Room::is_fast).
+    pub is_fast: bool,
     pub pacer: Option<&'a Pacer>,
     pub recipient: Recipient<'a>,
 }
@@ -86,22 +88,26 @@ pub fn gather(
 ) -> Option<(Request, OpenCall)> {
     let CallLimits { capacity, window, mut detachable, .. } = limits;
     let mut messages = batch_limit(leader, lanes, retry, limits);
-    let pools = lanes.pools_for(limits.recipient.tasks);
+    // A call counts toward one task's share, so it takes no lanes from the other pools.
+    let pool = lanes.pool_of(leader.lane);
     let mut max_lanes = messages as usize;
     if lanes.rules().ordering == Ordering::Key {
         // A call locks its keys, so leave enough keys and messages for the other connections.
         let index = lanes.index();
         let running =
             index.tally().lanes_in_flight - index.tally().detached_in_flight + index.groups().map_or(0, Groups::running);
-        let keys = pools.iter().map(|pool| pool.files().count_all(leader.company)).sum::<usize>() + running;
+        let keys = ready_keys(leader, lanes, limits) + running;
         messages = messages.min(window.div_ceil(shares(capacity)));
         max_lanes = keys.div_ceil(shares(capacity) as usize).min(messages as usize).div_ceil(capacity.parts as usize);
     }
-    let mut members = members(leader, lanes, &pools, max_lanes, messages, limits);
+    let mut members = members(leader, lanes, pool, max_lanes, messages, limits);
     let mut firsts = members.iter().enumerate().map(|(at, member)| Reverse((member.lane.first(), at)));
     let mut next = Merge { current: firsts.next(), others: firsts.collect() };
     let trouble = leader.lane.trouble().unwrap_or_default();
     let mut request = Request { call: id, attempts: trouble.attempts, suspicion: trouble.suspicion, ..Request::default() };
+    request.share = Share { task: leader.lane.topic_id(), is_redrive: false };
+    let round = lanes.index().pool(leader.pool)?.turns().round();
+    let round = if leader.turn.begins_round { round.next() } else { round };
     let mut call = OpenCall {
         id,
         state: CallState::Sent,
@@ -110,6 +116,7 @@ pub fn gather(
         lanes: SmallVec::new(),
         groups: SmallVec::new(),
         leader: leader.id,
+        next_turn: NextTurn { pool: leader.pool, round: round.next() },
         is_redelivery: false,
         is_late: false,
     };
@@ -165,6 +172,17 @@ pub fn gather(
     (!request.slices.is_empty()).then_some((request, call))
 }
 
+/// How many keys are divided among the connections. Those of other tasks count only if large batches matter more than short waits.
+fn ready_keys(leader: Leader<'_>, lanes: &Lanes, limits: CallLimits<'_>) -> usize {
+    let has_line = !leader.company.and(Classes::LINE).is_empty();
+    let classes = if has_line { leader.company.or(Classes::LINE) } else { leader.company };
+    if limits.is_fast {
+        lanes.pools_for(limits.recipient.tasks).map(|(_, pool)| pool.files().count_all(classes)).sum()
+    } else {
+        lanes.pool_of(leader.lane).files().count_all(classes)
+    }
+}
+
 /// Into how many calls the ready messages are divided. It is a few more than there are connections, so that none runs out.
 const fn shares(capacity: Capacity) -> u32 {
     capacity.connections + capacity.connections / 4 + 1
@@ -181,7 +199,7 @@ fn shares_of_group(id: LaneId, lanes: &Lanes, capacity: Capacity) -> u32 {
 fn members<'a>(
     leader: Leader<'a>,
     lanes: &'a Lanes,
-    pools: &[&'a Pool],
+    pool: &'a Pool,
     max_lanes: usize,
     messages: u32,
     limits: CallLimits<'_>,
@@ -191,13 +209,13 @@ fn members<'a>(
     let is_suspect = leader.lane.history() == History::Suspect;
     let may_join =
         |lane: &Lane| !lane.is_isolated() && !is_charged_now(lane) && (lane.history() == History::Suspect) == is_suspect;
+    // A backlog must not join the call of a quiet key, which would wait for all of it.
+    let outweighs = |lane: &Lane| lane.class == Class::NEW && lane.has_backlog() && leader.lane.is_quiet();
     let others = if is_charged_now(leader.lane) { 0 } else { max_lanes.saturating_sub(1) };
     let mut chosen: SmallVec<[_; 1]> = smallvec![(leader.id, leader.lane)];
     for class in leader.company.iter().filter(|class| others > 0 && *class != Class::FAILED) {
-        for pool in pools {
-            let later = lanes.filed_in(pool, class, leader.lane.order + 1).take(others + MAX_PASSED);
-            chosen.extend(later.filter(|(_, lane)| may_join(lane)).take(others));
-        }
+        let later = lanes.filed_in(pool, class, leader.lane.order + 1).take(others + MAX_PASSED);
+        chosen.extend(later.filter(|(_, lane)| may_join(lane) && !outweighs(lane)).take(others));
     }
     chosen.sort_unstable_by_key(|(_, lane)| lane.order);
     chosen.truncate(others + 1);
@@ -224,7 +242,8 @@ fn members<'a>(
 
 fn batch_limit(leader: Leader<'_>, lanes: &Lanes, retry: &RetryState, limits: CallLimits<'_>) -> u32 {
     let capacity = limits.capacity;
-    let is_contended = lanes.rules().ordering == Ordering::Key && (leader.overtakes || leader.lane.rank >= RANK_GAP);
+    let has_rivals = !leader.turn.ready.and(Classes::LINE.or(Classes::RETRIES)).is_empty() || capacity.prefers_newest;
+    let is_contended = lanes.rules().ordering == Ordering::Key && (has_rivals || leader.lane.has_backlog());
     let brief = match limits.pacer {
         // A key's wait starts only when the call ends, unless it leads the call.
         Some(pacer) => pacer.group().max(capacity.brief_messages / 2),

@@ -2,16 +2,20 @@
 
 pub mod adoption;
 mod gather;
+mod label;
 mod missed;
 mod policy;
+mod ready;
 mod room;
 mod screen;
 mod selector;
 mod step;
 
 pub use gather::CallLimits;
+pub use label::label_ready;
 pub use missed::Occurrences;
 pub use policy::Policy;
+pub use ready::{is_ready, offers, ready_topics, throttled_until};
 pub use room::Room;
-pub use selector::{Selector, is_ready, newest_leader, ready_topics, throttled_until};
+pub use selector::Selector;
 pub use step::{Plan, Step};

@@ -1,9 +1,10 @@
 //! The rule for the next read, and for when lanes have to leave memory.
 //!
-//! Reading continues until enough quiet lanes are ready, so it passes whatever waits or has a backlog. During a flood, it goes on to
-//! the end of the partition.
+//! Reading continues until enough quiet lanes are ready, so it passes whatever waits or has a backlog. `read/passing.rs` says when it
+//! goes on to the end of the partition.
 
 use hqueue_metadata::Ordering;
+use tokio::time::Instant;
 
 use super::policy::Policy;
 use super::selector::Leader;
@@ -36,8 +37,18 @@ pub struct Room<'a> {
 }
 
 impl Room<'_> {
-    pub fn is_flood(&self) -> bool {
-        self.cursor.is_flood(record::unfinished(self.lanes, self.record), self.lanes.rules().now)
+    /// Whether reading goes on to the end, however many quiet lanes are ready.
+    pub fn is_passing(&self) -> bool {
+        self.cursor.is_read_to_end() || self.passes_from().is_some_and(|from| from <= self.lanes.rules().now)
+    }
+
+    pub fn passes_from(&self) -> Option<Instant> {
+        self.cursor.backlog()?.passes_from(self.lanes)
+    }
+
+    /// Whether the subscriber works through a backlog so quickly that the broker's reads and writes could hold it up.
+    pub fn is_fast(&self) -> bool {
+        self.cursor.backlog().is_some_and(|backlog| backlog.is_fast(self.lanes.rules().now))
     }
 
     /// How many more messages fit in `--max-span`.
@@ -46,14 +57,14 @@ impl Room<'_> {
         u32::try_from(self.policy.max_span.saturating_sub(self.span)).unwrap_or(u32::MAX)
     }
 
-    /// How many more messages may be read. Except in a flood, quiet lanes are not evicted, so they get only half of the memory.
-    pub fn left(&self, is_flood: bool) -> u32 {
+    /// How many more messages may be read. Unless reading passes them, quiet lanes are not evicted, so they get only half of the memory.
+    pub fn left(&self, is_passing: bool) -> u32 {
         let tally = self.lanes.index().tally();
         let mut bytes = self.allowance.saturating_sub(tally.bytes);
         if self.is_tidy() {
             bytes = bytes.max(MIN_READ * LANE_BYTES);
         }
-        if !is_flood {
+        if !is_passing {
             bytes = bytes.min((self.allowance / 2).saturating_sub(tally.quiet_bytes));
         }
         let messages_per_run = self.cursor.messages_per_run() as usize;
@@ -87,15 +98,15 @@ impl Room<'_> {
             }
             Some(_) => 0,
         };
-        wanted.min(self.left(self.is_flood()))
+        wanted.min(self.left(self.is_passing()))
     }
 
     /// The same under key ordering. While there is something to send, small reads are not worth their overhead.
     pub fn wanted_by_key(&self, can_send: bool) -> u32 {
-        let is_flood = self.is_flood();
-        let quiet = u32::try_from(self.lanes.index().count_all(Classes::QUIET)).unwrap_or(u32::MAX);
-        let wanted = if is_flood { self.policy.window } else { self.policy.window.saturating_sub(quiet) };
-        let wanted = wanted.min(self.left(is_flood));
+        let is_passing = self.is_passing();
+        let quiet = u32::try_from(self.lanes.index().tally().quiet_lanes).unwrap_or(u32::MAX);
+        let wanted = if is_passing { self.policy.window } else { self.policy.window.saturating_sub(quiet) };
+        let wanted = wanted.min(self.left(is_passing));
         let window = u32::try_from(self.allowance / 2 / LANE_BYTES).unwrap_or(u32::MAX).min(self.policy.window);
         if can_send && wanted < window / 8 { 0 } else { wanted }
     }
@@ -120,7 +131,7 @@ impl Room<'_> {
         // The overflow lane is sorted while reading goes on, so it leaves reading a sixteenth of the memory. Its quiet keys may take more
         // than the half that new ones get, which could otherwise starve them.
         let tally = self.lanes.index().tally();
-        let has_enough_ready = tally.quiet_bytes >= self.allowance / 8 * 5 && !self.is_flood();
+        let has_enough_ready = tally.quiet_bytes >= self.allowance / 8 * 5 && !self.is_passing();
         if has_enough_ready || self.needs_eviction() || self.lanes.index().needing_lookups().len() > 0 {
             return None;
         }
@@ -134,20 +145,19 @@ impl Room<'_> {
         lane.kind.has_subject() && lane.backlog.count() == 1 && !can_read && !self.cursor.has_unread() && !has_unsorted
     }
 
-    /// The classes whose lanes may be evicted.
-    pub fn evictable(&self) -> Classes {
-        if self.is_flood() || record::has_former(self.lanes, self.record) {
-            Classes::ALL
-        } else {
-            Classes::ALL.without(Classes::QUIET)
-        }
+    /// Whether quiet lanes may be evicted too.
+    pub fn evicts_quiet(&self) -> bool {
+        // Reading stops at half of the memory, so more than three quarters have come from the record, as after a restart.
+        let has_absent = self.record.is_some_and(|record| !record.absent().is_empty());
+        let is_overloaded = has_absent && self.lanes.index().tally().quiet_bytes >= self.allowance / 4 * 3;
+        self.is_passing() || is_overloaded || record::has_former(self.lanes, self.record)
     }
 
     /// Whether so much memory is in use that lanes should be stored and evicted. Less than a quarter of it is not worth a write.
     pub fn needs_eviction(&self) -> bool {
         let tally = self.lanes.index().tally();
         let is_full = record::is_nearly_full(self.lanes, self.allowance)
-            && (tally.bytes - tally.quiet_bytes > self.allowance / 4 || self.evictable() == Classes::ALL)
+            && (tally.bytes - tally.quiet_bytes > self.allowance / 4 || self.evicts_quiet())
             && !self.is_tidy();
         is_full || self.must_store_moves()
     }

@@ -2,20 +2,13 @@
 //!
 //! All messages of a call have the same policy, so that one time limit and one "last attempt" apply to it.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::delayed::{HEADER, Handle};
 
 use super::missed::Schedule;
-use crate::ids::{Ordinal, Run, ordinal};
-use crate::lanes::{Bodies, Cause, Kind, LaneId, Lanes, Wait, Wake, detach};
-use crate::tasks::{Recipient, Roster, TaskPolicy, Topic, TopicId};
-
-/// A lane whose topic gets no pool waits for the next worker to attach. Those that attach just after a restart end no wait, so it is
-/// also examined again after this long.
-const WITHOUT_POOL: Duration = Duration::from_secs(300);
+use crate::ids::{Run, ordinal};
+use crate::lanes::{Bodies, Lanes};
+use crate::tasks::{Recipient, Roster, TaskPolicy, TopicId};
 
 /// What is to be done with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +17,7 @@ pub enum Finding {
     /// The same, unless a later occurrence of this schedule is waiting.
     SendIfLatest(TaskPolicy, Schedule),
     /// The topic is paused, or is not one of this worker's.
-    Wait(TopicId),
+    Wait,
     Expired,
 }
 
@@ -71,8 +64,8 @@ impl<'a> Screen<'a> {
 
     fn by_topic(self, topic: TopicId) -> Finding {
         match self.recipient.tasks.map(|tasks| tasks.get(&topic)) {
-            _ if self.roster.paused.contains(&topic) => Finding::Wait(topic),
-            Some(None) => Finding::Wait(topic),
+            _ if self.roster.paused.contains(&topic) => Finding::Wait,
+            Some(None) => Finding::Wait,
             Some(Some(policy)) => Finding::Send(*policy),
             None => Finding::Send(TaskPolicy::default()),
         }
@@ -99,32 +92,4 @@ impl<'a> Screen<'a> {
 fn due_ms(message: &StoredMessage<'_>) -> i64 {
     let handle = |stamp| str::from_utf8(stamp).ok()?.split_once('.')?.0.parse::<Handle>().ok();
     message.header(HEADER).and_then(handle).map_or(message.id.timestamp, |handle| handle.due_ms())
-}
-
-/// Makes the first messages of a lane wait for their topic. Those of a parallel key or a loose lane wait alone.
-pub fn await_topic(lanes: &mut Lanes, bodies: &mut Bodies, id: LaneId, run: Run, topic: TopicId) -> Option<()> {
-    let topic = match lanes.index().topics().get(topic) {
-        Some(pool) => Arc::clone(&pool.topic),
-        None => topic_of(run.first, bodies)?,
-    };
-    if lanes.roster().why_unserved(topic.id).is_some() {
-        bodies.take(run.first, run.count, usize::MAX);
-    }
-    let lane = lanes.get(id)?;
-    let waiting = if lane.kind == Kind::Parallel && lane.key.is_some() {
-        detach::detach(lanes, id, run.end(), false).first()?.0
-    } else {
-        detach::split(lanes, id, run.end());
-        id
-    };
-    if lanes.index().topics().has_room_for(topic.id, lanes.roster()) {
-        return lanes.update(waiting, |lane| lane.topic = Some(topic));
-    }
-    let wait = Wait::new(lanes.rules().now + WITHOUT_POOL, Wake::default().with(Cause::NewEndpoint, true));
-    lanes.update(waiting, |lane| lane.setback().wait = Some(wait))
-}
-
-fn topic_of(id: Ordinal, bodies: &Bodies) -> Option<Arc<Topic>> {
-    let slice = bodies.get(id)?;
-    slice.messages().flatten().find(|message| ordinal(message.id) == id).map(|message| Topic::new(message.topic))
 }

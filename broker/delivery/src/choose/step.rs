@@ -3,22 +3,23 @@
 use hqueue_protocol::id::MessageId;
 
 use super::gather::{CallLimits, gather};
+use super::label::label;
 use super::missed::{Occurrences, Successor};
-use super::screen::{Finding, Screen, await_topic};
-use super::selector::{Leader, Selector};
+use super::screen::{Finding, Screen};
+use super::selector::Leader;
 use crate::call::{CallId, Request};
 use crate::ending::How;
 use crate::fail::RetryState;
 use crate::ids::{Ordinal, Run, id_of};
-use crate::lanes::{Bodies, Calls, LaneId, Lanes, OpenCall};
-use crate::tasks::{Stale, TaskPolicy, TopicId};
+use crate::lanes::{Bodies, Calls, LaneId, Lanes, OpenCall, Turn};
+use crate::tasks::{Stale, TaskPolicy};
 
 /// A decision that has not changed the lanes yet.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly every plan is a call, and none is stored")]
 pub enum Plan {
-    Call { request: Request, call: OpenCall, overtakes: bool },
-    Wait(LaneId, Run, TopicId),
+    Call { request: Request, call: OpenCall, turn: Turn },
+    Wait(LaneId),
     Skip(LaneId, Run, Stale),
     Search(Ordinal),
 }
@@ -49,7 +50,7 @@ impl Plan {
             let alike = || screen.examine(head, bodies).map(|(_, count)| Run { count, ..head });
             policy = match screen.examine(first, bodies)?.0 {
                 Finding::Send(policy) => policy,
-                Finding::Wait(topic) => return Some(Self::Wait(leader.id, alike()?, topic)),
+                Finding::Wait => return Some(Self::Wait(leader.id)),
                 Finding::Expired => return Some(Self::Skip(leader.id, alike()?, Stale::Expired)),
                 Finding::SendIfLatest(policy, schedule) => match occurrences.map(|all| all.successor(schedule, head.first)) {
                     Some(Successor::Found) => return Some(Self::Skip(leader.id, first, Stale::Missed)),
@@ -59,24 +60,19 @@ impl Plan {
             };
         }
         let (request, call) = gather(id, leader, lanes, bodies, retry, limits, policy)?;
-        Some(Self::Call { request, call, overtakes: leader.overtakes })
+        Some(Self::Call { request, call, turn: leader.turn })
     }
 
-    pub fn carry_out(
-        self,
-        selector: &mut Selector,
-        lanes: &mut Lanes,
-        bodies: &mut Bodies,
-        retry: &mut RetryState,
-        calls: &mut Calls,
-    ) -> Option<Step> {
+    pub fn carry_out(self, lanes: &mut Lanes, bodies: &mut Bodies, retry: &mut RetryState, calls: &mut Calls) -> Option<Step> {
         Some(match self {
-            Self::Call { request, call, overtakes } => {
-                selector.start(call, overtakes, lanes, retry, calls);
+            Self::Call { request, call, turn } => {
+                retry.on_call(lanes.get(call.leader)?.class, call.id, call.began);
+                lanes.take_turn(call.next_turn.pool, turn);
+                calls.begin(call, lanes);
                 Step::Send(request)
             }
-            Self::Wait(id, run, topic) => {
-                await_topic(lanes, bodies, id, run, topic)?;
+            Self::Wait(id) => {
+                label(lanes, bodies, id)?;
                 Step::Again
             }
             Self::Skip(id, run, why) => {

@@ -9,7 +9,9 @@ use super::poison::Poison;
 use super::retry::RetryState;
 use crate::call::{CallId, Reply};
 use crate::ids::Ordinal;
-use crate::lanes::{Bodies, Calls, GroupEvent, History, Kind, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach};
+use crate::lanes::{
+    Bodies, Calls, Group, GroupEvent, History, Kind, Lane, Lanes, OpenCall, Pacer, Trouble, Wait, Wake, detach, requeue_group,
+};
 use crate::tasks::TaskPolicy;
 
 /// A handler that always asks for no wait must not cause a busy loop.
@@ -191,6 +193,9 @@ impl Replies<'_> {
         if let Some(pacer) = pacer {
             lanes.update(id, |lane| pacer.charge(id, lane, 1, seen));
         }
+        if lanes.get(id).is_some_and(Lane::has_group) {
+            requeue_group(lanes, Group::of(id), call.next_turn);
+        }
         rest
     }
 }
@@ -199,8 +204,14 @@ impl Replies<'_> {
 fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<&mut Pacer>) {
     let limit = call.id_after(count).unwrap_or(Ordinal::MAX);
     let now = lanes.rules().now;
+    let mut requeued = None;
     for &(id, to) in &call.lanes {
+        let mut served = None;
         lanes.finish(id, to.min(limit), |lane, count| {
+            if count > 0 {
+                lane.round = Some(call.next_turn.round);
+                served = lane.has_group().then_some(Group::of(id));
+            }
             if to <= limit {
                 lane.flight = None;
             }
@@ -210,6 +221,11 @@ fn finish(call: &mut OpenCall, count: u32, lanes: &mut Lanes, mut pacer: Option<
                 pacer.charge(id, lane, count, seen);
             }
         });
+        if let Some(group) = served
+            && requeued.replace(group) != served
+        {
+            requeue_group(lanes, group, call.next_turn);
+        }
     }
     call.drop_below(limit);
     call.leave_groups(lanes);

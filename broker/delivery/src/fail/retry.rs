@@ -104,7 +104,7 @@ impl RetryState {
     pub fn open_classes(&self, now: Instant) -> Classes {
         let mut open = Classes::of(Class::RETRY);
         if self.spaced_until.is_none_or(|until| until <= now) {
-            open = open.or(Classes::RANKED);
+            open = open.or(Classes::CLEAN);
         }
         if self.throttle.is_none_or(|throttle| throttle.until <= now && throttle.call.is_none()) {
             open = open.or(Classes::THROTTLED);
@@ -151,7 +151,7 @@ impl RetryState {
             && let Some(throttle) = &mut self.throttle
         {
             throttle.call = Some(call);
-        } else if class.is_ranked() && self.misses >= MISSES_PER_MILLISECOND {
+        } else if class.is_clean() && self.misses >= MISSES_PER_MILLISECOND {
             self.spaced_until = Some(now + Duration::from_millis((self.misses / MISSES_PER_MILLISECOND).into()).min(self.max));
         }
     }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::detach::{detach, split};
 use super::groups::GroupEvent;
 use super::lane::Kind;
+use super::line::NextTurn;
 use super::naming::{Group, LaneId};
 use super::set::Lanes;
 use crate::call::CallId;
@@ -44,6 +45,7 @@ pub struct OpenCall {
     pub groups: SmallVec<[Group; 2]>,
     /// The lane that led it when it began.
     pub leader: LaneId,
+    pub next_turn: NextTurn,
     /// Its lanes are those of the redriven messages.
     pub is_redelivery: bool,
     pub is_late: bool,

@@ -11,10 +11,6 @@ use super::setback::{Cause, Wake};
 use super::sorting::Sorting;
 use crate::ids::Ordinal;
 
-/// A lane overtakes those whose rank is higher by this much, which is a backlog about eight times as large. Keys with more similar
-/// backlogs stay in their order, because then they share their reads of the log.
-pub const RANK_GAP: u8 = 3;
-
 /// Lanes of a class are sorted by age or, if they wait for a time, by that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Class(u8);
@@ -74,9 +70,17 @@ impl Rules {
 }
 
 impl Class {
-    /// Classes 0 to 22 are the ranks of lanes that are ready and have not failed.
+    /// Classes 0 to 22 are *clean*: ready, and without a failure. Releases up to 0.1.4 stored the size of the backlog in them. Four are
+    /// in use now, and a lane moves to one of those when it is loaded.
+    ///
+    /// This one has the keys with a single message, and all clean lanes of the other orderings.
     pub const FIRST: Self = Self(0);
-    /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group. To 0.1.3, it is the highest rank.
+    /// Its key has several messages, and has had no turn since it was idle.
+    pub const NEW: Self = Self(1);
+    /// Its key has had a turn, and waits in the line for an even or an odd round.
+    pub const EVEN: Self = Self(4);
+    pub const ODD: Self = Self(3);
+    /// Only in the record: ready, but waiting for a topic or behind many other lanes of its group. To 0.1.3, it is a clean class.
     pub const PARKED: Self = Self(23);
     /// Ready, after an unsuccessful call that another message has led.
     pub const SUSPECT: Self = Self(24);
@@ -101,10 +105,6 @@ impl Class {
         (usize::from(number) < Self::COUNT).then_some(Self(number))
     }
 
-    pub(super) fn ranked(rank: u8) -> Self {
-        Self(rank.min(Self::PARKED.0 - 1))
-    }
-
     pub(super) const fn backoff(wake: Wake) -> Self {
         Self(Self::BACKOFF.0 + wake.bits())
     }
@@ -113,13 +113,8 @@ impl Class {
         self.0
     }
 
-    pub const fn is_ranked(self) -> bool {
+    pub const fn is_clean(self) -> bool {
         self.0 < Self::PARKED.0
-    }
-
-    /// Whether it is ready, has not failed and has no large backlog.
-    pub const fn is_quiet(self) -> bool {
-        self.0 < RANK_GAP
     }
 
     pub const fn is_ready(self) -> bool {
@@ -129,21 +124,14 @@ impl Class {
     pub const fn is_timed(self) -> bool {
         self.0 >= Self::BACKOFF.0
     }
-
-    /// The rank with which a ready class competes. A retry counts as a backlog, so that no number of retries holds up new messages.
-    pub const fn rank(self) -> u8 {
-        match self {
-            Self::SUSPECT => 0,
-            Self::RETRY | Self::FAILED => RANK_GAP,
-            Self(rank) => rank,
-        }
-    }
 }
 
 impl Classes {
     pub const ALL: Self = Self((1 << Class::COUNT) - 1);
-    pub const RANKED: Self = Self((1 << Class::PARKED.0) - 1);
-    pub const QUIET: Self = Self((1 << RANK_GAP) - 1);
+    pub const CLEAN: Self = Self((1 << Class::PARKED.0) - 1);
+    /// The clean classes that go before the line.
+    pub const FRESH: Self = Self::of(Class::FIRST).with(Class::NEW);
+    pub const LINE: Self = Self::of(Class::EVEN).with(Class::ODD);
     pub const TIMED: Self = Self(Self::ALL.0 & !((1 << Class::BACKOFF.0) - 1));
     /// Ready, but held back while the endpoint seems to be down.
     pub const THROTTLED: Self = Self::of(Class::SUSPECT).with(Class::FAILED);

@@ -45,8 +45,9 @@ fn offshoot(source: &Lane, kind: Kind, run: Run) -> Lane {
     let mut lane = Lane::new(kind, source.generation);
     lane.key = source.key.clone();
     lane.topic = source.topic.clone();
-    // Messages that a worker gives back still belong to their backlog, and must not overtake other keys.
-    lane.rank = source.rank;
+    lane.topic_to = source.topic_to;
+    // Messages that a worker gives back keep their key's place in the line.
+    lane.round = source.round;
     lane.wait_end = source.wait_end;
     lane.backlog.push(run);
     lane.is_changed = true;

@@ -1,6 +1,7 @@
 //! Decides which lanes of a parallel key or topic may lead a call.
 //!
-//! A group's ready lanes are its *members*, and the oldest member of each class is a *front*. Only fronts compete for calls:
+//! A group's ready lanes are its *members*, and the oldest member of each class is a *front*. The clean classes count as one, because
+//! a key's messages start oldest first. Only fronts compete for calls:
 //!
 //! | The group | Its fronts are filed |
 //! |---|---|
@@ -22,6 +23,9 @@ use super::parking::Parking;
 /// An endpoint opens another connection for each late call. A group with this many gets no more calls, or one customer whose requests
 /// hang would take all 256 connections.
 const MAX_LATE_CALLS: u32 = 32;
+
+/// A lane's group, the [`family`] of its class, its order, its name and its class.
+type Member = (Group, Class, u64, LaneId, Class);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Standing {
@@ -69,7 +73,7 @@ pub struct Groups {
     limit: u32,
     /// By the name of the parallel lane. A group without members, calls or a wait has no entry.
     standings: LaneMap<Standing>,
-    members: BTreeSet<(Group, Class, u64, LaneId)>,
+    members: BTreeSet<Member>,
     busy: Files,
     /// The number of groups with calls.
     running: usize,
@@ -117,14 +121,21 @@ impl Groups {
         self.standing(group).calls
     }
 
-    /// The classes of its members.
-    pub fn classes(&self, group: Group) -> Classes {
+    /// The families of its members.
+    fn classes(&self, group: Group) -> Classes {
         self.standing(group).classes
     }
 
-    /// Its members of one class with their order, starting at `from`.
+    /// Its members of one class, or of all clean ones, with their order, starting at `from`.
     pub fn members(&self, group: Group, class: Class, from: u64) -> impl Iterator<Item = (u64, LaneId)> + Clone + '_ {
-        self.members.range((group, class, from, 0)..=(group, class, u64::MAX, LaneId::MAX)).map(|(.., order, id)| (*order, *id))
+        self.family(group, class, from).map(|(.., order, id, _)| (*order, *id))
+    }
+
+    fn family(&self, group: Group, class: Class, from: u64) -> impl Iterator<Item = &Member> + Clone {
+        let class = family(class);
+        self.members
+            .range((group, class, from, 0, Class::FIRST)..)
+            .take_while(move |member| (member.0, member.1) == (group, class))
     }
 
     /// The side lanes that are needed last, if about `kept` of them stay in memory.
@@ -187,14 +198,14 @@ impl Groups {
         let side_lanes = u32::from(id != group.lane());
         self.change(group, idle, |groups, standing| {
             if is_member {
-                groups.members.insert((group, class, order, id));
+                groups.members.insert(member(class, order, id));
                 standing.side_lanes += side_lanes;
-                standing.classes = standing.classes.with(class);
+                standing.classes = standing.classes.with(family(class));
             } else {
-                groups.members.remove(&(group, class, order, id));
+                groups.members.remove(&member(class, order, id));
                 standing.side_lanes -= side_lanes;
                 if groups.members(group, class, 0).next().is_none() {
-                    standing.classes = standing.classes.without(Classes::of(class));
+                    standing.classes = standing.classes.without(Classes::of(family(class)));
                 }
             }
         });
@@ -228,7 +239,7 @@ impl Groups {
 
     /// Checks that exactly these lanes are members, and that the fronts are filed. Returns how many of them are in `idle`.
     #[cfg(test)]
-    pub(super) fn check(&self, mut members: Vec<(Group, Class, u64, LaneId)>, idle: &Files) -> Result<usize, &'static str> {
+    pub(super) fn check(&self, mut members: Vec<Member>, idle: &Files) -> Result<usize, &'static str> {
         members.sort_unstable();
         if !self.members.iter().eq(&members) {
             return Err("the members of the groups differ from their ready lanes");
@@ -237,9 +248,9 @@ impl Groups {
         members.retain(|(group, ..)| self.is_open(*group, &self.standing(*group)));
         let files = |group| if self.calls(group) == 0 { idle } else { &self.busy };
         let busy = members.iter().filter(|(group, ..)| self.calls(*group) > 0).count();
-        let is_right = members.iter().all(|(group, class, order, id)| files(*group).contains(*class, *order, *id))
+        let is_right = members.iter().all(|(group, _, order, id, class)| files(*group).contains(*class, *order, *id))
             && busy == self.busy.len()
-            && members.iter().filter(|(group, .., id)| group.lane() != *id).count() == self.side_fronts;
+            && members.iter().filter(|(group, .., id, _)| group.lane() != *id).count() == self.side_fronts;
         if is_right { Ok(members.len() - busy) } else { Err("the fronts of the groups are filed wrongly") }
     }
 
@@ -287,10 +298,19 @@ impl Groups {
             self.parking.want(group);
         }
         for class in standing.classes.iter() {
-            let Some((order, id)) = self.members(group, class, 0).next() else { continue };
+            let Some(&(.., order, id, class)) = self.family(group, class, 0).next() else { continue };
             let files = if standing.calls + standing.other_calls == 0 { &mut *idle } else { &mut self.busy };
             files.set(class, order, id, is_filed);
             self.side_fronts = count(self.side_fronts, id != group.lane());
         }
     }
+}
+
+/// The class under which a group sorts its members of this one.
+const fn family(class: Class) -> Class {
+    if class.is_clean() { Class::FIRST } else { class }
+}
+
+pub(super) const fn member(class: Class, order: u64, id: LaneId) -> Member {
+    (Group::of(id), family(class), order, id, class)
 }

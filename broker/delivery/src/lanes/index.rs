@@ -9,6 +9,7 @@ use super::lane::{Kind, Lane};
 use super::naming::{Group, LaneId};
 use super::pool::{Pool, Slot};
 use super::topics::TopicPools;
+use super::turns::Turn;
 use crate::ids::Ordinal;
 use crate::tasks::{Topic, TopicId};
 
@@ -22,12 +23,13 @@ thread_local! {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub messages: u64,
-    /// The messages of the lanes that wait for nothing but a connection, or are in a call.
+    /// The messages of the lanes that wait for nothing but an endpoint, or are in a call.
     pub ready_messages: u64,
     pub bytes: usize,
     /// The memory of the quiet lanes, including those in calls.
     pub quiet_bytes: usize,
-    /// The messages of the quiet lanes that could be sent now.
+    /// The quiet lanes that could be sent now, and their messages.
+    pub quiet_lanes: usize,
     pub quiet_messages: u64,
     pub lanes_in_flight: usize,
     pub detached_in_flight: usize,
@@ -70,6 +72,7 @@ impl Tally {
             ready_messages: self.ready_messages + new.ready_messages - old.ready_messages,
             bytes: self.bytes + new.bytes - old.bytes,
             quiet_bytes: self.quiet_bytes + new.quiet_bytes - old.quiet_bytes,
+            quiet_lanes: self.quiet_lanes + new.quiet_lanes - old.quiet_lanes,
             quiet_messages: self.quiet_messages + new.quiet_messages - old.quiet_messages,
             lanes_in_flight: self.lanes_in_flight + new.lanes_in_flight - old.lanes_in_flight,
             detached_in_flight: self.detached_in_flight + new.detached_in_flight - old.detached_in_flight,
@@ -92,7 +95,7 @@ impl Entry {
         let awaits_call = if *class == Class::DEAD { lane.is_first_in_call() } else { lane.flight.is_some() };
         let is_free = has_messages && lane.is_resolved && !awaits_call && !(lane.is_lent && class.is_ready());
         let is_filed = is_free && (has_next || !is_active || *class == Class::FORMER);
-        let is_quiet = class.is_quiet() && has_messages && !lane.is_side() && lane.topic.is_none();
+        let is_quiet = lane.is_quiet();
         let is_detached = lane.kind == Kind::Detached;
         let bytes = lane.bytes();
         Self {
@@ -103,9 +106,10 @@ impl Entry {
             needs_lookup: !lane.is_resolved,
             tally: Tally {
                 messages: backlog.count(),
-                ready_messages: if class.is_ready() && lane.topic.is_none() { backlog.count() } else { 0 },
+                ready_messages: if class.is_ready() { backlog.count() } else { 0 },
                 bytes,
                 quiet_bytes: if is_quiet { bytes } else { 0 },
+                quiet_lanes: (is_quiet && is_filed).into(),
                 quiet_messages: if is_quiet && is_filed { backlog.count() } else { 0 },
                 lanes_in_flight: lane.flight.is_some().into(),
                 detached_in_flight: (is_detached && lane.flight.is_some()).into(),
@@ -134,6 +138,18 @@ impl Index {
     /// The pool of the ready lanes that wait for this topic, or for none.
     pub fn pool(&self, topic: Option<TopicId>) -> Option<&Pool> {
         topic.map_or(Some(&self.common), |topic| self.topics.get(topic).map(|waiting| &waiting.pool))
+    }
+
+    /// The pools that may have lanes of this group.
+    pub fn pools_of(&self, group: Group) -> impl Iterator<Item = Option<TopicId>> + '_ {
+        self.topics.followers_of(group).map(Some).chain([None])
+    }
+
+    pub(super) fn take_turn(&mut self, topic: Option<TopicId>, turn: Turn) {
+        match topic {
+            Some(topic) => self.topics.take_turn(topic, turn),
+            None => self.common.take_turn(turn),
+        }
     }
 
     // The next five are about the common pool.

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::backlog::Backlog;
-use super::class::{Class, Classes, RANK_GAP, Rules};
+use super::class::{Class, Classes, Rules};
 use super::setback::{Cause, History, Setback, Trouble, Wake};
 use super::sorting::Subject;
+use super::turns::Round;
 use super::wait_end::WaitEnd;
 use crate::ids::{Mark, Ordinal};
-use crate::tasks::{Topic, TopicId};
+use crate::tasks::{Roster, Topic, TopicId};
 
 /// The memory of a lane without its runs: the lane itself, its entries in the map and two indexes, and the allocator's overhead.
 pub const LANE_BYTES: usize = size_of::<Lane>() + 192;
@@ -23,6 +24,8 @@ pub const INLINE_RUNS: usize = 16;
 /// Estimates of the encoded sizes: of a row without its runs, key and error, and of a run.
 const ROW_BYTES: usize = 160;
 pub const ENCODED_RUN_BYTES: usize = 12;
+/// A key with this many messages has a backlog. Fewer are usual for one order or session.
+pub const MIN_BACKLOG: u64 = 8;
 pub const GIVEN_UP: &str = "it was not finished in time (--give-up-after)";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,12 +57,16 @@ pub struct Stored {
 pub struct Lane {
     pub kind: Kind,
     pub key: Option<Arc<[u8]>>,
-    /// The topic of its first message, once an endpoint has turned out not to take that.
+    /// The topic of its first message, if it waits in that topic's pool. See `topics.rs`.
     pub topic: Option<Arc<Topic>>,
+    /// Its messages below this id have that topic. Later ones may have any.
+    pub topic_to: Ordinal,
+    /// That topic is paused, or some endpoint does not take it.
+    pub is_restricted: bool,
     pub generation: u32,
     pub backlog: Backlog,
-    /// The logarithm of its backlog. It rises at once, and falls only when the backlog has become much smaller.
-    pub rank: u8,
+    /// The round of its next turn, or `None` if it has had no turn since it was empty.
+    pub round: Option<Round>,
     pub setback: Option<Box<Setback>>,
     /// When its last message counts as sent, for `--rate-per-key`.
     pub sent: Option<Instant>,
@@ -104,9 +111,11 @@ impl Lane {
             kind,
             key: None,
             topic: None,
+            topic_to: 0,
+            is_restricted: false,
             generation,
             backlog: Backlog::default(),
-            rank: 0,
+            round: None,
             setback: None,
             sent: None,
             wait_end: WaitEnd::NONE,
@@ -160,6 +169,20 @@ impl Lane {
 
     pub fn topic_id(&self) -> Option<TopicId> {
         self.topic.as_ref().map(|topic| topic.id)
+    }
+
+    /// Whether messages of other topics may wait behind its first one, although they are not ordered after it.
+    pub fn hides_topics(&self) -> bool {
+        self.topic.is_some() && self.topic_to < self.backlog.end() && (self.kind == Kind::Parallel || self.kind.is_loose())
+    }
+
+    pub const fn has_backlog(&self) -> bool {
+        self.backlog.count() >= MIN_BACKLOG
+    }
+
+    pub fn is_quiet(&self) -> bool {
+        let is_short = !self.has_backlog() || !self.kind.has_subject();
+        Classes::FRESH.has(self.class) && is_short && !self.backlog.is_empty() && !self.is_side() && !self.is_restricted
     }
 
     pub const fn class_to_store(&self) -> Class {
@@ -246,10 +269,6 @@ impl Lane {
         if let Some(setback) = &mut self.setback {
             setback.pass();
         }
-        // A loose lane is split before it waits for a topic, and a parallel one that does so has no other.
-        if !self.kind.is_loose() && self.kind != Kind::Parallel {
-            self.topic = None;
-        }
         self.is_changed = true;
         Some(finished)
     }
@@ -288,20 +307,27 @@ impl Lane {
         LANE_BYTES + self.backlog.bytes() + self.key().map_or(0, <[u8]>::len) + setback
     }
 
-    /// Derives the rank, class and order from the rest.
+    /// Forgets its topic if that is no longer known to be right, or if it would keep other topics from their workers.
+    pub(super) fn review_topic(&mut self, roster: &Roster) {
+        let Some(topic) = self.topic_id() else { return };
+        let has_one_topic = self.kind == Kind::Parallel && self.key.is_none();
+        self.topic_to = if has_one_topic { self.backlog.end() } else { self.topic_to.min(self.backlog.end()) };
+        self.is_restricted = roster.restricts(topic);
+        if self.backlog.is_empty() || self.first() >= self.topic_to || (self.is_restricted && self.hides_topics()) {
+            self.topic = None;
+            self.is_restricted = false;
+            self.is_changed = true;
+        }
+    }
+
+    /// Derives the class and order from the rest.
     pub(super) fn classify(&mut self, rules: &Rules) {
         let first = if self.backlog.is_empty() { Ordinal::MAX } else { self.first() };
         self.setback.take_if(|setback| first == Ordinal::MAX || setback.is_over(first));
-        self.topic.take_if(|_| first == Ordinal::MAX);
-        if self.kind.has_subject() {
-            let size = self.backlog.count().checked_ilog2().and_then(|size| u8::try_from(size).ok());
-            self.rank = size.map_or(0, |size| self.rank.clamp(size, size + RANK_GAP));
-        }
+        self.round.take_if(|_| first == Ordinal::MAX);
         let (class, due) = self.class_under(rules);
         self.is_parked &= class.is_ready();
-        let is_just_loaded = self.class == Class::PARKED && self.topic.is_some() && class.is_ready();
-        let is_same = class == self.class || (class.is_ranked() && self.class.is_ranked());
-        self.is_changed |= !(is_same || self.is_parked || is_just_loaded);
+        self.is_changed |= class != self.class && !self.is_parked;
         if due.is_some() || !self.class.is_ready() {
             self.note_wait(class, due, rules);
         }
@@ -322,15 +348,25 @@ impl Lane {
         }
     }
 
+    fn clean_class(&self) -> Class {
+        // A side lane may be one of many that its key has.
+        let is_single = self.backlog.count() <= 1 && (!self.is_side() || self.round.is_none());
+        if is_single || matches!(self.kind, Kind::Partition | Kind::Loose) {
+            Class::FIRST
+        } else {
+            self.round.map_or(Class::NEW, Round::class)
+        }
+    }
+
     /// Its class, and the time that it waits for.
     fn class_under(&self, rules: &Rules) -> (Class, Option<Instant>) {
         if self.generation != rules.naming.generation {
             return (Class::FORMER, None);
         }
         let paced = self.paced_until(rules);
-        let ranked = Class::ranked(self.rank);
+        let clean = self.clean_class();
         let Some(setback) = &self.setback else {
-            return (if paced.is_some() { Class::BACKOFF } else { ranked }, paced);
+            return (if paced.is_some() { Class::BACKOFF } else { clean }, paced);
         };
         if self.first() < setback.dead_to {
             return (Class::DEAD, None);
@@ -347,7 +383,7 @@ impl Lane {
             None if trouble.is_postponed || (trouble.attempts > 0 && trouble.uncounted == 0) => Class::RETRY,
             None if trouble.is_isolated => Class::FAILED,
             None if self.history() != History::Clean => Class::SUSPECT,
-            None => ranked,
+            None => clean,
         };
         (class, wait.map(|wait| wait.until).max(paced))
     }

@@ -9,8 +9,8 @@
 //! | `none`      | each run of messages, which is split when their states differ    |
 //!
 //! A *run* is a range of consecutive ids. A lane of the third kind is *loose*: it has one run, and no message is ordered after it.
-//! A lane is *quiet* if it is ready, has not failed and has a short backlog. A *former* lane was formed under other rules, and is not
-//! sent from until its messages have been regrouped.
+//! A lane is *quiet* if it is short, goes before the line (`turns.rs`) and can be sent to any endpoint. A *former* lane was formed under
+//! other rules, and is not sent from until its messages have been regrouped.
 //!
 //! A *parallel* lane can have several calls, because each call *detaches* its messages into loose lanes. A message that fails thus waits
 //! alone. The parallel lane and these *side lanes* form a *group*, which has the limit and the rate of its key (`groups.rs`).
@@ -26,6 +26,7 @@ mod files;
 mod groups;
 mod index;
 mod lane;
+mod line;
 mod naming;
 mod pacer;
 mod parking;
@@ -34,16 +35,18 @@ mod set;
 mod setback;
 mod sorting;
 mod topics;
+mod turns;
 mod wait_end;
 
 pub use backlog::{Backlog, RUN_BYTES};
 pub use bodies::Bodies;
 pub use calls::{CallState, Calls, Job, OpenCall};
-pub use class::{Class, Classes, RANK_GAP, Rules, Timeline};
+pub use class::{Class, Classes, Rules, Timeline};
 pub use groups::{GroupEvent, Groups};
 #[cfg(test)]
 pub use index::MISCOUNTS_FAILURES;
-pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, Stored};
+pub use lane::{ENCODED_RUN_BYTES, GIVEN_UP, INLINE_RUNS, Kind, LANE_BYTES, Lane, MIN_BACKLOG, Stored};
+pub use line::{NextTurn, requeue_group};
 pub use naming::{Group, LaneId, Naming};
 pub use pacer::{Pacer, pace_new_keys};
 pub use pool::Pool;
@@ -51,4 +54,5 @@ pub use set::Lanes;
 pub use setback::{Cause, History, Setback, Trouble, Wait, Wake};
 pub use sorting::{Parallelism, Sorting, key_of};
 pub use topics::TopicPool;
+pub use turns::{List, MAX_PASSES, Round, Turn};
 pub use wait_end::{NANOS_PER_MS, WaitEnd};

@@ -4,13 +4,15 @@ use super::class::{Class, Classes};
 use super::files::Files;
 use super::groups::{GroupEvent, Groups};
 use super::naming::{Group, LaneId};
+use super::turns::{Turn, Turns};
 
-/// The *common* pool has every lane that does not wait for a topic. `topics.rs` has the other pools.
+/// The *common* pool has every lane that is not ready or has no topic. `topics.rs` has the other pools.
 #[derive(Debug, Default)]
 pub struct Pool {
     /// Of the ready lanes in groups, it has only the fronts of those without a call.
     files: Files,
     groups: Option<Box<Groups>>,
+    turns: Turns,
 }
 
 /// Where a lane is filed in its pool.
@@ -35,6 +37,14 @@ impl Pool {
     #[inline]
     pub fn classes(&self) -> Classes {
         self.files.classes().or(self.groups().map(|groups| groups.busy().classes()).unwrap_or_default())
+    }
+
+    pub const fn turns(&self) -> Turns {
+        self.turns
+    }
+
+    pub(super) fn take_turn(&mut self, turn: Turn) {
+        self.turns.take(turn);
     }
 
     pub fn has_lanes(&self) -> bool {
@@ -76,7 +86,7 @@ impl Pool {
     #[cfg(test)]
     pub(super) fn check(&self, mut lanes: Vec<(LaneId, Slot)>) -> Result<(), &'static str> {
         let members = lanes.extract_if(.., |(_, slot)| slot.is_member);
-        let members: Vec<_> = members.map(|(id, slot)| (Group::of(id), slot.class, slot.order, id)).collect();
+        let members: Vec<_> = members.map(|(id, slot)| super::groups::member(slot.class, slot.order, id)).collect();
         let fronts = self.groups().map_or(Ok(members.len()), |groups| groups.check(members, &self.files))?;
         if !lanes.iter().all(|(id, slot)| self.files.contains(slot.class, slot.order, *id)) {
             Err("a pool lacks a lane")

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::Ordering;
-use smallvec::{SmallVec, smallvec};
 use tokio::time::Instant;
 
 use super::class::{Class, Classes, Rules};
@@ -16,6 +15,7 @@ use super::lane::{Kind, Lane};
 use super::naming::{Group, LaneId, LaneMap};
 use super::pool::Pool;
 use super::sorting::Sorting;
+use super::turns::Turn;
 use super::wait_end::WaitEnd;
 use crate::ending::{How, Loss};
 use crate::ids::{Mark, Ordinal, Run, Span};
@@ -23,7 +23,7 @@ use crate::tasks::{Roster, TaskList, TopicId, Unserved};
 
 /// The map keeps room for this many lanes, so that single messages do not allocate it again and again.
 const MIN_CAPACITY: usize = 3;
-static EVERY_TOPIC: Roster = Roster { paused: BTreeSet::new(), known: None };
+static EVERY_TOPIC: Roster = Roster { paused: BTreeSet::new(), known: None, partial: BTreeSet::new() };
 
 #[derive(Debug)]
 pub struct Lanes {
@@ -73,13 +73,25 @@ impl Lanes {
 
     /// The topic that a lane waits for, if that is not being sent, and why.
     pub fn unserved<'a>(&self, lane: &'a Lane) -> Option<(Unserved, &'a [u8])> {
-        let topic = lane.topic.as_ref()?;
+        let topic = lane.topic.as_ref().filter(|_| lane.flight.is_none())?;
         Some((self.roster().why_unserved(topic.id)?, &topic.name))
     }
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
-        self.roster = roster;
+        self.roster.clone_from(&roster);
         self.revision += 1;
+        let roster = roster.as_deref().unwrap_or(&EVERY_TOPIC);
+        self.adjust_where(|lane| lane.topic_id().is_some_and(|topic| roster.restricts(topic) != lane.is_restricted), |_| ());
+    }
+
+    /// Whether every lane waits in the pool of its task.
+    #[inline]
+    pub fn is_sorted_by_task(&self) -> bool {
+        self.rules.ordering == Ordering::Key && self.roster().known.is_some()
+    }
+
+    pub fn take_turn(&mut self, pool: Option<TopicId>, turn: Turn) {
+        self.index.take_turn(pool, turn);
     }
 
     pub const fn index(&self) -> &Index {
@@ -151,16 +163,12 @@ impl Lanes {
         pool.files().iter(class, from).filter_map(|(_, id)| Some((id, self.get(id)?)))
     }
 
-    /// The pools that an endpoint with these tasks chooses from.
+    /// The pools that an endpoint with these tasks chooses from, each with its topic.
     #[inline]
-    pub fn pools_for(&self, tasks: Option<&TaskList>) -> SmallVec<[&Pool; 4]> {
-        let mut pools = smallvec![self.index.common()];
-        if !self.index.topics().is_empty() {
-            let served = self.index.topics().served(self.roster());
-            let taken = served.filter(|waiting| tasks.is_none_or(|tasks| tasks.contains_key(&waiting.topic.id)));
-            pools.extend(taken.map(|waiting| &waiting.pool));
-        }
-        pools
+    pub fn pools_for<'a>(&'a self, tasks: Option<&TaskList>) -> impl Iterator<Item = (Option<TopicId>, &'a Pool)> {
+        let served = self.index.topics().served(self.roster());
+        let taken = served.filter(move |waiting| tasks.is_none_or(|tasks| tasks.contains_key(&waiting.topic.id)));
+        [(None, self.index.common())].into_iter().chain(taken.map(|waiting| (Some(waiting.topic.id), &waiting.pool)))
     }
 
     /// The pool of a lane that is filed.
@@ -438,6 +446,7 @@ impl Lanes {
         if lane.first() < self.rules.given_up_below {
             lane.give_up(&self.rules);
         }
+        lane.review_topic(self.roster.as_deref().unwrap_or(&EVERY_TOPIC));
         self.rules.has_parallel |= lane.topic.is_some() && self.rules.ordering == Ordering::Key;
         lane.classify(&self.rules);
         if (lane.class.is_timed() || lane.trouble().is_some())

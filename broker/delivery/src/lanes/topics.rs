@@ -1,8 +1,10 @@
-//! The ready lanes that wait for a worker with their topic.
+//! The ready lanes of each topic. Only the endpoints that take a topic choose from its pool.
 //!
-//! A lane does not know its messages' topics until an endpoint turns out not to take its first one. It then moves to that topic's pool,
-//! which only the endpoints that take the topic choose from. So it costs the others nothing, and pausing a topic or attaching a worker
-//! changes no lane.
+//! Under key ordering, every lane of a subscriber with tasks waits in the pool of its first message's task, so that the tasks can share
+//! the calls. A lane learns its topic when its messages are read. If it has several topics, it returns to the common pool when the first
+//! has run out, until `choose/label.rs` has looked at its next message.
+//!
+//! Any other lane moves here only when an endpoint turns out not to take its first message.
 //!
 //! A group can have members in several pools. The common pool counts its calls and keeps its pace, and the others follow that.
 
@@ -13,6 +15,7 @@ use super::class::Class;
 use super::groups::GroupEvent;
 use super::naming::{Group, LaneId};
 use super::pool::{Pool, Slot};
+use super::turns::Turn;
 use crate::tasks::{Roster, Topic, TopicId, Unserved};
 
 /// `status` and `jobs` name this many unknown topics and as many paused ones, so their first lanes stay in memory.
@@ -56,6 +59,11 @@ impl TopicPools {
         self.pools.values().map(|pool| &**pool)
     }
 
+    /// The lanes of a pool share one copy of its topic's name.
+    pub fn intern(&self, id: TopicId, name: &[u8]) -> Arc<Topic> {
+        self.get(id).map_or_else(|| Arc::new(Topic { id, name: name.into() }), |waiting| Arc::clone(&waiting.topic))
+    }
+
     pub fn has_room_for(&self, topic: TopicId, roster: &Roster) -> bool {
         let named = roster.paused.len() + roster.known.as_ref().map_or(0, BTreeSet::len);
         self.pools.len() < named + MAX_UNKNOWN
@@ -71,6 +79,16 @@ impl TopicPools {
     /// The first few pools that are not served for this reason.
     pub fn listed<'a>(&'a self, roster: &'a Roster, why: Unserved) -> impl Iterator<Item = &'a TopicPool> + Clone {
         self.iter().filter(move |pool| roster.why_unserved(pool.topic.id) == Some(why)).take(LISTED)
+    }
+
+    pub(super) fn followers_of(&self, group: Group) -> impl Iterator<Item = TopicId> + '_ {
+        self.followers.range((group, TopicId(0))..=(group, TopicId(u64::MAX))).map(|(_, topic)| *topic)
+    }
+
+    pub(super) fn take_turn(&mut self, topic: TopicId, turn: Turn) {
+        if let Some(waiting) = self.pools.get_mut(&topic) {
+            waiting.pool.take_turn(turn);
+        }
     }
 
     // `limit` is the most calls of a parallel key.

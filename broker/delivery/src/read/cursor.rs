@@ -3,17 +3,16 @@
 use hqueue_metadata::Ordering;
 use hqueue_protocol::id::MessageId;
 use smallvec::SmallVec;
-use tokio::time::Instant;
 
-use super::flood::FloodWatch;
-use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, split};
+use super::intake::{CACHED_CALLS, Intake, NEAR_MESSAGES, push_run, split};
 use super::overflow::{self, Overflow};
+use super::passing::BacklogWatch;
 use super::restored::{Fate, Restored};
 use crate::chunk::{Chunk, Position};
 use crate::fail::poison::condemn;
 use crate::ids::{Mark, Ordinal, Run, id_of, ordinal};
-use crate::lanes::{Bodies, Lane};
-use crate::record::{self, Head, Replay};
+use crate::lanes::{Bodies, Lane, Lanes};
+use crate::record::{self, Head, Record, Replay};
 
 /// The filter that the lanes were formed with.
 #[derive(Clone, Copy, Debug)]
@@ -39,8 +38,8 @@ pub struct Cursor {
     messages_per_run: u32,
     restored: Option<Box<Restored>>,
     replay: Option<Box<Replay>>,
-    flood_watch: Option<Box<FloodWatch>>,
-    /// A command needs every message to be read, whether or not there is a flood.
+    backlog: Option<Box<BacklogWatch>>,
+    /// A command needs every message to be read.
     is_read_to_end: bool,
 }
 
@@ -56,7 +55,7 @@ impl Cursor {
             messages_per_run: 1,
             restored,
             replay: None,
-            flood_watch: None,
+            backlog: None,
             is_read_to_end: false,
         }
     }
@@ -114,19 +113,31 @@ impl Cursor {
         self.restored.is_none() && !self.is_read_to_end
     }
 
-    /// Whether keyed messages are piling up, so that a quiet key may be stored after them.
-    pub const fn has_backlog(&self) -> bool {
-        self.flood_watch.is_some()
+    /// Set while keyed messages are piling up, so that a quiet key may be stored after them.
+    pub fn backlog(&self) -> Option<&BacklogWatch> {
+        self.backlog.as_deref()
     }
 
     pub fn forget_backlog(&mut self) {
-        self.flood_watch = None;
+        self.backlog = None;
     }
 
-    /// Whether reading goes on to the end, however many quiet lanes are ready.
-    pub fn is_flood(&self, unfinished: u64, now: Instant) -> bool {
-        let finished = self.offset.saturating_sub(unfinished);
-        self.is_read_to_end || self.flood_watch.as_ref().is_some_and(|watch| watch.is_flood(finished, now))
+    pub fn set_busy_partitions(&mut self, partitions: u32) {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.partitions = partitions;
+        }
+    }
+
+    /// Notes when a backlog begins and ends, and how quickly its messages finish.
+    #[inline]
+    pub fn watch_backlog(&mut self, lanes: &Lanes, record: Option<&Record>) {
+        if lanes.rules().ordering != Ordering::Key || !BacklogWatch::is_needed(lanes, self.has_unread) {
+            return self.forget_backlog();
+        }
+        let finished = self.offset.saturating_sub(record::unfinished(lanes, record));
+        let now = lanes.rules().now;
+        let backlog = self.backlog.get_or_insert_with(|| Box::new(BacklogWatch::new(self.offset, finished, now)));
+        backlog.observe_progress(finished, now);
     }
 
     pub fn mark(&self) -> Mark {
@@ -187,7 +198,7 @@ impl Cursor {
         self.renumber(number);
         self.offset = mark.offset;
         self.filter.since = mark.offset;
-        self.flood_watch = None;
+        self.backlog = None;
     }
 
     pub(super) fn forget_restored_after(&mut self, id: MessageId) {
@@ -206,14 +217,8 @@ impl Cursor {
             let number = if chunk.is_filtered { chunk.missing.expired_to.or(self.end.number) } else { counted };
             self.anchor = Position { id: self.end.id, number };
         }
-        if !is_keyed || !FloodWatch::is_needed(intake.lanes, self.has_unread) {
-            self.flood_watch = None;
-        }
         self.has_unread = !chunk.at_end;
-        if is_keyed && self.flood_watch.is_none() && FloodWatch::is_needed(intake.lanes, self.has_unread) {
-            let finished = self.offset.saturating_sub(unfinished);
-            self.flood_watch = Some(Box::new(FloodWatch::new(self.offset, finished, intake.lanes.rules().now)));
-        }
+        self.watch_backlog(intake.lanes, intake.record);
         let parts = split(chunk.slices, intake.lanes.rules(), self.restored.as_deref());
         if let Ok(runs @ 1..) = u32::try_from(parts.len()) {
             self.messages_per_run = (messages / runs).max(1);
@@ -228,8 +233,8 @@ impl Cursor {
             let run = Run { start: self.mark(), first: ordinal(slice.first), count: slice.count };
             self.end.id = slice.last;
             self.offset += u64::from(run.count);
-            if let Some((watch, id)) = self.flood_watch.as_mut().zip(id) {
-                watch.observe(id, run.start.offset);
+            if let Some((watch, id)) = self.backlog.as_mut().zip(id) {
+                watch.observe_key(id, run.start.offset);
             }
             if fate != Fate::Unfinished {
                 self.skip(run, fate, &mut intake);
@@ -240,8 +245,9 @@ impl Cursor {
             } else if overflow.zip(id).is_some_and(|(overflow, key)| overflow.takes(intake.lanes, key, run, false)) {
                 continue;
             }
+            let task = intake.task_of(&slice);
             let calls = intake.add(id, &slice, |lane| {
-                lane.backlog.push(run);
+                push_run(lane, run, task);
                 cached_calls(lane, run)
             });
             if !is_keyed || cached < calls * call_bytes {
@@ -273,7 +279,7 @@ fn cached_calls(lane: &Lane, run: Run) -> usize {
     let is_near = run.start.offset < lane.backlog.head().start.offset + NEAR_MESSAGES;
     if !is_near || !lane.class.is_ready() {
         0
-    } else if lane.class.is_quiet() {
+    } else if lane.is_quiet() {
         2 * CACHED_CALLS
     } else {
         CACHED_CALLS

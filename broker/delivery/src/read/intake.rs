@@ -1,13 +1,16 @@
 //! Sorts the messages that were read into lanes.
 
+use std::sync::Arc;
+
 use hqueue_metadata::Ordering;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use smallvec::SmallVec;
 
 use super::restored::{Fate, Restored};
-use crate::ids::{self, Ordinal, ordinal};
+use crate::ids::{self, Ordinal, Run, ordinal};
 use crate::lanes::{Group, Kind, Lane, LaneId, Lanes, Pacer, Rules, key_of};
 use crate::record::Record;
+use crate::tasks::{Topic, TopicId};
 
 /// A body is kept only if its message is this close to the front of its lane, and a reload goes this far.
 pub const NEAR_MESSAGES: u64 = 4096;
@@ -51,7 +54,33 @@ pub fn from_id(parts: &[Part], id: Ordinal) -> &[Part] {
     parts.get(parts.partition_point(|(_, slice)| ordinal(slice.last) < id)..).unwrap_or_default()
 }
 
+/// Appends a run to a lane. `task` is from [`Intake::task_of`].
+pub fn push_run(lane: &mut Lane, run: Run, task: Option<(Arc<Topic>, Ordinal)>) {
+    if let Some((topic, to)) = task {
+        if lane.backlog.is_empty() {
+            lane.topic = Some(topic);
+            lane.topic_to = to;
+        } else if lane.topic_id() == Some(topic.id) && lane.topic_to >= lane.backlog.end() {
+            lane.topic_to = to;
+        }
+    }
+    lane.backlog.push(run);
+}
+
 impl Intake<'_> {
+    /// If lanes are sorted by task: the task of a dense slice's first message, and the id at which another one begins.
+    pub fn task_of(&self, slice: &StoredSlice) -> Option<(Arc<Topic>, Ordinal)> {
+        if !self.lanes.is_sorted_by_task() {
+            return None;
+        }
+        let mut messages = slice.messages().flatten();
+        let name = messages.next()?.topic;
+        let id = TopicId::of(name);
+        let other = messages.find(|message| message.topic != name);
+        let to = other.map_or(ordinal(slice.last) + 1, |message| ordinal(message.id));
+        self.lanes.roster().knows(id).then(|| (self.lanes.index().topics().intern(id, name), to))
+    }
+
     /// Changes the lane of the messages in `slice`, which is created if it is not in memory.
     pub fn add<T: Default>(&mut self, id: Option<LaneId>, slice: &StoredSlice, change: impl FnOnce(&mut Lane) -> T) -> T {
         let Some(id) = id else { return self.add_loose(change) };

@@ -2,16 +2,18 @@
 
 mod absence;
 mod cursor;
-mod flood;
+mod depth;
 mod floor;
 mod intake;
 pub mod overflow;
+mod passing;
 pub mod regroup;
 pub mod reload;
 pub mod replay;
 mod restored;
 
 pub use cursor::Cursor;
+pub use depth::ReloadDepth;
 pub use floor::Floor;
 pub use intake::{Intake, split};
 pub use restored::{Fate, Restored};

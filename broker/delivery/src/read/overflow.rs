@@ -37,7 +37,7 @@ impl<'a> Overflow<'a> {
         let record = record?;
         // Lanes that are ready have to be loaded soon in any case, so the detour would only cost them another read.
         let may_begin = lanes.rules().ordering == Ordering::Key
-            && record.absent().is_mostly_waiting()
+            && record.absent().is_mostly_waiting(lanes)
             && !record.keys().is_loading()
             && !record::has_earlier_generation(lanes, record);
         (may_begin || lanes.overflow().is_some()).then(|| Self { record, max_lookups: record::page_size(allowance) })

@@ -5,29 +5,50 @@ use std::ops::RangeInclusive;
 use hqueue_protocol::id::MessageId;
 
 use super::absence;
+use super::depth::ReloadDepth;
 use super::intake::{CACHED_CALLS, NEAR_MESSAGES, Part, from_id, split};
 use crate::chunk::Chunk;
 use crate::ending::{How, Loss};
-use crate::ids::{Ordinal, id_of, ordinal};
+use crate::ids::{Mark, id_of, ordinal};
 use crate::lanes::{Bodies, Class, Classes, Lane, LaneId, Lanes};
 use crate::record::Record;
+
+/// A read ends before a gap of this many messages that no lane needs, which cost about as much as another read.
+const MAX_GAP: u64 = 512;
 
 /// The ids to read for `head`. They include the nearby messages of its group and of the lanes in `company`, up to `depth` from each.
 pub fn range(lanes: &Lanes, (id, head): (LaneId, &Lane), company: Classes, depth: u64) -> RangeInclusive<MessageId> {
     let first = head.backlog.head();
     let horizon = first.start.offset + NEAR_MESSAGES;
-    let reach = |lane: &Lane| {
-        let front = lane.backlog.front();
-        let limit = horizon.min(lane.backlog.head().start.offset.saturating_add(depth));
-        let run = front.get(front.partition_point(|run| run.start.offset < limit).checked_sub(1)?)?;
-        Some(run.end().min(run.first + (limit - run.start.offset)))
-    };
     let is_near = |(_, lane): &(LaneId, &Lane)| lane.backlog.head().start.offset < horizon;
-    let near_in = |pool| company.iter().flat_map(move |class| lanes.filed_in(pool, class, head.order).take_while(is_near));
-    let others = lanes.pools_for(None).into_iter().flat_map(near_in);
+    let near_in = |(_, pool)| company.iter().flat_map(move |class| lanes.filed_in(pool, class, head.order).take_while(is_near));
+    let others = lanes.pools_for(None).flat_map(near_in);
     let near = [(id, head)].into_iter().chain(lanes.siblings(id, head).take_while(is_near)).chain(others);
-    let end = near.filter_map(|(_, lane)| reach(lane)).fold(first.first + 1, Ordinal::max);
-    id_of(first.first)..=id_of(end - 1)
+    let mut spans: Vec<_> =
+        near.filter_map(|(_, lane)| Some((lane.backlog.head().start, reach(lane, depth, horizon)?))).collect();
+    spans.sort_unstable();
+    let mut end = Mark { after: first.first, offset: first.start.offset + 1 };
+    for (from, to) in spans {
+        if from.offset > end.offset + MAX_GAP {
+            break;
+        }
+        end = end.max(to);
+    }
+    id_of(first.first)..=id_of(end.after)
+}
+
+/// The point after a lane's first `depth` messages, or after its last one before the offset `horizon`.
+fn reach(lane: &Lane, mut depth: u64, horizon: u64) -> Option<Mark> {
+    let mut end = None;
+    for run in lane.backlog.front() {
+        let count = u64::from(run.count).min(depth).min(horizon.saturating_sub(run.start.offset));
+        if count == 0 {
+            break;
+        }
+        depth -= count;
+        end = Some(run.from(run.first + count).start);
+    }
+    end
 }
 
 /// Keeps the bodies that lanes will need soon, and ends those of their first messages that are no longer in the log.
@@ -38,6 +59,7 @@ pub fn restore(
     from: MessageId,
     mut chunk: Chunk,
     call_bytes: usize,
+    depth: &mut ReloadDepth,
 ) {
     let end = ordinal(chunk.end.id).saturating_add(1);
     let bytes = chunk.bytes();
@@ -55,7 +77,8 @@ pub fn restore(
             absence::discard(lanes, lost, &mut chunk.missing, How::Gone(Loss::Expired));
         }
     }
-    let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::RANKED).is_empty());
+    let has_absent_ready = record.is_some_and(|record| !record.absent().classes().and(Classes::CLEAN).is_empty())
+        || lanes.index().topics().served(lanes.roster()).any(|waiting| !waiting.absent.is_empty());
     let is_served = |lane: &Lane| lanes.unserved(lane).is_none();
     let is_wanted = |((id, _), slice): &Part| {
         let lane = match id {
@@ -67,7 +90,11 @@ pub fn restore(
         let is_due = |lane: &Lane| id.is_none() || (is_served(lane) && (lane.class.is_ready() || lane.setback.is_none()));
         // The lanes that are loaded next are the oldest ready ones, whose messages are in the same part of the log.
         let may_be_next = || id.zip(record).is_some_and(|(id, record)| has_absent_ready && record.may_have(id));
-        lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && sent_to(lane) <= ordinal(slice.last))
+        let is_next = |lane: &Lane| {
+            let earlier = lane.backlog.front().partition_point(|run| run.end() <= ordinal(slice.first));
+            sent_to(lane) <= ordinal(slice.last) && (earlier as u64) < depth.latest()
+        };
+        lane.map_or_else(may_be_next, |lane| !lane.backlog.is_empty() && is_due(lane) && is_next(lane))
     };
     // A detached lane has another name than the one that its messages joined.
     let begins_lane = |(_, slice): &Part| {
@@ -76,6 +103,7 @@ pub fn restore(
     };
     let kept = parts.into_iter().filter(|part| is_wanted(part) || begins_lane(part)).map(|(_, slice)| slice).collect();
     if bodies.bytes() >= 2 * CACHED_CALLS * call_bytes {
+        depth.on_bodies_dropped();
         bodies.forget_below(ordinal(from));
         bodies.shrink_to(CACHED_CALLS * call_bytes);
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::head::Head;
 use super::keys::Cursor;
+use super::parked::has_parked_obstacles;
 use crate::ids::Ordinal;
-use crate::lanes::{Class, Classes, LaneId, Stored};
+use crate::lanes::{Class, Classes, LaneId, Lanes, Stored};
 
 pub const START: Cursor = (0, 0);
 
@@ -51,9 +52,10 @@ impl Absent {
     }
 
     /// Whether most of them wait for a time, an operator or a worker.
-    pub fn is_mostly_waiting(&self) -> bool {
-        let waiting =
-            self.parts.iter().filter(|(class, _)| class.is_timed() || matches!(**class, Class::BLOCKED | Class::PARKED));
+    pub fn is_mostly_waiting(&self, lanes: &Lanes) -> bool {
+        let waits =
+            |class: Class| class.is_timed() || class == Class::BLOCKED || (class == Class::PARKED && has_parked_obstacles(lanes));
+        let waiting = self.parts.iter().filter(|(class, _)| waits(**class));
         waiting.map(|(_, part)| part.count).sum::<u64>() > self.lanes / 2
     }
 

@@ -1,26 +1,29 @@
 //! The values of lanes and pieces. Every number is a LEB128 varint, and times are on the record's `Timeline`, plus 1, or 0 for none.
 //!
 //! ```text
-//! lane     class  order  place  count  epoch  generation  rank  sent  kind  paged_to  first run  runs  setback  [role [topic]]
+//! lane     class  order  place  count  epoch  generation  round  sent  kind  paged_to  first run  runs  setback  [role [topic]]
+//! round    0 to 2 = none, and otherwise only its parity counts. Releases up to 0.1.4 store the logarithm of the backlog here.
 //! kind     0 = loose | 1 = partition | 2 = key, length, bytes
 //! runs     their number, then for each: ids since the previous run, ids since its start, messages since the previous run, count
 //! setback  0 | 1, flags, deferred_to, suspect_to, dead_to, until, wake, attempts, failures, since, uncounted, deferrals, woken,
 //!             length, error
 //! role     0 = parallel | 1 = named | 2 = detached, length, bytes of the key | 3 = none
-//! topic    1 if the lane is parked with its group and 0 otherwise, length, bytes
+//! topic    1 if the lane is parked with its group and 0 otherwise, length, bytes, [ids from the first that have this topic]
 //! piece    runs
 //! ```
 //!
 //! The role refines the kind, and with one, an empty key means none. 0.1.3 ignores the role and the topic, and can still regroup the lane.
+//! 0.1.4 ignores the number of ids, which is left out if it is what that release assumes.
 //!
 //! The upper bits of the flags say when the lane's last wait ended. A lane without a setback gets an empty one for that. 0.1.3 ignores both.
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::parked;
 use crate::call::Suspicion;
 use crate::ids::{Mark, Ordinal, Run};
-use crate::lanes::{Backlog, Class, Kind, Lane, Setback, Stored, Timeline, Trouble, Wait, WaitEnd, Wake};
+use crate::lanes::{Backlog, Class, Kind, Lane, Round, Setback, Stored, Timeline, Trouble, Wait, WaitEnd, Wake};
 use crate::tasks::Topic;
 
 const HAS_TROUBLE: u64 = 1;
@@ -55,7 +58,7 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
     let time = |instant: Option<Instant>| instant.map_or(0, |instant| timeline.time_of(instant).saturating_add(1));
     let mut writer = Writer::default();
     writer.numbers([stored.class.number().into(), stored.order, stored.place, stored.count, epoch]);
-    writer.numbers([lane.generation.into(), lane.rank.into(), time(lane.sent)]);
+    writer.numbers([lane.generation.into(), lane.round.map_or(0, |round| round.class().number()).into(), time(lane.sent)]);
     let key = lane.key().unwrap_or_default();
     match lane.kind {
         Kind::Loose | Kind::Detached => writer.number(0),
@@ -107,6 +110,9 @@ pub fn encode_lane(lane: &Lane, stored: Stored, runs: &[Run], epoch: u64, timeli
     if let Some(topic) = &lane.topic {
         writer.number(lane.is_parked.into());
         writer.bytes(&topic.name);
+        if lane.topic_to != assumed_topic_to(lane) {
+            writer.number(lane.topic_to.saturating_sub(head.first));
+        }
     }
     writer.0.into()
 }
@@ -123,7 +129,11 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     };
     let epoch = reader.number()?;
     let mut lane = Lane::new(Kind::Loose, reader.small()?);
-    lane.rank = reader.small()?;
+    lane.round = match reader.number()? {
+        0..=2 => None,
+        number if number % 2 == 0 => Some(Round::Even),
+        _ => Some(Round::Odd),
+    };
     lane.sent = reader.time(timeline)?;
     lane.kind = match reader.number()? {
         0 => Kind::Loose,
@@ -163,10 +173,22 @@ pub fn decode_lane(value: &[u8], timeline: Timeline) -> Option<(Lane, u64)> {
     if !reader.0.is_empty() {
         lane.is_parked &= reader.number()? != 0;
         lane.topic = Some(Topic::new(reader.bytes()?));
+        lane.topic_to = if reader.0.is_empty() { assumed_topic_to(&lane) } else { head.first.checked_add(reader.number()?)? };
     }
-    lane.class = stored.class;
+    let is_in_pool = stored.class == Class::PARKED && lane.topic.is_some() && !lane.is_parked;
+    lane.class = if is_in_pool { parked::class_of(stored.order) } else { stored.class };
     lane.stored = Some(stored);
     is_whole.then_some((lane, epoch))
+}
+
+/// How far a lane's topic reaches in a row of 0.1.4.
+fn assumed_topic_to(lane: &Lane) -> Ordinal {
+    match lane.kind {
+        // That release can have advanced the lane without changing its topic.
+        Kind::Parallel if lane.key.is_some() => 0,
+        Kind::Parallel | Kind::Loose | Kind::Detached => lane.backlog.end(),
+        Kind::Key | Kind::Named | Kind::Partition => lane.first() + 1,
+    }
 }
 
 impl Writer {

@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use super::loading::{Sizes, loaded_pools, runs_to_keep};
 use super::parked;
 use super::state::Record;
-use crate::lanes::{Class, Classes, Group, GroupEvent, LANE_BYTES, Lane, LaneId, Lanes};
+use crate::lanes::{Class, Group, GroupEvent, LANE_BYTES, Lane, LaneId, Lanes};
 use crate::tasks::TopicId;
 
 /// The waiting lanes with the largest backlogs stay, because `status` lists this many.
 const LISTED: usize = 20;
 
-/// Shortens long backlogs, and then evicts the lanes of these classes that are needed last, until five eighths of the memory are in
-/// use. That leaves room for many messages before the next write. `is_complete` means that a write would store nothing more.
-pub fn evict(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize, is_complete: bool) {
+/// Shortens long backlogs, and then evicts the lanes that are needed last, until five eighths of the memory are in use.
+/// That leaves room for many messages before the next write. `is_complete` means that a write would store nothing more.
+pub fn evict(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allowance: usize, is_complete: bool) {
     let count = lanes.len();
     let keep = |lane: &Lane| runs_to_keep(lane, count, allowance);
     lanes.adjust_where(
         |lane| !lane.is_in_write && lane.backlog.can_trim(keep(lane)),
         |lane| lane.backlog.trim(keep(lane), lane.needed_to.max(lane.flight.unwrap_or(0))),
     );
-    evict_lanes(record, lanes, classes, allowance);
+    evict_lanes(record, lanes, evicts_quiet, allowance);
     record.tidy_at = (is_complete && is_nearly_full(lanes, allowance)).then(|| lanes.revision());
 }
 
@@ -55,7 +55,7 @@ fn shares(lanes: &Lanes, allowance: usize) -> Vec<(Option<TopicId>, usize)> {
     others.chain(loaded.iter().map(|topic| (Some(*topic), share.max(1)))).chain([(None, allowance.max(1))]).collect()
 }
 
-fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowance: usize) {
+fn evict_lanes(record: &mut Record, lanes: &mut Lanes, evicts_quiet: bool, allowance: usize) {
     let target = allowance / 8 * 5;
     if lanes.index().tally().bytes <= target {
         return;
@@ -83,7 +83,7 @@ fn evict_lanes(record: &mut Record, lanes: &mut Lanes, classes: Classes, allowan
         let filed: Vec<_> = lanes.index().pool(topic).iter().flat_map(|pool| pool.files().classes().iter()).collect();
         for class in filed.into_iter().rev() {
             let later = lanes.index().pool(topic).into_iter().flat_map(|pool| pool.files().iter(class, 0)).skip(low);
-            let may_leave = |id: &LaneId| topic.is_some() || classes.has(class) || lanes.get(*id).is_some_and(Lane::is_side);
+            let may_leave = |id: &LaneId| evicts_quiet || !lanes.get(*id).is_some_and(Lane::is_quiet);
             let ids = later.map(|(_, id)| id).filter(may_leave).collect();
             evict_last_first(lanes, ids, &stays_away);
         }
@@ -95,6 +95,7 @@ fn evict_lane(record: &mut Record, lanes: &mut Lanes, id: LaneId) {
     let is_evictable = |lane: &&Lane| lane.is_stored() && !lane.is_lent && lane.flight.is_none() && !lane.is_unsorted();
     let Some(lane @ &Lane { stored: Some(stored), kind, .. }) = lanes.get(id).filter(is_evictable) else { return };
     record.due.add(id, lane);
+    record.hides_topics |= lane.hides_topics();
     match lane.topic_id() {
         _ if stored.class != Class::PARKED => {}
         Some(topic) if !lane.is_parked => {

@@ -345,6 +345,9 @@ impl<F: FnMut(&mut Lane, Cause)> Loader<'_, F> {
             lane.topic = Some(Arc::clone(&pool.topic));
         }
         if let Some(later) = self.lanes.remove(id) {
+            if lane.topic == later.topic && lane.topic_to >= lane.backlog.end() {
+                lane.topic_to = lane.topic_to.max(later.topic_to);
+            }
             for run in later.backlog.loaded() {
                 lane.backlog.push(run);
             }

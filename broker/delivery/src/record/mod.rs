@@ -35,6 +35,7 @@ pub use inspect::finished_ids;
 pub use key_page::KeyPage;
 pub use keys::{Token, head_key, rows_of, token_of};
 pub use loading::{Loader, Query, count_due, page_size, queries, queries_for, queries_for_first};
+pub use parked::has_parked_obstacles;
 pub use recorder::Recorder;
 pub use state::{Record, RecordWrite, has_earlier_generation, has_former, passed, unfinished};
 pub use writing::{Extent, HeadContext, Occasion, has_changes, refresh};

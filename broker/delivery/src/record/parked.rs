@@ -8,7 +8,7 @@
 //! These ranges can overlap. A scan then loads some lanes that it does not need, which are evicted again.
 
 use crate::ids::Ordinal;
-use crate::lanes::{Class, Group, Lane, LaneId};
+use crate::lanes::{Class, Classes, Group, Lane, LaneId, Lanes, Pool, TopicPool};
 use crate::tasks::TopicId;
 
 /// Enough for every ready class.
@@ -36,4 +36,14 @@ pub(super) fn order_in_pool(topic: TopicId, class: Class, place: Ordinal) -> u64
 /// The class that an order in a pool was made from.
 pub(super) fn class_of(order: u64) -> Class {
     u8::try_from((order >> PLACE_BITS) % (1 << CLASS_BITS)).ok().and_then(Class::from_number).unwrap_or(Class::FIRST)
+}
+
+/// Whether some parked lanes that are not in memory may wait for more than their turn.
+pub fn has_parked_obstacles(lanes: &Lanes) -> bool {
+    let has_parking = |pool: &Pool| pool.groups().is_some_and(|groups| groups.parking().bytes() > 0);
+    let has_obstacles = |waiting: &TopicPool| {
+        let is_unserved = lanes.roster().why_unserved(waiting.topic.id).is_some();
+        has_parking(&waiting.pool) || waiting.absent.keys().any(|class| is_unserved || Classes::RETRIES.has(*class))
+    };
+    has_parking(lanes.index().common()) || lanes.index().topics().iter().any(has_obstacles)
 }

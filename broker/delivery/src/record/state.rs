@@ -35,6 +35,8 @@ pub struct Record {
     pub(super) is_head_outdated: bool,
     /// The sweeps may find lanes of an earlier generation.
     pub(super) is_finding_former: bool,
+    /// An absent lane may [hide topics](crate::lanes::Lane::hides_topics).
+    pub(super) hides_topics: bool,
     pub(super) unconfirmed: Option<RecordWrite>,
     /// The revision of the lanes at which nothing more could be stored or evicted.
     pub(super) tidy_at: Option<u64>,
@@ -54,6 +56,7 @@ impl Record {
             written_at: (0, 0),
             is_head_outdated: false,
             is_finding_former: false,
+            hides_topics: false,
             unconfirmed: None,
             tidy_at: None,
         }
@@ -161,6 +164,13 @@ impl Record {
                 *last = epoch;
             }
             self.sweep(classes);
+        }
+    }
+
+    /// Follows a change of the roster, after which an absent lane could keep some of its messages from their workers.
+    pub fn review_topics(&mut self) {
+        if std::mem::take(&mut self.hides_topics) {
+            self.absent.begin_sweep(Classes::of(Class::PARKED));
         }
     }
 

@@ -31,6 +31,7 @@ use crate::fail::{self, Poison, Replies, RetryState, poison};
 use crate::ids::{Mark, Ordinal, Run, ordinal};
 use crate::lanes::{Bodies, Calls, Cause, Group, Lane, LaneId, Lanes, Pacer, pace_new_keys};
 use crate::read::{Intake, split};
+use crate::shares;
 use crate::tasks::{Roster, TopicId};
 
 /// The bodies of two commands, each of which offers up to 2 MiB at a time.
@@ -50,7 +51,6 @@ struct Offer {
 pub struct Redrives {
     lanes: Lanes,
     bodies: Bodies,
-    selector: Selector,
     retry: RetryState,
     offers: BTreeMap<Ordinal, Offer>,
     body_bytes: usize,
@@ -70,7 +70,6 @@ impl Redrives {
         Box::new(Self {
             lanes: lanes_like(ordinary),
             bodies: Bodies::default(),
-            selector: Selector::default(),
             retry,
             offers: BTreeMap::new(),
             body_bytes: 0,
@@ -104,6 +103,10 @@ impl Redrives {
 
     pub fn ready_topics(&self) -> impl Iterator<Item = TopicId> {
         choose::ready_topics(&self.lanes, &self.retry)
+    }
+
+    pub fn bids(&self) -> impl Iterator<Item = shares::Offer> {
+        choose::offers(&self.lanes, &self.retry, true)
     }
 
     pub fn set_roster(&mut self, roster: Option<Arc<Roster>>) {
@@ -164,7 +167,7 @@ impl Redrives {
     }
 
     pub fn next_step(&mut self, calls: &mut Calls, mut limits: CallLimits<'_>) -> Option<Step> {
-        let leader = self.selector.next_leader(&self.lanes, &self.retry, calls.count(), false, limits.recipient.tasks)?;
+        let leader = Selector { lanes: &self.lanes, retry: &self.retry, record: None }.next_leader(limits.recipient, calls)?;
         limits.recipient.wall_ms = None;
         if !self.bodies.has(leader.lane.first()) {
             for offer in self.offers.values() {
@@ -179,9 +182,10 @@ impl Redrives {
         let mut plan = Plan::new(calls.next_id(), leader, &self.lanes, &mut self.bodies, &self.retry, limits, None)?;
         if let Plan::Call { request, call, .. } = &mut plan {
             request.is_redelivery = true;
+            request.share.is_redrive = true;
             call.is_redelivery = true;
         }
-        plan.carry_out(&mut self.selector, &mut self.lanes, &mut self.bodies, &mut self.retry, calls)
+        plan.carry_out(&mut self.lanes, &mut self.bodies, &mut self.retry, calls)
     }
 
     /// Makes a call of a letter that a worker is running, because the partition's previous owner has redriven it.

@@ -110,7 +110,7 @@ impl<'a> Details<'a> {
 
     /// How many more messages fit in the memory and in `--max-span`.
     pub fn room_left(&self) -> u32 {
-        self.room.left(self.room.is_flood())
+        self.room.left(self.room.is_passing())
     }
 
     /// Whether the memory is full, and a write of the record would free some.
@@ -277,7 +277,7 @@ impl<'a> Details<'a> {
         let due = ready().filter(|(_, lane)| Classes::RETRIES.has(lane.class) && lanes.unserved(lane).is_none());
         let mut obstacles: Vec<_> = due.filter_map(listed).take(count).chain(waiting).collect();
         let absent = record.map(|record| record.absent().classes()).unwrap_or_default();
-        let mut has_more = !absent.and(Classes::SET_BACK.with(Class::PARKED)).is_empty();
+        let mut has_more = !absent.and(Classes::SET_BACK).is_empty() || record::has_parked_obstacles(lanes);
         // A paused backlog must not push the retries off the list, so each topic shows only its oldest lane.
         let mut topics = BTreeSet::new();
         for (_, lane) in ready() {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::obstacle::{MessageState, Obstacle, listed_key};
 use crate::fail::RetryState;
 use crate::ids::Ordinal;
-use crate::lanes::{Group, Kind, Lane, Lanes, RANK_GAP};
+use crate::lanes::{Group, Kind, Lane, Lanes, MIN_BACKLOG};
 use crate::record::Record;
 
 /// A key that has a large backlog or is held back.
@@ -104,7 +104,7 @@ pub fn standings(
 }
 
 fn keep_largest<'a>(largest: &mut BTreeMap<Option<Held>, BinaryHeap<Summary<'a>>>, summary: Summary<'a>, limit: usize) {
-    if summary.held.is_some() || summary.backlog.0 >= 1 << RANK_GAP {
+    if summary.held.is_some() || summary.backlog.0 >= MIN_BACKLOG {
         let keys = largest.entry(summary.held).or_default();
         keys.push(summary);
         if keys.len() > limit {

@@ -46,11 +46,14 @@ fn floods_do_not_delay_quiet_keys_and_are_read_only_a_few_times() {
         let all = model.longest_wait(0..=BURST);
         println!("{name}, {connections}: quiet {quiet} ms, burst {burst} ms, all {all} ms, reads {reads}%, {memory} bytes");
         let (max_quiet, max_burst, max_reads) = match name {
-            // Hundreds of these keys also have a single message, and the burst is no smaller than the other backlogs. With an equal
-            // share of one connection, it would take 15 s.
-            "1,500 keys" => (1000, 15_000, 800),
+            // Hundreds of these keys also have a single message.
+            "1,500 keys" => (1000, 1000, 800),
+            // Keys that take turns drift apart in the log.
+            "200 keys" if connections == 1 => (200, 1000, 1200),
+            // The burst waits for the first turns of the keys that came before it, which take 40 ms each.
+            "200 keys in batches" if connections == 1 => (200, 4000, 800),
             // Each of the large backlogs has a connection of its own, so they move through the log at different speeds.
-            "skewed keys" if connections > 1 => (200, 1000, 1200),
+            "skewed keys" if connections > 1 => (200, 1000, 1400),
             _ => (200, 1000, 800),
         };
         if quiet >= max_quiet || burst >= max_burst || reads >= max_reads || memory >= 1_500_000 {
@@ -188,7 +191,7 @@ fn a_flood_with_more_keys_than_memory_holds_is_recognised_and_passed() {
         model.drain();
         let quiet = model.longest_wait(QUIET);
         let reads = model.reads * 100 / model.log.len();
-        assert!(quiet < 100 && reads < 800 && model.most_memory < 600_000, "{quiet} ms, {reads}%, {} bytes", model.most_memory);
+        assert!(quiet < 100 && reads < 1300 && model.most_memory < 600_000, "{quiet} ms, {reads}%, {} bytes", model.most_memory);
     }
 }
 

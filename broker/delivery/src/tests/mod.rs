@@ -13,6 +13,7 @@ mod parallel;
 mod random;
 mod record;
 mod redrives;
+mod shares;
 mod takeover;
 mod tasks;
 mod workers;

@@ -48,6 +48,8 @@ pub(super) struct Model {
     pub(super) regroup_steps: usize,
     calls: Vec<(Instant, CallId, Vec<usize>)>,
     redeliveries: BTreeSet<CallId>,
+    shares: Shares,
+    shares_of_calls: BTreeMap<CallId, Share>,
     /// Earlier messages may become dead letters.
     given_up_below: usize,
     /// So may these.
@@ -106,6 +108,8 @@ impl Model {
             regroup_steps: usize::MAX,
             calls: Vec::new(),
             redeliveries: BTreeSet::new(),
+            shares: Shares::default(),
+            shares_of_calls: BTreeMap::new(),
             given_up_below: 0,
             interrupted: BTreeSet::new(),
             letters: BTreeSet::new(),
@@ -210,6 +214,8 @@ impl Model {
     fn start(&mut self) {
         self.calls.clear();
         self.redeliveries.clear();
+        self.shares = Shares::default();
+        self.shares_of_calls.clear();
         self.workers.running.clear();
         self.delivery.replace(self.disk.start(&self.options, self.is_narrow.into(), self.now));
         self.delivery.memory = self.memory;
@@ -472,11 +478,21 @@ impl Model {
             prefers_newest: false,
             parts: 1,
         };
+        let mut granted = None;
         for _ in 0..1_000_000 {
+            self.keep();
+            if granted.is_none()
+                && self.workers.free(None).is_some()
+                && let Some(action) = self.delivery.poll(Demand::Look { capacity, can_read: self.has_unread() }, self.now)
+            {
+                self.fetch(action);
+                continue;
+            }
             self.keep();
             let can_read = self.has_unread();
             let wanted = self.delivery.wanted(can_read);
-            let Some((worker, recipient)) = self.workers.free(wanted.as_ref()) else { return false };
+            let Some((worker, mut recipient)) = self.workers.free(wanted.as_ref()) else { return false };
+            recipient.grant = *granted.get_or_insert_with(|| self.grant(recipient));
             let known = self.delivery.endings.len();
             let action = self.delivery.poll(Demand::Call { capacity, can_read, recipient }, self.now);
             assert_eq!(action.is_some(), wanted.is_some_and(|wanted| wanted.includes(recipient.tasks)));
@@ -487,21 +503,34 @@ impl Model {
                     let chunk = self.chunk(number(from.predecessor()) + 1, self.log.len() - 1, 100);
                     self.handle(Event::Searched(chunk));
                 }
-                Some(Action::Read(count)) => self.read(count),
-                Some(Action::Reload(ids, bytes)) => {
-                    let chunk = self.chunk_of(&ids, bytes);
-                    self.delivery.handle(Event::Reloaded { from: *ids.start(), chunk }, self.now);
-                    self.observe();
-                }
                 Some(Action::Send(request)) => {
                     self.workers.begin(worker, &request);
+                    self.shares.begin_call(request.share);
+                    self.shares_of_calls.insert(request.call, request.share);
                     self.send(&request);
                     return true;
                 }
-                other => panic!("{other:?}"),
+                Some(action) => self.fetch(action),
             }
         }
         panic!("reading does not end");
+    }
+
+    fn grant(&mut self, recipient: Recipient<'_>) -> Option<Grant> {
+        self.shares.post(0, self.delivery.bid(false)?);
+        let Decision::Call(grant) = self.shares.decide(0, recipient.tasks, 1, self.now) else { panic!("it has no rival") };
+        grant
+    }
+
+    fn fetch(&mut self, action: Action) {
+        match action {
+            Action::Read(count) => self.read(count),
+            Action::Reload(ids, bytes) => {
+                let chunk = self.chunk_of(&ids, bytes);
+                self.handle(Event::Reloaded { from: *ids.start(), chunk });
+            }
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Notes the jobs that were skipped after the first `known` endings.
@@ -637,6 +666,9 @@ impl Model {
 
     fn complete(&mut self, index: usize) {
         let (_, call, numbers) = self.calls.remove(index);
+        if let Some(share) = self.shares_of_calls.remove(&call) {
+            self.shares.end_call(share);
+        }
         let declined = numbers.iter().zip(0..).find_map(|(number, count)| Some((count, (self.declines)(self.log[*number].key)?)));
         let tracked = if self.redeliveries.remove(&call) { &[] } else { &numbers[..] };
         let (consumed, rest) = tracked.split_at(declined.map_or(usize::MAX, |(count, _)| count as usize).min(tracked.len()));

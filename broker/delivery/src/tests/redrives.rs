@@ -48,7 +48,7 @@ fn they_wait_for_the_rate_and_for_deferrals_and_hold_back_only_their_key() {
         }
         fixture.now += Duration::from_secs(1);
     }
-    assert_eq!(sent, [(0, 1), (0, 2), (1, 4), (2, 6), (3, 1), (3, 8), (4, 3), (5, 5), (6, 7), (7, 9)]);
+    assert_eq!(sent, [(0, 1), (0, 2), (1, 4), (2, 6), (3, 8), (3, 1), (4, 3), (5, 5), (6, 7), (7, 9)]);
     assert_eq!(fixture.results(), [Some(true); 8]);
 }
 

@@ -205,6 +205,7 @@ fn messages_may_have_run_if_the_record_is_missing_after_a_graceful_stop() {
     fixture.disk.last = Some(id(9));
     fixture.restart();
     assert_eq!(fixture.delivery.progress().started_to, None);
+    fixture.disk.flush(&mut fixture.delivery, fixture.now);
     fixture.disk.rows.clear();
     fixture.restart();
     assert_eq!(fixture.delivery.progress().started_to, Some(id(9)));

@@ -30,8 +30,9 @@ impl Workers {
     }
 
     pub(super) fn roster(&self) -> Option<Arc<Roster>> {
-        let known = (!self.all.is_empty()).then(|| self.all.iter().flat_map(|(tasks, _)| tasks.keys().copied()).collect());
-        Some(Arc::new(Roster { paused: self.paused.iter().copied().flat_map(topics).collect(), known }))
+        let mut roster = Roster { paused: self.paused.iter().copied().flat_map(topics).collect(), ..Roster::default() };
+        roster.set_tasks(self.all.iter().map(|(tasks, _)| Some(*tasks)));
+        Some(Arc::new(roster))
     }
 
     pub(super) fn load(&self, worker: usize) -> usize {

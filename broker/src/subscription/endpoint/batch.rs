@@ -7,6 +7,7 @@ use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
+use super::shares::CountedCall;
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Exchange;
 use crate::subscription::report::{CallTally, TaskFigures, listed_topic};
@@ -35,6 +36,8 @@ pub struct Batch {
     pub task: Option<TaskPolicy>,
     pub exchange: Exchange,
     pub tally: CallTally,
+    /// Set under key ordering.
+    pub counted: Option<CountedCall>,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
     /// Once the bodies are freed: each message whose topic differs from that of the one before it.
@@ -65,6 +68,7 @@ impl Batch {
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::new(topics),
+            counted: None,
             bodies,
             ids: Vec::new(),
             topics: Vec::new(),
@@ -92,6 +96,7 @@ impl Batch {
             task: None,
             exchange: Exchange::default(),
             tally: CallTally::default(),
+            counted: None,
             bodies: None,
             ids: ids.to_vec(),
             topics: Vec::new(),
@@ -141,6 +146,12 @@ impl Batch {
         self.first = self.ids.first().copied().unwrap_or(self.first);
         self.attempts = 0;
         self.suspicion = Suspicion::default();
+        if self.task.is_some()
+            && let Some(task) = self.first_topic_id()
+            && let Some(counted) = &mut self.counted
+        {
+            counted.move_to(task);
+        }
     }
 
     /// Frees the bodies and returns the ids, which are all that is needed to apply a reply.

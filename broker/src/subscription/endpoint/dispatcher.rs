@@ -93,14 +93,15 @@ impl Dispatcher {
             // The settings are replaced after the connectors, so current settings imply a current connection.
             let settings = self.context.settings();
             endpoint.renew(&mut connection);
-            let Some((task, next)) = endpoint.scheduler().next_task(connection) else { break };
+            let tasks = endpoint.tasks().map(Arc::as_ref);
+            let Some((task, next)) = endpoint.scheduler().next_task(connection, &self.context.group.shares, tasks) else { break };
             connection = next;
             match task {
-                Task::Serve { source, capacity } => {
+                Task::Serve { source, capacity, free_slots } => {
                     dispatch();
                     let sender =
                         MessageSender { context: &self.context, endpoint, connection: &mut connection, dispatch: &dispatch };
-                    sender.serve(source, capacity, &settings).await;
+                    sender.serve(source, capacity, free_slots, &settings).await;
                 }
                 Task::Recover => _ = Box::pin(endpoint.closed.run_until_cancelled(self.recover(endpoint, &mut connection))).await,
             }

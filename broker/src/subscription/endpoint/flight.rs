@@ -39,6 +39,9 @@ impl Flight<'_> {
             Arc::clone(self.source).acknowledge(self.batch, consumed);
         }
         if kept < self.batch.messages {
+            if let Some(rates) = self.context.settings().limits.rates().filter(|_| !self.batch.is_adopted) {
+                rates.refund(self.batch.messages - kept);
+            }
             self.endpoint.scheduler().flow.on_split(consumed);
             Arc::clone(self.source).keep(self.batch, kept);
         }

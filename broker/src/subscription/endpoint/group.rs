@@ -3,10 +3,10 @@
 //!
 //! Sources are only called after the lock is released.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use hqueue_delivery::{Event, Reply, TopicId, Wanted};
+use hqueue_delivery::{Event, Reply, Wanted};
 use hqueue_metadata::SubscriptionOptions;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use super::batch::Batch;
 use super::routes::Routes;
 use super::scheduler::{ActiveCall, Shared};
 use super::server::Endpoint;
+use super::shares::CallShares;
 use super::sharing::SharedQueue;
 use super::source::Source;
 use crate::subscription::health::{Case, Evidence, FailureStreak, State, judge};
@@ -22,8 +23,12 @@ use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
 use crate::subscription::transport::{EndpointSpec, Reach, Takes};
 
+/// An endpoint's own ready queue is known by the endpoint's address in memory, which is never this.
+const SHARED_QUEUE: usize = 0;
+
 #[derive(Debug)]
 pub struct EndpointGroup {
+    pub shares: Arc<CallShares>,
     reporter: Arc<Reporter>,
     inner: Mutex<Inner>,
     /// Held while a source applies a failure, so that a new dead letter is counted before its message is found to be gone.
@@ -50,6 +55,7 @@ struct Inner {
 impl EndpointGroup {
     pub fn new(options: &SubscriptionOptions, reporter: Arc<Reporter>) -> Self {
         Self {
+            shares: Arc::default(),
             reporter,
             failure: Mutex::default(),
             inner: Mutex::new(Inner {
@@ -229,8 +235,10 @@ impl EndpointGroup {
         let endpoint = suitable.unwrap_or(route);
         // If the workers with its tasks are bound to other partitions, it stays in the shared queue until they or its work change.
         if endpoint.is_sharing() || suitable.is_none() {
+            self.shares.enqueue(source.partition(), SHARED_QUEUE);
             shared.push(source, wanted);
         } else {
+            self.shares.enqueue(source.partition(), Arc::as_ptr(endpoint).addr());
             endpoint.scheduler().ready.push(source);
         }
         Some(Arc::clone(endpoint))
@@ -240,11 +248,6 @@ impl EndpointGroup {
     pub fn withdraw(&self, source: &Arc<dyn Source>) -> bool {
         let Inner { routes, shared, .. } = &mut *self.inner.lock();
         shared.ready.remove(source) || routes.endpoints().any(|endpoint| endpoint.scheduler().ready.remove(source))
-    }
-
-    /// See [`Routes::known_tasks`].
-    pub fn known_tasks(&self) -> Option<BTreeSet<TopicId>> {
-        self.inner.lock().routes.known_tasks()
     }
 
     /// Lets the workers share their partitions, if the ordering allows it or their tasks require it. The caller then has to reroute.
@@ -261,7 +264,7 @@ impl EndpointGroup {
     /// See [`SharedQueue::assign`].
     pub(super) fn assign(&self, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
         let Inner { routes, shared, .. } = &mut *self.inner.lock();
-        if changed.is_sharing() { shared.assign(routes, changed) } else { Vec::new() }
+        if changed.is_sharing() { shared.assign(routes, &self.shares, changed) } else { Vec::new() }
     }
 
     pub(super) fn is_sole(&self) -> bool {
@@ -289,7 +292,7 @@ impl EndpointGroup {
         endpoint: &Arc<Endpoint>,
         source: &Arc<dyn Source>,
         active: &ActiveCall,
-        batch: Batch,
+        mut batch: Batch,
         outcome: &Outcome,
     ) {
         let place = (source.partition(), batch.first);
@@ -305,6 +308,7 @@ impl EndpointGroup {
             }
         }
         let reply = self.judge(endpoint, place.0, active, &batch, outcome);
+        batch.counted = None;
         endpoint.scheduler().end_task();
         // A task that has asked for its dead letters must not suspend those of the others.
         let is_in_streak = batch.own_attempts().is_none();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::source::Source;
 
-/// Sources are served in arrival order. Each is queued at most once, so the number of partitions bounds the length.
+/// Sources are in arrival order. Each is queued at most once, so the number of partitions bounds the length.
 #[derive(Clone, Debug, Default)]
 pub struct ReadyQueue(VecDeque<Arc<dyn Source>>);
 
@@ -34,8 +34,13 @@ impl ReadyQueue {
         self.0.pop_front()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<dyn Source>> {
-        self.0.iter()
+    pub fn partitions(&self) -> impl Iterator<Item = i16> + Clone + '_ {
+        self.0.iter().map(|source| source.partition())
+    }
+
+    pub fn pop_partition(&mut self, partition: i16) -> Option<Arc<dyn Source>> {
+        let index = self.partitions().position(|other| other == partition)?;
+        self.0.remove(index)
     }
 
     /// Returns whether it was queued.

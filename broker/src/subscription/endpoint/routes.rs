@@ -1,6 +1,5 @@
 //! Maps a subscription's partitions to its endpoints.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hqueue_delivery::{TopicId, Wanted};
@@ -40,22 +39,9 @@ impl Routes {
         self.among(&wanted, partition).any(|other| !Arc::ptr_eq(other, endpoint) && other.state() == State::Healthy)
     }
 
-    /// The tasks of all endpoints together. It is `None` if one of them takes every topic, or if there is none.
-    pub fn known_tasks(&self) -> Option<BTreeSet<TopicId>> {
-        let mut known = BTreeSet::new();
-        for endpoint in self.endpoints() {
-            known.extend(endpoint.tasks()?.keys());
-        }
-        (!self.endpoints.is_empty()).then_some(known)
-    }
-
     /// Whether some worker lacks a topic that another takes.
     pub fn have_different_tasks(&self) -> bool {
-        let lists = || self.workers().map(|(endpoint, _)| endpoint.tasks());
-        lists().zip(lists().skip(1)).any(|pair| match pair {
-            (Some(one), Some(other)) => !one.keys().eq(other.keys()),
-            (one, other) => one.is_some() != other.is_some(),
-        })
+        self.workers().zip(self.workers().skip(1)).any(|((one, _), (other, _))| differ_in_tasks(one, other))
     }
 
     /// Replaces the endpoints, keeping those whose spec is unchanged. Returns the removed ones, or `None` if nothing changed.
@@ -121,4 +107,11 @@ impl Routes {
 
 pub fn accepts(takes: &Takes, partition: i16) -> bool {
     takes.as_ref().is_none_or(|partitions| partitions.binary_search(&partition).is_ok())
+}
+
+pub fn differ_in_tasks(one: &Endpoint, other: &Endpoint) -> bool {
+    match (one.tasks(), other.tasks()) {
+        (Some(one), Some(other)) => !one.keys().eq(other.keys()),
+        (one, other) => one.is_some() != other.is_some(),
+    }
 }

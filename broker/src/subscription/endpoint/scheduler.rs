@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_delivery::Capacity;
+use hqueue_delivery::{Capacity, TaskList};
 use tokio::time::Instant;
 
 use super::connections::{Connection, ConnectionSet};
 use super::ready::ReadyQueue;
+use super::shares::CallShares;
 use super::source::Source;
 use crate::subscription::flow::{CallEnd, FlowPolicy, Load, Measured};
 use crate::subscription::health::{Health, State, Trial};
@@ -31,6 +32,7 @@ pub enum Task {
     Serve {
         source: Arc<dyn Source>,
         capacity: Capacity,
+        free_slots: u32,
     },
     /// Wait until the endpoint takes calls again.
     Recover,
@@ -61,6 +63,8 @@ pub struct Shared {
     pub waiting: u32,
     /// The slots of all workers, per ready source.
     pub slots: u32,
+    /// The free slots of the other workers with its tasks.
+    pub free_slots: u32,
     /// The partition that it was last given.
     pub last_partition: i16,
 }
@@ -166,12 +170,17 @@ impl Scheduler {
     }
 
     /// Takes back the connection and returns `None` if the sender should exit.
-    pub fn next_task(&mut self, mut connection: Connection) -> Option<(Task, Connection)> {
+    pub fn next_task(
+        &mut self,
+        mut connection: Connection,
+        shares: &CallShares,
+        tasks: Option<&TaskList>,
+    ) -> Option<(Task, Connection)> {
         if self.flow.is_starved() {
             connection.transport.make_room();
         }
         let is_usable = !self.is_closed && self.connections.is_usable(&mut connection, self.health.needs_ping());
-        if is_usable && let Some(task) = self.find_task() {
+        if is_usable && let Some(task) = self.find_task(shares, tasks) {
             if matches!(task, Task::Recover) {
                 self.account();
             }
@@ -181,7 +190,7 @@ impl Scheduler {
         None
     }
 
-    fn find_task(&mut self) -> Option<Task> {
+    fn find_task(&mut self, shares: &CallShares, tasks: Option<&TaskList>) -> Option<Task> {
         let now = Instant::now();
         let allowed = self.allowed_at(now);
         if self.connections.lent() > allowed {
@@ -194,13 +203,17 @@ impl Scheduler {
         }
         let parallelism = self.flow.parallelism(self.health.calls()).min(allowed);
         let connections = parallelism.div_ceil(self.ready.count().max(1)).max(self.shared.slots).max(1);
-        let source = self.ready.pop()?;
+        let source = match shares.pick(self.ready.partitions(), tasks, now) {
+            Some(partition) => self.ready.pop_partition(partition)?,
+            None => self.ready.pop()?,
+        };
+        let free_slots = allowed.saturating_sub(self.serving).max(1) + self.shared.free_slots;
         self.serving += 1;
         let allowed = allowed.saturating_sub(self.ready.count());
         // In serial mode, each partition waits for a call of every other one (`simulation::workloads`,
         // `serial_mode_ends_soon_after_calls_have_timed_out_together`).
         let load = Load { calls: self.serving, allowed, connections, keep_short: self.health.is_serial(now) };
-        Some(Task::Serve { source, capacity: self.flow.capacity(load) })
+        Some(Task::Serve { source, capacity: self.flow.capacity(load), free_slots })
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.

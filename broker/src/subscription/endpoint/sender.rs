@@ -1,25 +1,23 @@
 //! Takes a batch from a ready source, sends it on one connection, and reports the outcome.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use hqueue_delivery::Capacity;
 use hqueue_metadata::Ordering;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep_until;
 
-use super::batch::Batch;
 use super::caller::{Caller, SLOW_CALL};
 use super::conclusion::conclude;
 use super::connections::Connection;
 use super::context::{SenderContext, Settings};
 use super::flight::Flight;
 use super::pause::pause;
+use super::preparation::prepare;
 use super::quarantine::{Quarantine, node_name};
 use super::reservations;
 use super::server::Endpoint;
-use super::source::Source;
+use super::source::{NoBatch, Source};
 use super::supervisor::Supervisor;
-use crate::subscription::flow::Room;
 use crate::subscription::outcome::Outcome;
 use crate::trace;
 
@@ -34,12 +32,16 @@ pub struct MessageSender<'a> {
 
 impl MessageSender<'_> {
     /// Makes at most one call.
-    pub async fn serve(self, source: Arc<dyn Source>, capacity: Capacity, settings: &Settings) {
+    pub async fn serve(self, source: Arc<dyn Source>, capacity: Capacity, free_slots: u32, settings: &Settings) {
         let SenderContext { group, gate, reporter, metadata, scope, .. } = self.context;
         let endpoint = self.endpoint;
         let partition = source.partition();
         let capacity = settings.limits.restrict(capacity);
-        let Some((mut batch, mut rooms)) = prepare(self.context, settings, endpoint, &source, capacity).await else {
+        let prepared = prepare(self.context, settings, endpoint, &source, capacity, free_slots).await;
+        let Ok((mut batch, mut rooms)) = prepared else {
+            if let Err(NoBatch::Awaits(other)) = prepared {
+                Box::pin(group.shares.wait_for(other)).await;
+            }
             endpoint.scheduler().end_task();
             return source.end_turn();
         };
@@ -66,7 +68,7 @@ impl MessageSender<'_> {
         let active = if may_begin { endpoint.scheduler().begin_call(batch.messages, batch.bytes) } else { None };
         let Some(mut active) = active else {
             endpoint.scheduler().end_task();
-            Arc::clone(&source).cancel(batch, None);
+            Arc::clone(&source).cancel(batch);
             return source.end_turn();
         };
         active.is_apart = quarantine.is_some() && (is_alone || !is_last_attempt);
@@ -107,52 +109,5 @@ impl MessageSender<'_> {
         if let Outcome::Gone(reason) = &outcome {
             Box::pin(pause(metadata, reporter, endpoint, reason, scope.stop.is_cancelled())).await;
         }
-    }
-}
-
-/// Gets the source's next batch, once the windows, the memory budget and the rate limits allow it. Also returns its room in the
-/// windows of the endpoint and the subscription.
-async fn prepare(
-    context: &SenderContext,
-    settings: &Settings,
-    endpoint: &Endpoint,
-    source: &Arc<dyn Source>,
-    mut capacity: Capacity,
-) -> Option<(Batch, [Room; 2])> {
-    let mut is_paid = false;
-    loop {
-        // Narrowest limit first, so that waiting for it takes nothing from others.
-        let acquire = async {
-            let narrow = endpoint.window.room(capacity.messages, capacity.bytes).await;
-            let wide = context.window.room(narrow.messages(), narrow.bytes()).await;
-            (context.budget.reserve_in_turn(&context.turn, wide.bytes()).await, [narrow, wide])
-        };
-        let (memory, mut rooms) = endpoint.closed.run_until_cancelled(acquire).await?;
-        let [_, wide] = &rooms;
-        capacity.messages = wide.messages();
-        capacity.bytes = wide.bytes();
-        let max_bytes = memory.max_bytes();
-        let allowed = Capacity { bytes: capacity.bytes.min(max_bytes), ..capacity };
-        let batch =
-            Arc::clone(source).next_batch(allowed, Arc::clone(&endpoint.address), endpoint.tasks().cloned(), memory).await?;
-        context.turn.set_batch_bytes(batch.bytes);
-        if batch.bytes > max_bytes {
-            Arc::clone(source).cancel(batch, None);
-            continue;
-        }
-        for room in &mut rooms {
-            room.fit(batch.messages, batch.bytes);
-        }
-        let wait = if is_paid { Duration::ZERO } else { settings.limits.pace(batch.messages, batch.bytes) };
-        if wait.is_zero() {
-            return Some((batch, rooms));
-        }
-        // Hold no memory during the wait, and then take a batch of the size that was paid for.
-        capacity.messages = batch.messages;
-        capacity.bytes = batch.bytes;
-        is_paid = true;
-        Arc::clone(source).cancel(batch, Some(wait));
-        drop(rooms);
-        Box::pin(endpoint.closed.run_until_cancelled(settings.replaced.run_until_cancelled(sleep(wait)))).await??;
     }
 }

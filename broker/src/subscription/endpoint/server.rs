@@ -107,7 +107,7 @@ impl Endpoint {
     }
 
     /// `None` if it takes every topic.
-    pub(super) fn tasks(&self) -> Option<&Arc<TaskList>> {
+    pub fn tasks(&self) -> Option<&Arc<TaskList>> {
         self.worker.as_ref()?.tasks()
     }
 

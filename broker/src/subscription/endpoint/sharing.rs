@@ -10,8 +10,9 @@ use hqueue_delivery::Wanted;
 use tokio::time::Instant;
 
 use super::ready::ReadyQueue;
-use super::routes::{Routes, accepts};
+use super::routes::{Routes, accepts, differ_in_tasks};
 use super::server::Endpoint;
+use super::shares::CallShares;
 use super::source::Source;
 use crate::subscription::health::State;
 use crate::subscription::transport::Takes;
@@ -55,28 +56,27 @@ impl SharedQueue {
 
     /// Passes sources to the least busy workers that have free slots. Returns those workers, which the caller has to dispatch.
     /// `changed` is the worker whose slots may have changed.
-    pub fn assign(&mut self, routes: &Routes, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
+    pub fn assign(&mut self, routes: &Routes, shares: &CallShares, changed: &Endpoint) -> Vec<Arc<Endpoint>> {
         self.ready.prepend(changed.scheduler().take_surplus());
         let mut workers = if self.ready.is_empty() { Vec::new() } else { candidates(routes) };
         let slots = workers.iter().map(|worker| worker.slots).sum::<u32>().div_ceil(self.ready.count().max(1));
         let mut assigned = Vec::new();
-        let mut skipped = ReadyQueue::default();
         while workers.iter().any(|worker| worker.busy < worker.slots)
-            && let Some(source) = self.ready.pop()
+            && let Some(index) = self.choose_worker(&workers)
         {
-            let Some(worker) = self.choose(&mut workers, source.partition()) else {
-                skipped.push(source);
-                continue;
-            };
-            worker.busy += 1;
+            let free_slots = self.free_slots_beside(&workers, index);
+            let Some(worker) = workers.get_mut(index) else { break };
             let mut scheduler = worker.endpoint.scheduler();
-            let source = if self.is_mixed { self.in_rotation(source, worker, scheduler.shared.last_partition) } else { source };
+            let partition = self.choose_partition(worker, shares, scheduler.shared.last_partition);
+            let Some(source) = partition.and_then(|partition| self.ready.pop_partition(partition)) else { break };
+            self.next = index + 1;
+            worker.busy += 1;
             scheduler.shared.last_partition = source.partition();
             scheduler.ready.push(source);
             scheduler.shared.slots = slots;
+            scheduler.shared.free_slots = free_slots;
             assigned.push(Arc::clone(worker.endpoint));
         }
-        self.ready.prepend(skipped);
         changed.scheduler().shared.waiting = self.ready.count();
         assigned
     }
@@ -85,28 +85,41 @@ impl SharedQueue {
         accepts(worker.takes, partition) && self.wanted.get(&partition).is_none_or(|wanted| worker.endpoint.is_among(wanted))
     }
 
-    /// Exchanges a source for the one whose partition comes next for this worker. A partition that other workers keep taking
-    /// from is always at the back of the queue, so a busy worker would otherwise never get to it.
-    fn in_rotation(&mut self, source: Arc<dyn Source>, worker: &Candidate<'_>, last: i16) -> Arc<dyn Source> {
-        let suitable = self.ready.iter().filter(|other| self.suits(worker, other.partition())).chain([&source]);
-        let next = suitable.min_by_key(|other| (other.partition() <= last, other.partition())).unwrap_or(&source).clone();
-        if self.ready.remove(&next) {
-            self.ready.push(source);
+    /// The partition that comes next for a worker. `last` is the one that it had before.
+    fn choose_partition(&self, worker: &Candidate<'_>, shares: &CallShares, last: i16) -> Option<i16> {
+        let mut suitable = self.ready.partitions().filter(|partition| self.suits(worker, *partition));
+        if let picked @ Some(_) = shares.pick(suitable.clone(), worker.endpoint.tasks().map(Arc::as_ref), Instant::now()) {
+            picked
+        } else if self.is_mixed {
+            // A partition that other workers keep taking from is always at the back of the queue.
+            suitable.min_by_key(|partition| (*partition <= last, *partition))
+        } else {
+            suitable.next()
         }
-        next
     }
 
-    /// The healthiest worker with a free slot. One that is down is chosen only if all are.
-    fn choose<'a, 'b>(&mut self, workers: &'a mut [Candidate<'b>], partition: i16) -> Option<&'a mut Candidate<'b>> {
-        let best = workers.iter().filter(|worker| self.suits(worker, partition)).map(|worker| worker.state).min()?;
-        let is_free = |worker: &Candidate<'_>| {
-            worker.busy < worker.slots && worker.state <= best.max(State::Suspect) && self.suits(worker, partition)
+    /// The healthiest worker with a free slot for some ready partition. One that is down is chosen only if all are.
+    fn choose_worker(&self, workers: &[Candidate<'_>]) -> Option<usize> {
+        self.ready.partitions().find_map(|partition| {
+            let suitable = workers.iter().enumerate().filter(|(_, worker)| self.suits(worker, partition));
+            let best = suitable.clone().map(|(_, worker)| worker.state).min()?;
+            let free = suitable.filter(|(_, worker)| worker.busy < worker.slots && worker.state <= best.max(State::Suspect));
+            let (index, _) =
+                free.min_by_key(|(index, worker)| (worker.state.max(State::Probing), worker.busy, *index < self.next))?;
+            Some(index)
+        })
+    }
+
+    /// The free slots of the other workers that could take the same calls as this one.
+    fn free_slots_beside(&self, workers: &[Candidate<'_>], index: usize) -> u32 {
+        let Some(own) = workers.get(index) else { return 0 };
+        let is_alike = |other: &Candidate<'_>| {
+            other.state <= State::Suspect
+                && other.takes == own.takes
+                && !(self.is_mixed && differ_in_tasks(own.endpoint, other.endpoint))
         };
-        let free = workers.iter_mut().enumerate().filter(|(_, worker)| is_free(worker));
-        let (index, worker) =
-            free.min_by_key(|(index, worker)| (worker.state.max(State::Probing), worker.busy, *index < self.next))?;
-        self.next = index + 1;
-        Some(worker)
+        let others = workers.iter().enumerate().filter(|(at, other)| *at != index && other.busy < other.slots && is_alike(other));
+        others.map(|(_, other)| other.slots - other.busy).sum()
     }
 }
 

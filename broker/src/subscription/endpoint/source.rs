@@ -13,18 +13,32 @@ use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::Outcome;
 use crate::time::Moment;
 
+/// An endpoint's free slot.
+#[derive(Debug)]
+pub struct Slot {
+    pub capacity: Capacity,
+    pub endpoint: Arc<str>,
+    /// If it is set, the batch has only jobs of these tasks.
+    pub tasks: Option<Arc<TaskList>>,
+    /// How many such slots are free, including this one.
+    pub free: u32,
+}
+
+/// Why a turn ends without a call.
+#[derive(Clone, Copy, Debug)]
+pub enum NoBatch {
+    /// The slot can go to the next source.
+    Passed,
+    /// The slot is due to this partition, which is preparing another call.
+    Awaits(i16),
+}
+
 /// One partition of a subscription. It is in at most one ready queue, and whoever takes it from there has its turn.
 pub trait Source: Debug + Send + Sync {
     fn partition(&self) -> i16;
 
-    /// Requires the turn. With `tasks`, the batch has only jobs of those.
-    fn next_batch(
-        self: Arc<Self>,
-        capacity: Capacity,
-        endpoint: Arc<str>,
-        tasks: Option<Arc<TaskList>>,
-        memory: TransitPermit,
-    ) -> BoxFuture<'static, Option<Batch>>;
+    /// Requires the turn.
+    fn next_batch(self: Arc<Self>, slot: Slot, memory: TransitPermit) -> BoxFuture<'static, Result<Batch, NoBatch>>;
 
     /// Reads ahead in the background, if that is useful.
     fn prefetch(self: Arc<Self>, capacity: Capacity);
@@ -32,8 +46,11 @@ pub trait Source: Debug + Send + Sync {
     /// The source queues itself again if it has more to send.
     fn end_turn(self: Arc<Self>);
 
-    /// Takes back a batch that was not sent, perhaps because of a rate limit. The caller keeps the turn.
-    fn cancel(self: Arc<Self>, batch: Batch, rate_limit: Option<Duration>);
+    /// Takes back a batch that was not sent. The caller keeps the turn.
+    fn cancel(self: Arc<Self>, batch: Batch);
+
+    /// Notes that its turn waits at least this long for a rate limit.
+    fn note_rate_limit(&self, wait: Duration);
 
     /// Takes back a batch that has to wait for the quarantine. The caller keeps the turn.
     fn keep_apart(self: Arc<Self>, batch: Batch);

@@ -1,20 +1,16 @@
 //! The limits that apply to a subscription as a whole.
 
-use std::time::Duration;
-
 use hqueue_delivery::Capacity;
 use hqueue_metadata::SubscriptionConfig;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::rate::Bucket;
+use super::rate::Rates;
 
 #[derive(Debug)]
 pub struct Limits {
     batch_messages: u32,
     batch_bytes: usize,
-    /// Messages and bytes. `None` without a rate limit.
-    rates: Option<Mutex<(Bucket, Bucket)>>,
+    rates: Option<Box<Rates>>,
 }
 
 impl Limits {
@@ -22,11 +18,11 @@ impl Limits {
         // A batch holds at most one second of a rate limit.
         let within = |limit: u32, rate: u32| if rate == 0 { limit } else { limit.min(rate) };
         let messages = options.message_interval().map_or(0.0, |interval| interval.as_secs_f64().recip());
-        let rates = (Bucket::new(messages, now), Bucket::new(options.rate_bytes.into(), now));
+        let rates = || Box::new(Rates::new(messages, options.rate_bytes.into(), now));
         Self {
             batch_messages: within(options.batch_messages, options.rate_messages),
             batch_bytes: within(options.batch_bytes, options.rate_bytes) as usize,
-            rates: (options.rate_messages > 0 || options.rate_bytes > 0).then(|| Mutex::new(rates)),
+            rates: (options.rate_messages > 0 || options.rate_bytes > 0).then(rates),
         }
     }
 
@@ -35,11 +31,8 @@ impl Limits {
         Capacity { messages: wanted.messages.min(self.batch_messages), bytes: wanted.bytes.min(self.batch_bytes), ..wanted }
     }
 
-    /// Charges a batch to the rate limits, and returns how long to wait before sending it.
-    pub fn pace(&self, messages: u32, bytes: usize) -> Duration {
-        let Some(rates) = &self.rates else { return Duration::ZERO };
-        let mut rates = rates.lock();
-        let now = Instant::now();
-        rates.0.take(messages.into(), now).max(rates.1.take(bytes as u64, now))
+    /// `None` without a rate limit.
+    pub fn rates(&self) -> Option<&Rates> {
+        self.rates.as_deref()
     }
 }

@@ -78,7 +78,7 @@ impl WorkerContext {
         let mut current = self.roster.lock();
         let mut roster = Roster::default();
         roster.paused = self.options().paused_topics().map(TopicId::of).collect();
-        roster.known = self.group().known_tasks();
+        roster.set_tasks(self.group().endpoints().iter().map(|endpoint| endpoint.tasks().map(Arc::as_ref)));
         let roster = (roster != Roster::default()).then(|| Arc::new(roster));
         std::mem::replace(&mut *current, roster.clone()) != roster
     }

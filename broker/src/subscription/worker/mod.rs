@@ -55,6 +55,7 @@ mod subscription_worker;
 mod suspension;
 mod timers;
 mod truncation;
+mod turn;
 mod uncounted;
 mod unfinished;
 mod workload;

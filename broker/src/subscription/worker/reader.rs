@@ -1,31 +1,27 @@
-//! Carries out the reads that the state machine asks for, until it has a batch.
+//! Carries out the reads that the state machine asks for.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_delivery::{Action, Capacity, Chunk, Demand, Event, Recipient, TaskList};
+use hqueue_delivery::{Action, Capacity, Chunk, Event};
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
-use super::age_limit::is_doubted;
 use super::buffer::{Scan, ScanBuffer};
 use super::host::Host;
 use super::log_start;
-use super::state::{Turn, WorkerState};
+use super::state::WorkerState;
 use super::truncation;
 use crate::partition::MessageScanner;
 use crate::subscription::checkpoint::Urgency;
-use crate::subscription::endpoint::Batch;
 use crate::subscription::flow::TransitPermit;
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 /// The size of a read that no sender has asked for. Its messages are sorted into lanes under the worker's lock, so it is small.
 pub(super) const OWN_READ_BYTES: usize = 256 << 10;
-/// A turn passes over this many jobs that are stale or for other workers, which takes about a millisecond.
-const MAX_STEPS: usize = 512;
 
 /// Access to a worker's messages.
 #[derive(Debug)]
@@ -48,52 +44,15 @@ impl<'a, W: Host> BatchReader<'a, W> {
         self.worker.context().budget.reserve(self.capacity.bytes).await
     }
 
-    /// Requires the worker's turn, which has at most one read and one reload.
-    pub async fn next_batch(&self, endpoint: Arc<str>, tasks: Option<&TaskList>, memory: TransitPermit) -> Option<Batch> {
-        let context = self.worker.context();
-        let partition = self.worker.partition();
-        if log_start::is_check_due(&mut self.worker.lock()) {
-            Box::pin(log_start::follow(self.worker, false)).await;
-        }
-        let mut has_read = false;
-        let mut has_reloaded = false;
-        let mut recipient = Recipient::default();
-        recipient.tasks = tasks;
-        recipient.wall_ms = tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
-        for _ in 0..MAX_STEPS {
-            let (action, epoch) = {
-                let mut state = self.worker.lock();
-                let now = Instant::now();
-                state.turn = Turn::Running;
-                state.timers.suspended_until = None;
-                if state.is_closed || !context.gate.is_open(partition) {
-                    return None;
-                }
-                state.tick(now);
-                let can_read = !has_read && state.can_read(now);
-                recipient.replayed = state.checkpoint.past().replayed;
-                match state.poll_at(Demand::Call { capacity: self.capacity, can_read, recipient }, now)? {
-                    Action::Again => continue,
-                    Action::Send(request) => return state.start_call(request, endpoint, memory),
-                    Action::Reload(..) if has_reloaded => return None,
-                    action => (action, state.reading.epoch),
-                }
-            };
-            has_read |= matches!(action, Action::Read(_));
-            has_reloaded |= matches!(action, Action::Reload(..));
-            let result = match action {
-                Action::Read(messages) => self.read(messages, epoch).await,
-                Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
-                Action::Search(from) => Box::pin(self.search(from, epoch)).await,
-                _ => return None,
-            };
-            if let Err(error) = result {
-                self.on_error(&error);
-                return None;
-            }
-        }
-        tokio::task::yield_now().await;
-        None
+    /// Carries out a read that comes before a call. Returns false if it has failed.
+    pub(super) async fn fetch(&self, action: Action, epoch: u64) -> bool {
+        let result = match action {
+            Action::Read(messages) => self.read(messages, epoch).await,
+            Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
+            Action::Search(from) => Box::pin(self.search(from, epoch)).await,
+            _ => return false,
+        };
+        result.inspect_err(|error| self.on_error(error)).is_ok()
     }
 
     pub(super) fn on_error(&self, error: &StoreError) {

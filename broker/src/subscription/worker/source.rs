@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
-use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Need, Reply, TaskList, TaskPolicy, Unadopted};
+use hqueue_delivery::{Capacity, Event, Failure, HoldEvent, MessageState, Need, Reply, TaskPolicy, Unadopted};
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
 
@@ -14,7 +14,8 @@ use super::host::Host;
 use super::reader::BatchReader;
 use super::state::Turn;
 use super::subscription_worker::SubscriptionWorker;
-use crate::subscription::endpoint::{Batch, Source};
+use super::turn::take_turn;
+use crate::subscription::endpoint::{Batch, NoBatch, Slot, Source};
 use crate::subscription::flow::TransitPermit;
 use crate::subscription::outcome::{Exchange, Outcome};
 use crate::subscription::report::{Call, InFlightCall};
@@ -25,14 +26,8 @@ impl Source for SubscriptionWorker {
         Self::partition(self)
     }
 
-    fn next_batch(
-        self: Arc<Self>,
-        capacity: Capacity,
-        endpoint: Arc<str>,
-        tasks: Option<Arc<TaskList>>,
-        memory: TransitPermit,
-    ) -> BoxFuture<'static, Option<Batch>> {
-        Box::pin(async move { BatchReader::new(&self, capacity).next_batch(endpoint, tasks.as_deref(), memory).await })
+    fn next_batch(self: Arc<Self>, slot: Slot, memory: TransitPermit) -> BoxFuture<'static, Result<Batch, NoBatch>> {
+        Box::pin(async move { take_turn(&self, slot, memory).await })
     }
 
     fn prefetch(self: Arc<Self>, capacity: Capacity) {
@@ -43,13 +38,16 @@ impl Source for SubscriptionWorker {
         self.update(|state| state.turn = Turn::Idle);
     }
 
-    fn cancel(self: Arc<Self>, batch: Batch, rate_limit: Option<Duration>) {
+    fn cancel(self: Arc<Self>, batch: Batch) {
         self.update(|state| {
             state.end_call(batch.call);
             state.handle(unsent(&batch, Reply::Inconclusive));
             state.turn = Turn::Queued;
-            state.timers.rate_limited_until = rate_limit.map(|wait| Instant::now() + wait);
         });
+    }
+
+    fn note_rate_limit(&self, wait: Duration) {
+        self.lock().timers.rate_limited_until = Some(Instant::now() + wait);
     }
 
     fn keep_apart(self: Arc<Self>, batch: Batch) {

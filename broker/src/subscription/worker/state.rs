@@ -80,6 +80,8 @@ pub(super) struct WorkerState {
     pub(super) turn: Turn,
     /// The endpoints that it had work for when it was last queued.
     pub(super) queued_for: Wanted,
+    /// The subscription's shares have its bid, which has to follow every change.
+    pub(super) has_bid: bool,
     pub(super) reading: Reading,
     pub(super) timers: Timers,
     /// The task that ends the hold is running.
@@ -114,6 +116,7 @@ impl WorkerState {
             urgency: Urgency::Prompt,
             turn: Turn::Idle,
             queued_for: Wanted::Any,
+            has_bid: false,
             reading: Reading::new(filter),
             timers: Timers::new(Instant::now()),
             letters: Letters::default(),
@@ -220,6 +223,7 @@ impl WorkerState {
         let hold = self.delivery.hold();
         self.reading.filter.is_selective()
             && self.turn == Turn::Idle
+            && !self.has_bid
             && self.calls.is_empty()
             && self.pulls.is_none()
             && !self.was_stalled

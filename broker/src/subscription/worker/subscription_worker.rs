@@ -180,17 +180,27 @@ impl SubscriptionWorker {
         {
             state.turn = Turn::Idle;
         }
+        if state.turn == Turn::Queued {
+            self.post_bid(&mut state, now);
+        }
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
             state.turn = Turn::Idle;
             if let Some(wanted) = state.work(now) {
+                self.post_bid(&mut state, now);
                 endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _, &wanted);
                 state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
                 state.queued_for = wanted;
             }
         }
+        if matches!(state.turn, Turn::Idle | Turn::Parked) {
+            self.withdraw_bid(&mut state);
+        }
         if (state.turn == Turn::Idle || state.awaits_some_workers()) && !state.is_closed {
             let expiry = log_start::deadline(&self.context, &state, now);
             deadline = state.arm_timer(expiry, now);
+        } else if state.turn == Turn::Queued && state.has_bid {
+            // The end of a wait can add an offer.
+            deadline = state.arm_timer(None, now);
         }
         if let check @ Some(_) = give_up::schedule(self, &mut state, now) {
             deadline = state.timers.arm(&[check], now).or(deadline);
@@ -214,6 +224,22 @@ impl SubscriptionWorker {
                     worker.update(|state| state.timers.armed.take_if(|armed| *armed == deadline));
                 }
             });
+        }
+    }
+
+    fn post_bid(&self, state: &mut WorkerState, now: Instant) {
+        match state.delivery.bid(state.can_read(now)).filter(|_| !state.is_closed) {
+            Some(bid) => {
+                state.has_bid = true;
+                self.context.group().shares.post(self.partition, bid);
+            }
+            None => self.withdraw_bid(state),
+        }
+    }
+
+    fn withdraw_bid(&self, state: &mut WorkerState) {
+        if std::mem::take(&mut state.has_bid) {
+            self.context.group().shares.withdraw(self.partition);
         }
     }
 

@@ -1,0 +1,55 @@
+//! What a set of lanes could send now.
+
+use tokio::time::Instant;
+
+use crate::fail::RetryState;
+use crate::lanes::{Class, Classes, Group, Lanes, Pool};
+use crate::shares::Offer;
+use crate::tasks::{Share, TopicId};
+
+/// Whether a lane could be sent now, or at least examined, whichever endpoint asks.
+#[inline]
+pub fn is_ready(lanes: &Lanes, retry: &RetryState) -> bool {
+    !retry.open_classes(lanes.rules().now).and(lanes.index().common().classes()).is_empty()
+        || ready_topics(lanes, retry).any(|topic| !lanes.roster().restricts(topic))
+}
+
+/// The topics whose pools have a lane that could be sent now, to an endpoint that takes it.
+pub fn ready_topics<'a>(lanes: &'a Lanes, retry: &RetryState) -> impl Iterator<Item = TopicId> + use<'a> {
+    let open = retry.open_classes(lanes.rules().now);
+    let served = lanes.index().topics().served(lanes.roster());
+    served.filter(move |waiting| !open.and(waiting.pool.classes()).is_empty()).map(|waiting| waiting.topic.id)
+}
+
+/// When a lane that only the throttle holds back can be sent.
+pub fn throttled_until(lanes: &Lanes, retry: &RetryState) -> Option<Instant> {
+    // Without a throttle, the pools need no visit.
+    retry.deadline(Classes::ALL, lanes.rules().now)?;
+    let classes = lanes.pools_for(None).fold(Classes::default(), |classes, (_, pool)| classes.or(pool.classes()));
+    retry.deadline(classes, lanes.rules().now)
+}
+
+/// An offer for each pool that has a ready lane.
+pub fn offers<'a>(lanes: &'a Lanes, retry: &RetryState, is_redrive: bool) -> impl Iterator<Item = Offer> + use<'a> {
+    let open = retry.open_classes(lanes.rules().now);
+    lanes.pools_for(None).filter_map(move |(task, pool)| {
+        let idle = open.and(pool.files().classes());
+        let key_calls = if idle.is_empty() { fewest_calls(pool, open)? } else { 0 };
+        let is_fresh = !idle.and(Classes::FRESH.with(Class::SUSPECT)).is_empty();
+        Some(Offer { share: Share { task, is_redrive }, key_calls, is_fresh })
+    })
+}
+
+/// The fewest calls of a ready key, among those that have any.
+fn fewest_calls(pool: &Pool, open: Classes) -> Option<u32> {
+    let groups = pool.groups()?;
+    let mut fewest = None;
+    for (_, id) in open.and(groups.busy().classes()).iter().flat_map(|class| groups.busy().iter(class, 0)) {
+        let calls = groups.calls(Group::of(id));
+        if calls == 1 {
+            return Some(1);
+        }
+        fewest = Some(calls.min(fewest.unwrap_or(u32::MAX)));
+    }
+    fewest
+}

@@ -1,0 +1,91 @@
+//! Tasks share the slots, and their keys take turns, also when most of them are only in the record.
+
+use super::fairness::QUIET;
+use super::log::TOPIC;
+use super::*;
+
+const LITTLE_MEMORY: usize = 400 * LANE_BYTES;
+const JOB: Duration = Duration::from_millis(20);
+
+/// A worker with 16 slots for the tasks 0 and 1, which runs one job in each call.
+fn model(per_key: u32) -> Model {
+    fastrand::seed(1);
+    let mut model = Model::new(16);
+    model.set_parallelism(Parallelism::new(per_key, true));
+    model.workers.set(&[(&[0, 1], 16)]);
+    model.call_messages = 1;
+    model.call_time = Box::new(|_| JOB);
+    model
+}
+
+#[test]
+fn another_task_passes_more_unique_keys_than_memory_holds() {
+    for (per_key, restarts) in [(1, false), (1, true), (8, true)] {
+        let mut model = model(per_key);
+        model.memory = LITTLE_MEMORY;
+        model.put(0..6000);
+        model.run(1010);
+        if restarts {
+            model.restart();
+            model.run(510);
+        }
+        model.put([TOPIC + 1]);
+        model.drain();
+        assert_eq!(model.longest_wait(TOPIC + 1..=TOPIC + 1), 30, "{per_key} per key");
+        assert!(
+            model.most_memory < 2 * LITTLE_MEMORY && model.reads < 4 * 6000,
+            "{} bytes, {} reads",
+            model.most_memory,
+            model.reads
+        );
+    }
+}
+
+#[test]
+fn quick_jobs_with_unique_keys_need_no_record() {
+    let mut model = model(1);
+    model.call_messages = 1000;
+    model.call_time = Box::new(|_| Duration::from_millis(1));
+    model.put(0..20_000);
+    model.drain();
+    assert_eq!((model.reads, model.disk.writes), (20_000, 0));
+}
+
+#[test]
+fn a_new_customer_goes_first_and_then_once_in_each_round() {
+    for (per_key, customers, memory) in [(1, 160, usize::MAX), (u32::MAX, 160, usize::MAX), (1, 480, LITTLE_MEMORY)] {
+        let mut model = model(per_key);
+        model.memory = memory;
+        model.put((0..customers * 16).map(|n| n % customers));
+        model.run(1010);
+        model.put([*QUIET.start(); 8]);
+        model.drain();
+        let ends: Vec<_> = model.log.iter().filter(|job| QUIET.contains(&job.key)).map(|job| job.consumed[0] - job.put).collect();
+        let round = JOB * customers / 16;
+        assert!(ends[0] < 2 * JOB && (5 * round..8 * round).contains(&ends[7]), "{customers} customers: {ends:?}");
+    }
+}
+
+#[test]
+fn turns_among_customers_that_lie_far_apart_read_each_job_only_a_few_times() {
+    let mut model = model(1);
+    model.call_bytes = 1 << 16;
+    model.put((0..100_000).map(|n| n / 1000));
+    model.run(1000);
+    model.reads = 0;
+    model.sent_calls = 0;
+    model.run(20_000);
+    assert!(model.reads < 3 * model.sent_calls, "{} reads for {} jobs", model.reads, model.sent_calls);
+}
+
+#[test]
+fn pausing_a_task_frees_the_jobs_behind_it_in_stored_parallel_keys() {
+    let mut model = model(8);
+    model.memory = LITTLE_MEMORY;
+    model.task_of = |number| u8::from(number % 2 == 0);
+    model.put((0..4000).map(|n| n / 2));
+    model.run(500);
+    model.workers.paused = vec![0];
+    model.run(5000);
+    assert!(model.log.iter().all(|job| job.task == 0 || job.consumed.len() == 1));
+}

@@ -1,0 +1,100 @@
+//! A worker's turn with a sender: it completes its bid, asks whether the slot is due to it, and then builds a batch.
+
+use std::sync::Arc;
+
+use hqueue_delivery::{Action, Decision, Demand, Grant, Recipient};
+use hqueue_metadata::Ordering;
+use tokio::time::Instant;
+
+use super::age_limit::is_doubted;
+use super::host::Host;
+use super::log_start;
+use super::reader::BatchReader;
+use super::state::{Turn, WorkerState};
+use crate::subscription::endpoint::{Batch, NoBatch, Slot};
+use crate::subscription::flow::TransitPermit;
+
+/// A turn passes over this many jobs that are stale or for other workers, which takes about a millisecond.
+const MAX_STEPS: usize = 512;
+
+/// A turn has at most one read, and one reload each for its bid and its batch.
+#[derive(Debug, Default)]
+struct Progress {
+    has_read: bool,
+    has_reloaded: bool,
+    is_decided: bool,
+    grant: Option<Grant>,
+}
+
+pub(super) async fn take_turn(worker: &Arc<impl Host>, slot: Slot, memory: TransitPermit) -> Result<Batch, NoBatch> {
+    if log_start::is_check_due(&mut worker.lock()) {
+        Box::pin(log_start::follow(worker, false)).await;
+    }
+    let has_shares = worker.context().options().ordering == Ordering::Key;
+    let mut progress = Progress { is_decided: !has_shares, ..Progress::default() };
+    for _ in 0..MAX_STEPS {
+        let (action, epoch) = {
+            let mut state = worker.lock();
+            match progress.next_action(&**worker, &mut state, &slot)? {
+                Action::Again => continue,
+                Action::Send(request) => {
+                    let counted = has_shares.then(|| worker.context().group().shares.count(request.share));
+                    let mut batch = state.start_call(request, slot.endpoint, memory).ok_or(NoBatch::Passed)?;
+                    batch.counted = counted;
+                    return Ok(batch);
+                }
+                Action::Reload(..) if progress.has_reloaded => return Err(NoBatch::Passed),
+                action => (action, state.reading.epoch),
+            }
+        };
+        progress.has_read |= matches!(action, Action::Read(_));
+        progress.has_reloaded |= matches!(action, Action::Reload(..));
+        if !BatchReader::new(worker, slot.capacity).fetch(action, epoch).await {
+            return Err(NoBatch::Passed);
+        }
+    }
+    tokio::task::yield_now().await;
+    Err(NoBatch::Passed)
+}
+
+impl Progress {
+    fn next_action(&mut self, worker: &impl Host, state: &mut WorkerState, slot: &Slot) -> Result<Action, NoBatch> {
+        let context = worker.context();
+        let now = Instant::now();
+        state.turn = Turn::Running;
+        state.timers.suspended_until = None;
+        if state.is_closed || !context.gate.is_open(worker.partition()) {
+            return Err(NoBatch::Passed);
+        }
+        state.tick(now);
+        let capacity = slot.capacity;
+        let can_read = !self.has_read && state.can_read(now);
+        if !self.is_decided {
+            match state.poll_at(Demand::Look { capacity, can_read }, now) {
+                Some(Action::Reload(..)) if self.has_reloaded => {}
+                Some(action) => return Ok(action),
+                None => {}
+            }
+            self.grant = decide(worker, state, slot, now)?;
+            self.is_decided = true;
+            self.has_reloaded = false;
+        }
+        let mut recipient = Recipient::default();
+        recipient.tasks = slot.tasks.as_deref();
+        recipient.wall_ms =
+            recipient.tasks.map(|_| context.store.now()).filter(|now| !is_doubted(now)).map(|now| now.earliest_ms);
+        recipient.replayed = state.checkpoint.past().replayed;
+        recipient.grant = self.grant;
+        state.poll_at(Demand::Call { capacity, can_read, recipient }, now).ok_or(NoBatch::Passed)
+    }
+}
+
+fn decide(worker: &impl Host, state: &mut WorkerState, slot: &Slot, now: Instant) -> Result<Option<Grant>, NoBatch> {
+    let Some(bid) = state.delivery.bid(false) else { return Ok(None) };
+    state.has_bid = true;
+    match worker.context().group().shares.decide(worker.partition(), bid, slot.tasks.as_deref(), slot.free, now) {
+        Decision::Call(grant) => Ok(grant),
+        Decision::Await(other) => Err(NoBatch::Awaits(other)),
+        _ => Err(NoBatch::Passed),
+    }
+}
