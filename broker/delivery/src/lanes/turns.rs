@@ -20,7 +20,7 @@ pub enum Round {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum List {
-    /// Keys with a single message. They go before the new keys, of which a flood on many keys begins with thousands.
+    /// Keys with a single message. They have their own list, because a flood on many keys begins with thousands of new ones.
     Single,
     New,
     Line,
@@ -78,6 +78,11 @@ impl List {
         }
     }
 
+    /// Single messages and new keys alternate, so that neither waits for a flood of the other.
+    const fn max_passes(self) -> u8 {
+        if matches!(self, Self::New) { 1 } else { MAX_PASSES }
+    }
+
     const fn is_among(self, classes: Classes) -> bool {
         !self.classes().and(classes).is_empty()
     }
@@ -100,7 +105,7 @@ impl Turns {
     pub fn next_list(self, ready: Classes) -> Option<List> {
         let order = if self.has_retried { List::ALL } else { [List::Single, List::New, List::Retries, List::Line] };
         let mut waiting = order.into_iter().filter(|list| list.is_among(ready));
-        let overdue = waiting.clone().find(|list| self.passes.get(*list as usize) >= Some(&MAX_PASSES));
+        let overdue = waiting.clone().rfind(|list| self.passes.get(*list as usize) >= Some(&list.max_passes()));
         overdue.or_else(|| waiting.next())
     }
 
