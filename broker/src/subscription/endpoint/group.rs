@@ -353,7 +353,8 @@ impl EndpointGroup {
         let Some((before, now)) = endpoint.scheduler().state_change() else { return };
         let others: Vec<_> = self.endpoints().into_iter().filter(|other| !Arc::ptr_eq(other, endpoint)).collect();
         let has_healthy = others.iter().any(|other| other.state() == State::Healthy);
-        if now >= State::Suspect && has_healthy && !std::mem::replace(&mut endpoint.scheduler().is_reported, true) {
+        let has_healthy_process = others.iter().any(|other| other.state() == State::Healthy && !other.is_same_process(endpoint));
+        if now >= State::Suspect && has_healthy_process && !std::mem::replace(&mut endpoint.scheduler().is_reported, true) {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
             let reason = endpoint.reason();
             tracing::warn!(
